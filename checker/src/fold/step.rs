@@ -164,12 +164,30 @@ impl Fold {
         if let Some((made, lease)) = self.made_by(&grant).zip(lease) {
             grant.passed = Some(made.saturating_add(lease).max(seen.now.time));
         }
+        self.taken_over_by(&grant);
         self.grants.insert(id, grant);
         self.books[op.key as usize].live.push(id);
         if self.books[op.key as usize].live.len() > LIVE {
             self.retire_lapsed(op.key, seen);
         }
         seen.granted = Some(id);
+    }
+
+    /// The time up to the answer + TTL is a doubt in favour of the client. Whom a fault held across the promised end
+    /// needs none: a takeover after that end shows that the lease had passed.
+    fn taken_over_by(&mut self, b: &Grant) {
+        for id in &self.books[b.key as usize].live {
+            if let Some(a) = self.grants.get_mut(id)
+                && let Some(end) = a.promised.map(|p| p.max(a.ok.time))
+                && end < b.ok.time
+                && !a.over_at(b.ok)
+                && b.conflicts(a)
+                && b.later_than(a)
+                && self.faults.across(a.worker, end).is_some()
+            {
+                a.passed = Some(end);
+            }
+        }
     }
 
     /// Where a grant is answered after its promised end, and a later one is held by then: it was made before any later one was answered.

@@ -181,3 +181,33 @@ fn two_writes_that_overran_long_ago_are_one_double_holder() {
     assert_eq!(overruns(&s), 2);
     assert_eq!(answer(&s, "double-holder").count, 1);
 }
+
+/// Asked at 0 and answered at 200 ms: promised until 985, while its worker may believe in it until 1185.
+fn answered_slowly() -> Script {
+    script().acq(0).t(200).got(0, "a", 1)
+}
+
+#[test]
+fn it_counts_from_the_promised_end_however_slow_the_answer_was() {
+    let taken = |s: Script, ms| s.t(ms).grant(1, "b", 2);
+    let after = writes(taken(answered_slowly(), 1010), 1050).ok(0);
+    assert_eq!(overruns(&after), 1);
+    assert_eq!(answer(&after, "double-holder.client").count, 0);
+    assert_eq!(
+        overruns(&writes(taken(answered_slowly(), 900), 950).ok(0)),
+        0
+    );
+    let in_flight = taken(writes(answered_slowly(), 300), 1010).t(1050).ok(0);
+    assert_eq!(overruns(&lands_after(in_flight, 2)), 1);
+}
+
+#[test]
+fn a_paused_holder_is_past_its_lease_at_a_takeover_after_its_promised_end() {
+    let paused = answered_slowly().t(210).fault_on("pause", "worker:0");
+    let woken = paused
+        .t(1010)
+        .grant(1, "b", 2)
+        .fault_off("pause", "worker:0");
+    let s = writes(woken, 1050).ok(0).violates("double-holder.limit");
+    assert_eq!((overruns(&s), answer(&s, CHECK).exercised), (1, 1));
+}
