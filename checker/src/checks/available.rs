@@ -13,7 +13,7 @@ use fencepost_history::{EventType, RunFile, names};
 
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::serving::Serving;
-use super::tally::{Tally, fails};
+use super::tally::{Tally, fails, worker_gone};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What};
 
@@ -204,8 +204,7 @@ impl Check for Available {
     fn event(&mut self, cx: &Cx<'_>) {
         match &cx.seen.what {
             What::Done(op, kind) if !self.drained => {
-                let error = cx.event.error.as_deref();
-                if error.is_some_and(|e| e.starts_with(names::WORKER_GONE)) {
+                if worker_gone(cx.event.error.as_deref()) {
                     return;
                 }
                 match op.f {

@@ -16,7 +16,7 @@ use hashbrown::{HashMap, HashSet};
 use super::barred::Barred;
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::refused::Refused;
-use super::tally::fails;
+use super::tally::{fails, worker_gone};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
 
@@ -132,7 +132,8 @@ impl FreedInTime {
     /// How long that may take is for `available` to say.
     fn recovering(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let hit = |i: &Fault| i.nodes && !i.skipped;
-        if fails(kind, cx.event.error.as_deref()) && cx.fold.faults.all.iter().any(hit) {
+        let error = cx.event.error.as_deref();
+        if fails(kind, error) && !worker_gone(error) && cx.fold.faults.all.iter().any(hit) {
             self.unserved = cx.seen.now;
         }
         let later = |k: &&mut Key| self.unserved.index > k.base.index;

@@ -70,6 +70,11 @@ impl Tally {
     }
 }
 
+/// Whether an operation ended with its worker: that says nothing of the service.
+pub(super) fn worker_gone(error: Option<&str>) -> bool {
+    error.is_some_and(|e| e.starts_with(fencepost_history::names::WORKER_GONE))
+}
+
 /// Whether an acquire that ended so was not answered.
 pub(super) fn fails(kind: EventType, error: Option<&str>) -> bool {
     match kind {
