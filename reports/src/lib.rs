@@ -35,6 +35,7 @@ use std::path::Path;
 
 pub use error::ReportError;
 pub use headline::Lines;
+pub use load::Pass;
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
 /// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`
@@ -45,7 +46,15 @@ pub use headline::Lines;
 /// # Errors
 /// Only when `folder` cannot be read at all, or a report cannot be written.
 pub fn render(folder: &Path) -> Result<Lines, ReportError> {
-    let run = load::Run::load(folder)?;
+    render_after(folder, Pass::default())
+}
+
+/// [`render`] after [`Pass::judge`], once its verdict is written: what that has read is not read again.
+///
+/// # Errors
+/// As [`render`].
+pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
+    let run = load::Run::load(folder, pass)?;
     write(folder, "report.html", &page::page(&run)?)?;
     write(folder, "summary.md", &summary::summary(&run)?)?;
     write(folder, "junit.xml", &junit::junit(&run)?)?;
@@ -56,8 +65,8 @@ pub fn render(folder: &Path) -> Result<Lines, ReportError> {
 ///
 /// # Errors
 /// Only when `folder` cannot be read at all.
-pub fn headline(folder: &Path) -> Result<Lines, ReportError> {
-    Ok(Lines::of(&load::Run::load(folder)?))
+pub fn headline(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
+    Ok(Lines::of(&load::Run::load(folder, pass)?))
 }
 
 fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {

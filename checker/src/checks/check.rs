@@ -40,6 +40,11 @@ pub trait Check: Send {
     /// The next line of the store's log, before the first event (or, during a run, whenever it comes).
     fn store(&mut self, _: &StoreOp) {}
 
+    /// Whether the history has left a question for the store's log. Where no check has one, that is not read again.
+    fn asks_store(&self, _: &Fold) -> bool {
+        false
+    }
+
     /// The next line of the store's log, after the last event.
     fn store_again(&mut self, _: &Fold, _: &StoreOp) {}
 

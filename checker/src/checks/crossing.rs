@@ -141,6 +141,11 @@ impl Crossings {
         });
     }
 
+    /// Whether any write may have landed late.
+    pub fn suspects(&self, fold: &Fold) -> bool {
+        !self.suspects.is_empty() || fold.open_ops().any(|op| op.f.changes())
+    }
+
     /// The next line of the log; a crossing if this line shows one.
     pub fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<Crossing> {
         if self.index.is_none() {

@@ -283,6 +283,10 @@ impl Check for DoubleHolder {
         }
     }
 
+    fn asks_store(&self, fold: &Fold) -> bool {
+        self.crossings.as_ref().is_some_and(|c| c.suspects(fold))
+    }
+
     fn store_again(&mut self, fold: &Fold, op: &StoreOp) {
         let crossing = self.crossings.as_mut().and_then(|c| c.store(fold, op));
         let Some(Crossing { a, b, op, done }) = crossing else {

@@ -111,6 +111,10 @@ impl Check for LeaseOverrun {
         }
     }
 
+    fn asks_store(&self, fold: &Fold) -> bool {
+        self.crossings.as_ref().is_some_and(|c| c.suspects(fold))
+    }
+
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {
         let crossing = self.crossings.as_mut().and_then(|c| c.store(fold, line));
         if let Some(Crossing { a, b, op, done }) = crossing.filter(|c| !c.a.ends_idle()) {

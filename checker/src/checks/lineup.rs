@@ -68,6 +68,11 @@ impl Lineup {
         }
     }
 
+    /// Whether [`Lineup::store_again`] can change any answer.
+    pub fn asks_store(&self) -> bool {
+        self.checks.iter().any(|(_, c)| c.asks_store(&self.fold))
+    }
+
     /// The next line of the store's log, from its beginning again, after the last event.
     pub fn store_again(&mut self, op: &StoreOp) {
         for (_, check) in &mut self.checks {
@@ -94,6 +99,11 @@ impl Lineup {
 
     /// What each check answers.
     pub fn finish(self) -> Results {
+        self.into_parts().0
+    }
+
+    /// The answers, and the state after the last event.
+    pub(crate) fn into_parts(self) -> (Results, Fold) {
         let mut out = Results::new();
         for (name, check) in self.checks {
             let Answers { own, classes } = check.finish(&self.run, &self.fold);
@@ -102,6 +112,6 @@ impl Lineup {
                 .map(|(name, answer)| (name.to_owned(), answer));
             out.extend(classes.chain([(name.to_owned(), own)]));
         }
-        out
+        (out, self.fold)
     }
 }

@@ -1,11 +1,13 @@
 //! A write under an owner or fence that no acquire returned or, being unknown, could have.
 
+use std::hash::BuildHasher;
+
 use fencepost_history::{EventType, RunFile, Value};
 
 use super::finding::{Findings, holds_if, plural};
 use super::pending::Pending;
 use super::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Op, Stamp, What};
+use crate::fold::{F, Fold, Op, Stamp, What, value_hash};
 use crate::store::StoreOp;
 
 pub const ENTRY: Entry = Entry {
@@ -20,6 +22,13 @@ struct UnheldWrite {
     findings: Findings,
     pending: Pending,
     writes: u64,
+    /// Sum of the [`mark`]s of the log's writes, less those of the history's under known grants: 0 where they are the same.
+    unexplained: u64,
+}
+
+/// Hash of the grant that a write names.
+fn mark(key: &str, owner: &Value, fence: Option<u64>) -> u64 {
+    foldhash::quality::FixedState::default().hash_one((key, value_hash(owner), fence))
 }
 
 impl UnheldWrite {
@@ -27,9 +36,14 @@ impl UnheldWrite {
         self.writes += 1;
         let nameless = op.owner == Value::Null && op.fence.is_none();
         let known = cx.fold.known.contains(op.key, &op.owner, op.fence);
+        if nameless || known != Some(false) {
+            let mark = mark(&op.name, &op.owner, op.fence);
+            self.unexplained = self.unexplained.wrapping_sub(mark);
+            return;
+        }
         let unknown = cx.fold.unknown_acquire(op.key);
         let may = unknown.is_some_and(|u| u.index < cx.seen.now.index);
-        if op.grant.is_some() || nameless || known != Some(false) || may {
+        if op.grant.is_some() || may {
             return;
         }
         let finding = story(op, cx.seen.now);
@@ -60,6 +74,17 @@ impl Check for UnheldWrite {
                 .extend(self.pending.returned(cx.fold, op, *kind)),
             _ => {}
         }
+    }
+
+    fn store(&mut self, line: &StoreOp) {
+        if line.f.changes() {
+            let mark = mark(&line.key, &line.owner, line.fence);
+            self.unexplained = self.unexplained.wrapping_add(mark);
+        }
+    }
+
+    fn asks_store(&self, _: &Fold) -> bool {
+        self.unexplained != 0
     }
 
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {

@@ -13,8 +13,9 @@ use fencepost_history::{
     Event, EventType, F, ReadError, Reader, RunFile, Status, Warning, read_path,
 };
 
-use crate::checks::{Lineup, Results, applied, unknown};
-use crate::store::{LogEnd, read_store};
+use crate::checks::{Lineup, applied, unknown};
+use crate::fold::{Fold, Seen};
+use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
 use crate::verdict::{Step, Verdict, VerdictFile};
 use asked::Asked;
@@ -31,15 +32,47 @@ pub enum JudgeError {
     RunFile(String),
 }
 
+/// Sees what the checks see, so that it need not read the folder itself.
+pub trait Observer {
+    /// The next line of the store's log; all come before the first event.
+    fn store(&mut self, _: &StoreOp) {}
+
+    /// The next event, what it showed, and the state after it.
+    fn event(&mut self, _: &Event, _: &Seen, _: &Fold) {}
+}
+
+impl Observer for () {}
+
+/// How the pass ended that an [`Observer`] saw.
+pub struct Observed {
+    /// The state after the last event.
+    pub fold: Fold,
+    pub log: LogEnd,
+}
+
 /// Judges a run folder. Reads only; [`VerdictFile::to_json`] is the text of `verdict.json`.
 ///
 /// # Errors
 /// When `run.json` is missing or malformed, or a file is unreadable.
 pub fn judge(folder: &Path) -> Result<VerdictFile, JudgeError> {
+    Ok(judge_observed(folder, &mut ())?.0)
+}
+
+/// [`judge`] with an observer. There is no [`Observed`] where anything was odd about the history: the observer may have
+/// seen only a part of it.
+///
+/// # Errors
+/// As [`judge`].
+pub fn judge_observed(
+    folder: &Path,
+    observer: &mut dyn Observer,
+) -> Result<(VerdictFile, Option<Observed>), JudgeError> {
     let run = run_file(folder)?;
-    let mut judging = Judging::new(&run, folder)?;
+    let mut judging = Judging::new(&run, folder, observer)?;
     let history = history_of(folder);
-    match judging.stream(&history) {
+    let streamed = judging.stream(&history, observer);
+    let plain = streamed.is_ok() && judging.warnings.is_empty();
+    match streamed {
         Err(Stop::Read(ReadError::Io { source, .. }))
             if source.kind() == io::ErrorKind::NotFound =>
         {
@@ -59,9 +92,9 @@ pub fn judge(folder: &Path) -> Result<VerdictFile, JudgeError> {
         Err(Stop::Read(e)) => judging.stop(&e),
         Ok(()) => {}
     }
-    let mut verdict = judging.finish(&run, folder)?;
+    let (mut verdict, observed) = judging.finish(&run, folder)?;
     stamp_stories(&mut verdict, &history);
-    Ok(verdict)
+    Ok((verdict, plain.then_some(observed)))
 }
 
 /// Reads `run.json` of a folder.
@@ -104,7 +137,8 @@ enum Stop {
     Sequence,
 }
 
-fn history_of(folder: &Path) -> PathBuf {
+/// The history of a run folder, which may have been packed since.
+pub fn history_of(folder: &Path) -> PathBuf {
     ["history.jsonl", "history.jsonl.gz", "history.jsonl.zst"]
         .iter()
         .map(|n| folder.join(n))
@@ -134,7 +168,11 @@ struct Judging {
 }
 
 impl Judging {
-    fn new(run: &RunFile, folder: &Path) -> Result<Judging, JudgeError> {
+    fn new(
+        run: &RunFile,
+        folder: &Path,
+        observer: &mut dyn Observer,
+    ) -> Result<Judging, JudgeError> {
         let mut lineup = Lineup::new(run);
         let (mut accepted, mut refused) = (0, 0);
         let log = read_store(folder, |op| {
@@ -146,6 +184,7 @@ impl Judging {
                 }) += 1;
             }
             lineup.store(op);
+            observer.store(op);
         });
         let log = log.map_err(of_store)?;
         Ok(Judging {
@@ -166,7 +205,12 @@ impl Judging {
         })
     }
 
-    fn event(&mut self, event: &Event, line: u64) -> Result<(), ReadError> {
+    fn event(
+        &mut self,
+        event: &Event,
+        line: u64,
+        observer: &mut dyn Observer,
+    ) -> Result<(), ReadError> {
         if &*event.f == F::Fault.name()
             && let Body::Fault(told) = Body::decode(event)
         {
@@ -181,6 +225,7 @@ impl Judging {
         }
         self.asked.event(event);
         self.tried.event(&seen, self.lineup.fold());
+        observer.event(event, &seen, self.lineup.fold());
         self.events += 1;
         self.last = Some(event.index);
         if F::of(&event.f).is_some_and(F::changes) {
@@ -196,12 +241,14 @@ impl Judging {
         self.cut = true;
     }
 
-    fn stream(&mut self, path: &Path) -> Result<(), Stop> {
+    fn stream(&mut self, path: &Path, observer: &mut dyn Observer) -> Result<(), Stop> {
         let mut reader = Reader::open(path).map_err(Stop::Read)?;
         let mut result = Ok(());
         while let (Ok(()), Some(next)) = (&result, reader.next()) {
             result = match next {
-                Ok(r) => self.event(&r.event, r.line).map_err(|_| Stop::Sequence),
+                Ok(r) => self
+                    .event(&r.event, r.line, observer)
+                    .map_err(|_| Stop::Sequence),
                 Err(e) => Err(Stop::Read(e)),
             };
         }
@@ -216,7 +263,7 @@ impl Judging {
 
     /// Reads all events, sorts them by index, and judges as far as they make sense.
     fn sorted(run: &RunFile, folder: &Path, path: &Path) -> Result<Judging, JudgeError> {
-        let mut judging = Judging::new(run, folder)?;
+        let mut judging = Judging::new(run, folder, &mut ())?;
         let history = match read_path(path) {
             Ok(history) => history,
             Err(e) => {
@@ -231,7 +278,7 @@ impl Judging {
                 .push("history.jsonl is not in the order of index; it was sorted".into());
         }
         for (event, line) in history.events.iter().zip(&history.lines) {
-            if let Err(e) = judging.event(event, *line) {
+            if let Err(e) = judging.event(event, *line, &mut ()) {
                 judging.stop(&e);
                 break;
             }
@@ -268,20 +315,24 @@ impl Judging {
         })
     }
 
-    fn finish(mut self, run: &RunFile, folder: &Path) -> Result<VerdictFile, JudgeError> {
+    fn finish(
+        mut self,
+        run: &RunFile,
+        folder: &Path,
+    ) -> Result<(VerdictFile, Observed), JudgeError> {
         self.mind_the_end(run);
         let lineup = &mut self.lineup;
-        if !self.cut {
+        if !self.cut && lineup.asks_store() {
             read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
         }
         let lacks = self.log_lacks();
         let (_, not_applied) = applied(&self.lineup.fold().faults, run.faults_planned);
         let around = Circumstances {
-            malformed: self.malformed.or(self.log.malformed),
+            malformed: self.malformed.or(self.log.malformed.clone()),
             not_applied,
             useless: self.asked.useless(),
         };
-        let mut checks: Results = self.lineup.finish();
+        let (mut checks, fold) = self.lineup.into_parts();
         if let Some(why) = lacks {
             let rests_on_it = checks.get_mut(STALE_FENCE);
             if let Some(check) = rests_on_it.filter(|c| c.verdict == Verdict::Holds) {
@@ -297,7 +348,7 @@ impl Judging {
         }
         outcome::expect(run, &mut checks);
         let (outcome, reason) = outcome::decide(run, &checks, &around);
-        Ok(VerdictFile {
+        let verdict = VerdictFile {
             format: 1,
             outcome,
             exit_code: outcome.exit_code(),
@@ -306,7 +357,9 @@ impl Judging {
             warnings: self.warnings,
             events: self.events,
             tried: self.tried.finish(),
-        })
+        };
+        let log = self.log;
+        Ok((verdict, Observed { fold, log }))
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
+use fencepost_reports::Pass;
 use fencepost_reports::risk::at_most;
 
 use super::explored::{Explored, instead};
@@ -194,7 +195,7 @@ fn tell(results: &Results, interrupted: bool) -> ExitCode {
         });
     };
     let dir = results.dir().join(&row.planned.run);
-    show::headline_of(&dir);
+    show::headline_of(&dir, Pass::default());
     if let Ok(verdict) = folder::verdict(&dir) {
         show::verdict(&verdict);
     }

@@ -52,8 +52,8 @@ pub fn headline(said: &Lines) {
 }
 
 /// The same of a folder that was judged already. What keeps it from being told is told by `fencepost report`.
-pub fn headline_of(dir: &Path) {
-    if let Ok(said) = fencepost_reports::headline(dir) {
+pub fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
+    if let Ok(said) = fencepost_reports::headline(dir, pass) {
         headline(&said);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fencepost_history::body::{self, Body, Call};
 use fencepost_history::{EventType, F, Process, Status, Value};
+use fencepost_reports::Pass;
 use fencepost_workloads::protocol::Item;
 use fencepost_workloads::stores::store::{Home, StoreAdmin};
 
@@ -64,7 +65,7 @@ pub async fn finish(
         "latency.json",
         fs::write(testbed.folder.file("latency.json"), latency),
     );
-    let verdict = judge(&testbed.folder)?;
+    let (verdict, pass) = judge(&testbed.folder)?;
     if verdict.exit_code != 0
         && let Some((error, n)) = figures.most_frequent_error()
         && !verdict.reason.contains(error)
@@ -78,7 +79,7 @@ pub async fn finish(
         "verdict.json",
         fs::write(testbed.folder.file("verdict.json"), verdict.to_json()),
     );
-    let said = fencepost_reports::render(&testbed.folder.dir);
+    let said = fencepost_reports::render_after(&testbed.folder.dir, pass);
     note(&mut warnings, "report", said.as_ref().map(|_| ()));
     Ok(Report {
         dir: testbed.folder.dir.clone(),
@@ -102,8 +103,8 @@ fn note<E: std::fmt::Display>(warnings: &mut Vec<String>, what: &str, result: Re
 ///
 /// # Errors
 /// When it holds no run.
-fn judge(folder: &RunFolder) -> Result<fencepost_checker::verdict::VerdictFile, RunError> {
-    fencepost_checker::judge::judge(&folder.dir).map_err(|e| RunError::Judge {
+fn judge(folder: &RunFolder) -> Result<(fencepost_checker::verdict::VerdictFile, Pass), RunError> {
+    Pass::judge(&folder.dir).map_err(|e| RunError::Judge {
         dir: folder.dir.display().to_string(),
         cause: e.to_string(),
     })

@@ -4,6 +4,7 @@ pub mod cause;
 pub mod events;
 pub mod logs;
 pub mod meta;
+mod pass;
 mod run;
 pub mod store;
 pub mod story;
@@ -15,18 +16,18 @@ use std::time::SystemTime;
 
 use fencepost_checker::Report;
 use fencepost_checker::checks::pictured;
-use fencepost_history::RunFile;
-use fencepost_history::{Event, Process, names};
+use fencepost_checker::judge::history_of;
+use fencepost_history::{Event, Process, RunFile, names};
 
 use crate::ReportError;
 use crate::figures::Figures;
 use crate::focus;
 use crate::headline::remedy::PROVED;
-use crate::scan::{Asked, Scan};
+use crate::scan::Asked;
 use logs::Log;
 use meta::Meta;
+pub use pass::Pass;
 pub use run::{Focus, Run};
-use store::Store;
 use story::Story;
 use verdict::Verdicts;
 
@@ -37,8 +38,8 @@ pub const MAX_SHOWN: usize = 400;
 pub const MAX_CONTEXT: usize = 200;
 
 impl Run {
-    /// Reads the folder: the store's log once, the history once and up to the end of the story again, never whole.
-    pub fn load(folder: &Path) -> Result<Run, ReportError> {
+    /// Reads what `pass` has not gathered of the folder, and the history again as far as a story needs; holds no file whole.
+    pub fn load(folder: &Path, pass: Pass) -> Result<Run, ReportError> {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
         }
@@ -51,16 +52,11 @@ impl Run {
             run.meta = Meta::from(json);
         }
         run.read_verdicts(folder);
-        run.read_store(folder)?;
-        let history = folder.join("history.jsonl");
-        let mut scan = Scan::new(&run.facts, run.asked());
-        let odd = events::events(&history, |event| {
-            scan.push(event, &run.store);
-            true
-        });
+        let asked = run.asked();
+        let odd = pass.complete(&mut run, folder, asked)?;
+        run.note_store(folder);
         run.notes.extend(odd);
-        scan.finish();
-        run.scan = scan;
+        let history = history_of(folder);
         let latency = run.json(folder, "latency.json").map(|(file, _)| file);
         let target = run.meta.number("target_rate");
         run.figures = Figures::new(&run.scan, target, latency.as_ref());
@@ -99,11 +95,7 @@ impl Run {
         self.verdicts = Some(verdicts);
     }
 
-    fn read_store(&mut self, folder: &Path) -> Result<(), ReportError> {
-        self.store = Store::read(folder).map_err(|source| ReportError::Read {
-            path: folder.join("store.jsonl"),
-            source,
-        })?;
+    fn note_store(&mut self, folder: &Path) {
         let log = &self.store.log;
         if !folder.join("store.jsonl").exists() {
             self.notes
@@ -118,7 +110,6 @@ impl Run {
                     .into(),
             );
         }
-        Ok(())
     }
 
     /// Events of the focused lock, and of the nemesis, from the first of the story to its last.

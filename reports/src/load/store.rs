@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use fencepost_checker::fold::{Op, value_hash};
-use fencepost_checker::store::{ChangeId, LogEnd, read_store};
+use fencepost_checker::store::{ChangeId, LogEnd, StoreOp, read_store};
 
 /// Late operations that are kept by name; all are counted.
 const MAX: usize = 100_000;
@@ -31,25 +31,27 @@ impl Store {
     /// When there is a log that cannot be read.
     pub fn read(folder: &Path) -> std::io::Result<Store> {
         let mut store = Store::default();
-        let log = read_store(folder, |op| {
-            let (Some(fence), Some(highest)) = (op.fence, op.highest) else {
-                return;
-            };
-            if fence >= highest {
-                return;
-            }
-            match op.accepted {
-                true => store.accepted += 1,
-                false => store.refused += 1,
-            }
-            // What was read may be what others read too: it names nothing.
-            if op.f.changes() && store.late.len() < MAX {
-                let accepted = op.accepted;
-                store.late.insert(op.change(), Late { accepted, highest });
-            }
-        })?;
-        store.log = log;
+        store.log = read_store(folder, |op| store.push(op))?;
         Ok(store)
+    }
+
+    /// The next line of the log.
+    pub fn push(&mut self, op: &StoreOp) {
+        let (Some(fence), Some(highest)) = (op.fence, op.highest) else {
+            return;
+        };
+        if fence >= highest {
+            return;
+        }
+        match op.accepted {
+            true => self.accepted += 1,
+            false => self.refused += 1,
+        }
+        // What was read may be what others read too: it names nothing.
+        if op.f.changes() && self.late.len() < MAX {
+            let accepted = op.accepted;
+            self.late.insert(op.change(), Late { accepted, highest });
+        }
     }
 
     /// What it did with this write, if that came late.

@@ -151,6 +151,14 @@ impl Close {
         }
     }
 
+    /// Whether an event after this one can change an operation or a grant of the story.
+    pub fn goes_on(&self, index: u64, fold: &Fold) -> bool {
+        self.wanted.last().is_some_and(|last| {
+            let open = |op: &Op| op.invoke.index <= *last;
+            index < *last || !self.made.is_empty() || fold.open_ops().any(open)
+        })
+    }
+
     fn remember(&mut self, event: &Event, seen: &Seen) {
         if let (Some(before), What::Done(op, kind)) = (&mut self.before, &seen.what)
             && takes_or_frees(op)

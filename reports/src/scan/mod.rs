@@ -11,7 +11,7 @@ pub mod whole;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use fencepost_checker::fold::{F, Fold, KeyId, Op, Stamp, What};
+use fencepost_checker::fold::{F, Fold, KeyId, Op, Seen, Stamp, What};
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Event, EventType, Process, RunFile, Value};
 
@@ -30,7 +30,7 @@ const MAX_EXITS: usize = 60;
 const MAX_PHASES: usize = 60;
 const MAX_LEADERS: usize = 2_000;
 
-/// What the pass is told beforehand: what the verdicts point at.
+/// What the verdicts point at.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
     /// Events to be shown.
@@ -49,6 +49,7 @@ pub struct Scan {
     /// First and last stamps, nanoseconds since the run began.
     pub first: Option<i64>,
     pub last: i64,
+    /// The state after the last event.
     pub fold: Fold,
     pub latencies: Latencies,
     pub parts: Parts,
@@ -80,17 +81,11 @@ pub struct Scan {
 
 impl Default for Scan {
     fn default() -> Scan {
-        Scan::new(&RunFile::default(), Asked::default())
-    }
-}
-
-impl Scan {
-    pub fn new(facts: &RunFile, asked: Asked) -> Scan {
         Scan {
             events: 0,
             first: None,
             last: 0,
-            fold: Fold::new(facts),
+            fold: Fold::new(&RunFile::default()),
             latencies: Latencies::default(),
             parts: Parts::default(),
             outages: Outages::default(),
@@ -103,38 +98,57 @@ impl Scan {
             exits: Vec::new(),
             locks: Vec::new(),
             hit: None,
-            close: Close::new(asked.story, asked.cause),
-            whole: Whole::new(asked.moments),
+            close: Close::default(),
+            whole: Whole::default(),
             shown: BTreeMap::new(),
-            wanted: asked.shown,
+            wanted: BTreeSet::new(),
             receipts: Receipts::default(),
             using: HashMap::new(),
         }
     }
+}
 
-    pub fn push(&mut self, event: Event, store: &Store) {
+impl Scan {
+    /// Says what [`Scan::attend`] is to keep.
+    pub fn ask(&mut self, asked: Asked) {
+        self.close = Close::new(asked.story, asked.cause);
+        self.whole.keep_around(asked.moments);
+        self.wanted = asked.shown;
+    }
+
+    /// Keeps what was asked for of an event. False once no later one can add to that.
+    pub fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
+        self.close.push(&event, seen, fold);
+        let index = event.index;
+        if self.wanted.contains(&index) {
+            self.shown.insert(index, event);
+        }
+        self.wanted.last().is_some_and(|last| index < *last) || self.close.goes_on(index, fold)
+    }
+
+    /// Gathers what does not depend on the verdicts. `fold` is the state after the event.
+    pub fn push(&mut self, event: &Event, seen: &Seen, fold: &Fold, store: &Store) {
         self.events += 1;
         self.first.get_or_insert(event.time);
         self.last = self.last.max(event.time);
-        let seen = self.fold.step(&event);
         let mut late = None;
         match &seen.what {
-            What::Invoked(process) => self.invoked(*process, &event),
+            What::Invoked(process) => self.invoked(*process, event, fold),
             What::Done(op, kind) => {
                 late = store.late(op);
-                self.done(op, *kind, &event);
+                self.done(op, *kind, event, fold);
             }
             What::Fault(number) => {
                 if let Some(n) = number {
-                    self.receipts.push(*n, &event);
+                    self.receipts.push(*n, event);
                 }
                 if self.parts.open() {
-                    self.parts.turn(event.time, &self.fold.faults.all);
+                    self.parts.turn(event.time, &fold.faults.all);
                 }
-                self.note_hit();
+                self.note_hit(fold);
             }
-            What::Phase(phase) => self.phase(*phase, &event),
-            What::Exit(_) => self.exit(&event),
+            What::Phase(phase) => self.phase(*phase, event, fold),
+            What::Exit(_) => self.exit(event),
             _ => {}
         }
         if let Body::Leader { node } = &seen.said
@@ -144,27 +158,23 @@ impl Scan {
             self.leaders
                 .push((seen.now, node.as_ref().and_then(number)));
         }
-        self.close.push(&event, &seen, &self.fold);
-        self.whole.push(&seen, late);
-        if self.wanted.contains(&event.index) {
-            self.shown.insert(event.index, event);
-        }
+        self.whole.push(seen, late);
     }
 
     /// After the last event: what was never answered is unknown.
-    pub fn finish(&mut self) {
-        for op in self.fold.open_ops() {
+    pub fn finish(&mut self, fold: Fold) {
+        for op in fold.open_ops() {
             self.latencies.unknown(op.f.name());
         }
         self.parts.end(self.last);
-        self.close.finish(&self.fold);
-        self.whole.finish(&self.fold);
+        self.whole.finish(&fold);
         let receipts = std::mem::take(&mut self.receipts);
-        (self.faults, self.more_faults) = receipts.join(&self.fold.faults.all);
+        (self.faults, self.more_faults) = receipts.join(&fold.faults.all);
+        self.fold = fold;
     }
 
-    fn invoked(&mut self, process: u64, event: &Event) {
-        let due = self.fold.open(process).and_then(|op| op.due);
+    fn invoked(&mut self, process: u64, event: &Event, fold: &Fold) {
+        let due = fold.open(process).and_then(|op| op.due);
         self.intended |= due.is_some();
         self.latencies.invoked(&event.f, due.unwrap_or(event.time));
         if F::of(&event.f) == Some(F::Acquire) {
@@ -172,7 +182,7 @@ impl Scan {
         }
     }
 
-    fn done(&mut self, op: &Op, kind: EventType, event: &Event) {
+    fn done(&mut self, op: &Op, kind: EventType, event: &Event, fold: &Fold) {
         let start = op.due.unwrap_or(op.invoke.time);
         match kind {
             EventType::Ok => self.latencies.ok(&event.f, start, event.time),
@@ -191,7 +201,7 @@ impl Scan {
                 self.locks.resize(at + 1, 0);
             }
             self.locks[at] += 1;
-            self.outages.granted(event.time, &self.fold.faults.all);
+            self.outages.granted(event.time, &fold.faults.all);
         }
         if let (EventType::Fail | EventType::Info, Some(error)) = (kind, &event.error) {
             let what = (event.f.to_string(), clip(error, 120));
@@ -201,9 +211,9 @@ impl Scan {
         }
     }
 
-    fn phase(&mut self, phase: Option<Phase>, event: &Event) {
+    fn phase(&mut self, phase: Option<Phase>, event: &Event, fold: &Fold) {
         match phase {
-            Some(Phase::Load) => self.parts.turn(event.time, &self.fold.faults.all),
+            Some(Phase::Load) => self.parts.turn(event.time, &fold.faults.all),
             Some(over) if over.is_over() => self.parts.end(event.time),
             _ => {}
         }
@@ -228,8 +238,8 @@ impl Scan {
         }
     }
 
-    fn note_hit(&mut self) {
-        let first = self.fold.faults.all.iter().find(|f| f.sure.is_some());
+    fn note_hit(&mut self, fold: &Fold) {
+        let first = fold.faults.all.iter().find(|f| f.sure.is_some());
         if let (None, Some(fault)) = (&self.hit, first) {
             let mut used = fault.workers.iter().filter_map(|w| self.using.get(w));
             self.hit = used.next().copied();

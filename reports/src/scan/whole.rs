@@ -72,15 +72,10 @@ pub struct Whole {
 }
 
 impl Whole {
-    pub fn new(mut around: Vec<i64>) -> Whole {
-        if around.is_empty() {
-            around.push(0);
-        }
-        around.sort_unstable();
-        Whole {
-            around,
-            ..Whole::default()
-        }
+    /// Where there is no room for all, details stay around these moments; without any, around the beginning.
+    pub fn keep_around(&mut self, mut moments: Vec<i64>) {
+        moments.sort_unstable();
+        self.around = moments;
     }
 
     /// What an event showed; `late` is what the store did with a write that came late.
@@ -165,7 +160,9 @@ impl Whole {
         let at = self.around.partition_point(|t| *t < time);
         let near = [at.checked_sub(1), Some(at)];
         let near = near.iter().flatten().filter_map(|i| self.around.get(*i));
-        near.map(|t| (t - time).abs()).min().unwrap_or(i64::MAX)
+        near.map(|t| (t - time).abs())
+            .min()
+            .unwrap_or(time.saturating_abs())
     }
 
     /// Keeps the nearer half, and nothing farther from then on.

@@ -18,6 +18,7 @@ use fencepost_checker::{
 };
 use fencepost_history::{History, ReadError, Reading, Shape, Value, Writer};
 use fencepost_nemesis::schedule::Span;
+use fencepost_reports::Pass;
 
 use super::{process::fail, show};
 use crate::out::raw;
@@ -104,7 +105,11 @@ pub fn main(args: &Args) -> ExitCode {
 }
 
 fn folder(dir: &Path, json: bool) -> ExitCode {
-    let verdict = match judge(dir) {
+    let judged = match json {
+        true => judge(dir).map(|verdict| (verdict, Pass::default())),
+        false => Pass::judge(dir),
+    };
+    let (verdict, pass) = match judged {
         Ok(v) => v,
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),
         Err(e) => return fail(exit::MALFORMED, e),
@@ -119,7 +124,7 @@ fn folder(dir: &Path, json: bool) -> ExitCode {
     } else {
         // It is told from the file.
         if written.is_ok() {
-            show::headline_of(dir);
+            show::headline_of(dir, pass);
         }
         show::verdict(&verdict)
     }
