@@ -3,9 +3,11 @@
 use std::io::Read;
 use std::sync::Arc;
 
+use super::format::{Events, Next};
 use super::shape::{Found, Shape};
 use super::source::{Source, Stop, damage};
 use crate::edn::{Edn, EdnBad};
+use crate::error::{TORN, Warnings};
 use crate::intern::Interner;
 use crate::raw::{INDEX, Members, RawEvent, RawProcess, TIME, member, text_of, type_of};
 use crate::{ReadError, Value};
@@ -32,11 +34,31 @@ pub(crate) struct EdnEvents {
     found: Found,
 }
 
-pub(crate) enum Next {
-    Event(RawEvent, u64),
-    End,
-    /// The text ends inside an event that began on this line.
-    Torn(u64),
+impl Events for EdnEvents {
+    fn next(&mut self, warnings: &mut Warnings) -> Next {
+        Ok(match self.next_map()? {
+            NextMap::Map(members, line) => {
+                let members = self.shape.renamed(members, &mut self.found);
+                let event = event(members, line).map_err(Stop::Read)?;
+                Some((event, line))
+            }
+            NextMap::End => match self.shape.absent(&self.found) {
+                Some(what) => return Err(Stop::Read(ReadError::malformed(1, what))),
+                None => None,
+            },
+            NextMap::Torn(line) => {
+                warnings.add(line, TORN);
+                None
+            }
+        })
+    }
+
+    fn damage(&mut self) -> Option<String> {
+        match self.broken.take() {
+            Some(Stop::Read(ReadError::Malformed { what, .. })) => Some(what),
+            _ => damage(&mut self.source),
+        }
+    }
 }
 
 impl EdnEvents {
@@ -54,22 +76,6 @@ impl EdnEvents {
             shape,
             found: Found::default(),
         }
-    }
-
-    /// The next event.
-    pub fn next(&mut self) -> Result<Next, Stop> {
-        Ok(match self.next_map()? {
-            NextMap::Map(members, line) => {
-                let members = self.shape.renamed(members, &mut self.found);
-                let event = event(members, line).map_err(Stop::Read)?;
-                Next::Event(event, line)
-            }
-            NextMap::End => match self.shape.absent(&self.found) {
-                Some(what) => return Err(Stop::Read(ReadError::malformed(1, what))),
-                None => Next::End,
-            },
-            NextMap::Torn(line) => Next::Torn(line),
-        })
     }
 
     /// The next map as it stands.
@@ -132,14 +138,6 @@ impl EdnEvents {
         if self.broken.is_some() {
             self.done = false;
             self.source = Box::new(std::io::empty());
-        }
-    }
-
-    /// What is wrong with the stream behind what was read.
-    pub fn damage(&mut self) -> Option<String> {
-        match self.broken.take() {
-            Some(Stop::Read(ReadError::Malformed { what, .. })) => Some(what),
-            _ => damage(&mut self.source),
         }
     }
 

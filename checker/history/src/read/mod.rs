@@ -1,7 +1,9 @@
 //! Readers: any supported file, as a stream or as a whole.
 
 mod edn;
+mod format;
 mod history;
+mod jsonl;
 mod lines;
 mod operations;
 mod order;
@@ -11,7 +13,8 @@ mod store;
 mod stream;
 mod text;
 
+pub use format::Reading;
 pub use history::{History, read_bytes, read_file, read_path};
 pub use order::Record;
 pub use shape::Shape;
-pub use stream::{Reader, Reading};
+pub use stream::Reader;

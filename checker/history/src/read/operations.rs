@@ -11,12 +11,21 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::edn::{EdnEvents, NextMap};
+use super::format::{Events, Format, Next};
 use super::shape::{Found, Shape};
 use super::source::Stop;
 use crate::error::{OVERLAPPING, TORN, Warnings};
 use crate::raw::{Members, RawEvent, RawProcess, text_of};
 use crate::strange::Strange;
 use crate::{EventType, Process, ReadError, Value};
+
+pub(super) const FORMAT: Format = Format {
+    begins: |head, shape| shape.operations() || begins(head),
+    open: |source, reading, warnings| {
+        let maps = EdnEvents::new(source, reading.longest, reading.shape.clone());
+        Ok(Box::new(Operations::read(maps, &reading.shape, warnings)?))
+    },
+};
 
 /// Reads all operations; their events come in the order of their times.
 pub(crate) struct Operations {
@@ -169,9 +178,11 @@ impl Operations {
             events: events(all, warnings).into_iter(),
         })
     }
+}
 
-    pub fn next(&mut self) -> Option<(RawEvent, u64)> {
-        self.events.next()
+impl Events for Operations {
+    fn next(&mut self, _: &mut Warnings) -> Next {
+        Ok(self.events.next())
     }
 }
 

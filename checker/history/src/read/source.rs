@@ -209,22 +209,22 @@ pub(super) fn damage(source: &mut Source) -> Option<String> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub(crate) enum Syntax {
     Jsonl,
     Edn,
     Text,
 }
 
 /// What an (uncompressed) text is, by its first bytes.
-pub(crate) fn format_of(head: &[u8]) -> Format {
+pub(crate) fn syntax_of(head: &[u8]) -> Syntax {
     let mut rest = head.trim_ascii_start();
     while rest.starts_with(b";") {
         let end = rest.iter().position(|b| *b == b'\n').unwrap_or(rest.len());
         rest = rest[end..].trim_ascii_start();
     }
     match rest.first() {
-        None => Format::Jsonl,
-        Some(b'[' | b'(' | b'#' | b'^') => Format::Edn,
+        None => Syntax::Jsonl,
+        Some(b'[' | b'(' | b'#' | b'^') => Syntax::Edn,
         Some(b'{') => {
             let inside = rest[1..].trim_ascii_start();
             let blank = &rest[1..rest.len() - inside.len()];
@@ -233,33 +233,33 @@ pub(crate) fn format_of(head: &[u8]) -> Format {
                 || lines().is_some_and(|l| l[0] == b'\r' && l.get(1).is_some_and(|b| *b != b'\n'));
             // Printed for people, an object takes several lines; of old Macs' lines none ends in a newline.
             match blank.contains(&b'\n') || returns() {
-                true => Format::Edn,
+                true => Syntax::Edn,
                 false => of_map(inside),
             }
         }
-        Some(_) => Format::Text,
+        Some(_) => Syntax::Text,
     }
 }
 
 /// `{:type` and `{"type" :ok` are EDN, `{"type":` and `{}` JSON.
-fn of_map(inside: &[u8]) -> Format {
+fn of_map(inside: &[u8]) -> Syntax {
     match inside.first() {
-        Some(b':') => Format::Edn,
+        Some(b':') => Syntax::Edn,
         Some(b'"') => {
             let Some(end) = inside[1..].iter().position(|b| *b == b'"') else {
-                return Format::Jsonl;
+                return Syntax::Jsonl;
             };
             let after = &inside[end + 2..];
             let next = after.trim_ascii_start();
             let colon = next.first() == Some(&b':');
             let keyword = next.get(1).is_some_and(u8::is_ascii_alphabetic);
             if next.is_empty() || (colon && (after.first() == Some(&b':') || !keyword)) {
-                Format::Jsonl
+                Syntax::Jsonl
             } else {
-                Format::Edn
+                Syntax::Edn
             }
         }
-        _ => Format::Jsonl,
+        _ => Syntax::Jsonl,
     }
 }
 
@@ -270,26 +270,26 @@ mod tests {
     #[test]
     fn formats_by_their_first_bytes() {
         for (text, want) in [
-            ("", Format::Jsonl),
-            ("{\"index\":1", Format::Jsonl),
-            ("{ \"index\" : 1", Format::Jsonl),
-            ("{\"ind", Format::Jsonl),
-            ("{\n  \"index\": 1", Format::Edn),
-            ("{\"index\":null", Format::Jsonl),
-            ("{:type :ok", Format::Edn),
-            ("{\"type\" :ok", Format::Edn),
-            ("{\"type\" \"ok\"", Format::Edn),
-            ("; said\n[{:type", Format::Edn),
-            ("(", Format::Edn),
-            ("#jepsen.history.Op{", Format::Edn),
-            ("^{:x 1} [", Format::Edn),
-            ("{\"index\":1}\r{", Format::Edn),
-            ("{\"index\":1}\r\n{", Format::Jsonl),
-            ("[{\"index\":1", Format::Edn),
-            ("INFO  jepsen.util", Format::Text),
-            ("0\t:invoke", Format::Text),
+            ("", Syntax::Jsonl),
+            ("{\"index\":1", Syntax::Jsonl),
+            ("{ \"index\" : 1", Syntax::Jsonl),
+            ("{\"ind", Syntax::Jsonl),
+            ("{\n  \"index\": 1", Syntax::Edn),
+            ("{\"index\":null", Syntax::Jsonl),
+            ("{:type :ok", Syntax::Edn),
+            ("{\"type\" :ok", Syntax::Edn),
+            ("{\"type\" \"ok\"", Syntax::Edn),
+            ("; said\n[{:type", Syntax::Edn),
+            ("(", Syntax::Edn),
+            ("#jepsen.history.Op{", Syntax::Edn),
+            ("^{:x 1} [", Syntax::Edn),
+            ("{\"index\":1}\r{", Syntax::Edn),
+            ("{\"index\":1}\r\n{", Syntax::Jsonl),
+            ("[{\"index\":1", Syntax::Edn),
+            ("INFO  jepsen.util", Syntax::Text),
+            ("0\t:invoke", Syntax::Text),
         ] {
-            assert_eq!(format_of(text.as_bytes()), want, "{text}");
+            assert_eq!(syntax_of(text.as_bytes()), want, "{text}");
         }
     }
 }

@@ -17,9 +17,11 @@
 
 use hashbrown::HashMap;
 
-use super::edn::{self, Next};
+use super::edn;
+use super::format::{Events, Next};
 use super::shape::{Found, Shape};
 use super::source::{STORE, Stop};
+use crate::error::Warnings;
 use crate::fressian::{Bad, Bytes, Fressian, List, Parsed, Seekable};
 use crate::raw::Members;
 use crate::{ReadError, Value};
@@ -71,6 +73,30 @@ const MAP: u64 = 3;
 const STREAM: u64 = 4;
 const VECTOR: u64 = 5;
 
+impl Events for StoreEvents {
+    fn next(&mut self, _: &mut Warnings) -> Next {
+        match self.step() {
+            Ok(Some((members, at))) => {
+                self.read += 1;
+                let members = self.shape.renamed(members, &mut Found::default());
+                match edn::event(members, self.read) {
+                    Ok(event) => Ok(Some((event, self.read))),
+                    Err(ReadError::Malformed { line, what }) => {
+                        let what = format!("byte {at}: {what}");
+                        Err(Stop::Read(ReadError::malformed(line, what)))
+                    }
+                    Err(e) => Err(Stop::Read(e)),
+                }
+            }
+            Ok(None) => Ok(None),
+            Err(bad) => {
+                self.read += 1;
+                Err(self.stop(bad))
+            }
+        }
+    }
+}
+
 impl StoreEvents {
     pub fn open(file: Box<dyn Seekable>, longest: usize, shape: Shape) -> Result<Self, Stop> {
         let mut bytes = Bytes::new(file);
@@ -88,29 +114,6 @@ impl StoreEvents {
         match store.begin(longest) {
             Ok(()) => Ok(store),
             Err(bad) => Err(store.stop(bad)),
-        }
-    }
-
-    /// The next event.
-    pub fn next(&mut self) -> Result<Next, Stop> {
-        match self.step() {
-            Ok(Some((members, at))) => {
-                self.read += 1;
-                let members = self.shape.renamed(members, &mut Found::default());
-                match edn::event(members, self.read) {
-                    Ok(event) => Ok(Next::Event(event, self.read)),
-                    Err(ReadError::Malformed { line, what }) => {
-                        let what = format!("byte {at}: {what}");
-                        Err(Stop::Read(ReadError::malformed(line, what)))
-                    }
-                    Err(e) => Err(Stop::Read(e)),
-                }
-            }
-            Ok(None) => Ok(Next::End),
-            Err(bad) => {
-                self.read += 1;
-                Err(self.stop(bad))
-            }
         }
     }
 

@@ -5,44 +5,21 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::edn::{EdnEvents, Next};
-use super::lines::Lines;
-use super::operations::{self, Operations};
+use super::edn::EdnEvents;
+use super::format::{Begun, Events, Format, Reading};
 use super::order::{Orderer, Record};
-use super::shape::Shape;
-use super::source::{self, Format, Opened, Stop};
+use super::source::{self, Opened, Stop};
 use super::store::StoreEvents;
-use super::text::{Seen, TextParser};
-use crate::error::{NO_EVENTS, ReadError, TORN, UNENDED, UNINDEXED, Warning, Warnings};
-use crate::json::EventParser;
-use crate::raw::RawEvent;
+use crate::error::{ReadError, UNINDEXED, Warning, Warnings};
 
 const HEAD: usize = 4096;
 
-enum Events {
-    Jsonl(Lines, EventParser),
-    Text(Lines, TextParser),
-    Edn(EdnEvents),
-    Operations(Operations),
-    Store(Box<StoreEvents>),
-}
-
-/// How a file is read.
-#[derive(Clone, Debug)]
-pub struct Reading {
-    /// Bytes that one event may have.
-    pub longest: usize,
-    pub shape: Shape,
-}
-
-impl Default for Reading {
-    fn default() -> Self {
-        Reading {
-            longest: 64 << 20,
-            shape: Shape::default(),
-        }
-    }
-}
+/// The first that knows a text reads it. What none knows is read as maps, of EDN or JSON.
+const FORMATS: &[Format] = &[
+    super::operations::FORMAT,
+    super::jsonl::FORMAT,
+    super::text::FORMAT,
+];
 
 /// Streams the events of a history of any supported format, gzip and zstd included.
 ///
@@ -50,9 +27,7 @@ impl Default for Reading {
 /// stream ends in [`ReadError::OutOfOrder`]; [`super::read_path`] sorts.
 pub struct Reader {
     path: String,
-    events: Events,
-    /// Events so far.
-    seen: u64,
+    events: Box<dyn Events>,
     order: Orderer,
     warnings: Warnings,
     previous: Option<u64>,
@@ -99,7 +74,6 @@ impl Reader {
         Ok(Reader {
             path,
             events,
-            seen: 0,
             order: Orderer::default(),
             warnings,
             previous: None,
@@ -145,30 +119,8 @@ impl Reader {
     }
 
     fn step(&mut self) -> Result<Option<Record>, ReadError> {
-        let raw = match &mut self.events {
-            Events::Jsonl(lines, json) => jsonl(lines, json, &mut self.warnings),
-            Events::Text(lines, text) => text_log(lines, text, &mut self.warnings, self.seen == 0),
-            Events::Edn(edn) => match edn.next() {
-                Ok(Next::Event(raw, line)) => Ok(Some((raw, line))),
-                Ok(Next::End) => Ok(None),
-                Ok(Next::Torn(line)) => {
-                    self.warnings.add(line, TORN);
-                    Ok(None)
-                }
-                Err(stop) => Err(stop),
-            },
-            Events::Operations(all) => Ok(all.next()),
-            Events::Store(store) => match store.next() {
-                Ok(Next::Event(raw, line)) => Ok(Some((raw, line))),
-                Ok(Next::End | Next::Torn(_)) => Ok(None),
-                Err(stop) => Err(stop),
-            },
-        };
-        match raw {
-            Ok(Some((raw, line))) => {
-                self.seen += 1;
-                self.order.place(raw, line, &mut self.warnings).map(Some)
-            }
+        match self.events.next(&mut self.warnings) {
+            Ok(Some((raw, line))) => self.order.place(raw, line, &mut self.warnings).map(Some),
             Ok(None) => Ok(None),
             Err(stop) => Err(stop.at(&self.path)),
         }
@@ -188,11 +140,7 @@ impl Reader {
 
     /// What is wrong with the stream behind what was read, if it is damaged.
     pub fn damage(&mut self) -> Option<String> {
-        match &mut self.events {
-            Events::Jsonl(lines, _) | Events::Text(lines, _) => lines.damage(),
-            Events::Edn(edn) => edn.damage(),
-            Events::Operations(_) | Events::Store(_) => None,
-        }
+        self.events.damage()
     }
 
     fn in_order(&mut self, r: &Record) -> Result<(), ReadError> {
@@ -237,7 +185,7 @@ impl Iterator for Reader {
     }
 }
 
-fn events(opened: Opened, reading: &Reading, warnings: &mut Warnings) -> Result<Events, Stop> {
+fn events(opened: Opened, reading: &Reading, warnings: &mut Warnings) -> Begun {
     let (longest, shape) = (reading.longest, &reading.shape);
     let source = match opened {
         Opened::Text(source) => source,
@@ -250,84 +198,14 @@ fn events(opened: Opened, reading: &Reading, warnings: &mut Warnings) -> Result<
             if store.unindexed {
                 warnings.add(1, UNINDEXED);
             }
-            return Ok(Events::Store(Box::new(store)));
+            return Ok(Box::new(store));
         }
     };
     let (head, source) = source::peek(source, HEAD)
         .and_then(|(head, s)| source::without_mark(head, s))
         .map_err(|e| Stop::of(e, 1))?;
-    let maps = |s| EdnEvents::new(s, longest, shape.clone());
-    if shape.operations() || operations::begins(&head) {
-        let all = Operations::read(maps(source), shape, warnings)?;
-        return Ok(Events::Operations(all));
-    }
-    Ok(match source::format_of(&head) {
-        Format::Text if !shape.is_plain() => {
-            let what = "--fields is for maps, and this is a text log with columns";
-            return Err(Stop::Read(ReadError::malformed(1, what)));
-        }
-        Format::Text => Events::Text(Lines::new(source, longest), TextParser::default()),
-        Format::Jsonl if shape.is_plain() => {
-            Events::Jsonl(Lines::new(source, longest), EventParser::default())
-        }
-        _ => Events::Edn(maps(source)),
-    })
-}
-
-type Raw = Result<Option<(RawEvent, u64)>, Stop>;
-
-fn jsonl(lines: &mut Lines, json: &mut EventParser, warnings: &mut Warnings) -> Raw {
-    loop {
-        let at = lines.number + 1;
-        let (raw, terminated) = match lines.next().map_err(|e| Stop::of(e, at))? {
-            None => return Ok(None),
-            Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
-            Some(l) => (json.parse(l.bytes), l.terminated),
-        };
-        let line = lines.number;
-        match raw {
-            Ok(raw) => return Ok(Some((raw, line))),
-            Err(_) if !terminated => {
-                warnings.add(line, TORN);
-                return Ok(None);
-            }
-            Err(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
-        }
-    }
-}
-
-fn text_log(lines: &mut Lines, text: &mut TextParser, warnings: &mut Warnings, first: bool) -> Raw {
-    let mut skipped = false;
-    loop {
-        let at = lines.number + 1;
-        let (seen, terminated) = match lines.next().map_err(|e| Stop::of(e, at))? {
-            Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
-            Some(l) => (text.parse(l.bytes), l.terminated),
-            None if first && skipped => {
-                let what = "no event here; expected JSON lines, EDN or a Jepsen log";
-                return Err(Stop::Read(ReadError::malformed(1, what)));
-            }
-            None => return Ok(None),
-        };
-        let line = lines.number;
-        match seen {
-            Seen::Event(raw) => {
-                if !terminated {
-                    // Its value may go on: 4 of 42.
-                    warnings.add(line, UNENDED);
-                }
-                return Ok(Some((raw, line)));
-            }
-            // The columns may be what was cut.
-            Seen::Bad(_) if !terminated && !first => {
-                warnings.add(line, TORN);
-                return Ok(None);
-            }
-            Seen::Bad(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
-            Seen::Other => {
-                skipped = true;
-                warnings.add(line, NO_EVENTS);
-            }
-        }
+    match FORMATS.iter().find(|f| (f.begins)(&head, shape)) {
+        Some(format) => (format.open)(source, reading, warnings),
+        None => Ok(Box::new(EdnEvents::new(source, longest, shape.clone()))),
     }
 }

@@ -8,13 +8,79 @@
 
 use std::sync::Arc;
 
+use super::format::{Events, Format, Next};
+use super::lines::Lines;
+use super::source::{Stop, Syntax, syntax_of};
 use crate::edn::{forms, parse_form};
+use crate::error::{NO_EVENTS, ReadError, TORN, UNENDED, Warnings};
 use crate::intern::Interner;
 use crate::raw::{RawEvent, RawProcess, bare, text_of, type_of};
 use crate::{EventType, Process, Value};
 
+pub(super) const FORMAT: Format = Format {
+    begins: |head, _| syntax_of(head) == Syntax::Text,
+    open: |source, reading, _| {
+        if !reading.shape.is_plain() {
+            let what = "--fields is for maps, and this is a text log with columns";
+            return Err(Stop::Read(ReadError::malformed(1, what)));
+        }
+        Ok(Box::new(TextLog {
+            lines: Lines::new(source, reading.longest),
+            parser: TextParser::default(),
+        }))
+    },
+};
+
+struct TextLog {
+    lines: Lines,
+    parser: TextParser,
+}
+
+impl Events for TextLog {
+    fn next(&mut self, warnings: &mut Warnings) -> Next {
+        let first = self.lines.number == 0;
+        let mut skipped = false;
+        loop {
+            let at = self.lines.number + 1;
+            let (seen, terminated) = match self.lines.next().map_err(|e| Stop::of(e, at))? {
+                Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
+                Some(l) => (self.parser.parse(l.bytes), l.terminated),
+                None if first && skipped => {
+                    let what = "no event here; expected JSON lines, EDN or a Jepsen log";
+                    return Err(Stop::Read(ReadError::malformed(1, what)));
+                }
+                None => return Ok(None),
+            };
+            let line = self.lines.number;
+            match seen {
+                Seen::Event(raw) => {
+                    if !terminated {
+                        // Its value may go on: 4 of 42.
+                        warnings.add(line, UNENDED);
+                    }
+                    return Ok(Some((raw, line)));
+                }
+                // The columns may be what was cut.
+                Seen::Bad(_) if !terminated && !first => {
+                    warnings.add(line, TORN);
+                    return Ok(None);
+                }
+                Seen::Bad(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
+                Seen::Other => {
+                    skipped = true;
+                    warnings.add(line, NO_EVENTS);
+                }
+            }
+        }
+    }
+
+    fn damage(&mut self) -> Option<String> {
+        self.lines.damage()
+    }
+}
+
 #[derive(Default)]
-pub(crate) struct TextParser {
+struct TextParser {
     interner: Interner,
 }
 
@@ -25,7 +91,7 @@ enum Bare {
 }
 
 /// What a line of a log is.
-pub(crate) enum Seen {
+enum Seen {
     Event(RawEvent),
     /// Begins as an event does, and is none.
     Bad(&'static str),

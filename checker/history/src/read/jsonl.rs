@@ -1,0 +1,49 @@
+//! Our own format: one JSON object a line.
+
+use super::format::{Events, Format, Next};
+use super::lines::Lines;
+use super::source::{Stop, Syntax, syntax_of};
+use crate::error::{ReadError, TORN, Warnings};
+use crate::json::EventParser;
+
+pub(super) const FORMAT: Format = Format {
+    // This parser knows members by their own names only.
+    begins: |head, shape| shape.is_plain() && syntax_of(head) == Syntax::Jsonl,
+    open: |source, reading, _| {
+        Ok(Box::new(Jsonl {
+            lines: Lines::new(source, reading.longest),
+            parser: EventParser::default(),
+        }))
+    },
+};
+
+struct Jsonl {
+    lines: Lines,
+    parser: EventParser,
+}
+
+impl Events for Jsonl {
+    fn next(&mut self, warnings: &mut Warnings) -> Next {
+        loop {
+            let at = self.lines.number + 1;
+            let (raw, terminated) = match self.lines.next().map_err(|e| Stop::of(e, at))? {
+                None => return Ok(None),
+                Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
+                Some(l) => (self.parser.parse(l.bytes), l.terminated),
+            };
+            let line = self.lines.number;
+            match raw {
+                Ok(raw) => return Ok(Some((raw, line))),
+                Err(_) if !terminated => {
+                    warnings.add(line, TORN);
+                    return Ok(None);
+                }
+                Err(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
+            }
+        }
+    }
+
+    fn damage(&mut self) -> Option<String> {
+        self.lines.damage()
+    }
+}
