@@ -5,9 +5,9 @@ mod common;
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
 use common::*;
+use parking_lot::Mutex;
 
 /// A holder is stopped between its deadline check and its write: that takes points, claims, renewals and the store. So few
 /// clients that a virtual machine that has just started carries them.
@@ -42,7 +42,7 @@ linearizable = "any"
 
 fn shows_the_pause(dir: &Path, worker: &str) {
     static TURN: Mutex<()> = Mutex::new(()); // leases of runs side by side starve on a small machine
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = TURN.lock();
     std::fs::write(dir.join("pause.toml"), PAUSE).unwrap();
     let out = command(dir, "run pause.toml --seed 3 --out run --worker")
         .arg(worker)

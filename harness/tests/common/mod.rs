@@ -7,10 +7,10 @@ pub mod measure;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use fencepost_testkit::needs::left_out;
 pub use fencepost_testkit::needs::on_docker;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_fencepost");
@@ -26,7 +26,7 @@ pub fn command(dir: &Path, line: &str) -> Command {
 /// Runs `fencepost LINE` in `dir`; one at a time, since leases of runs side by side starve on a small machine.
 pub fn fencepost(dir: &Path, line: &str) -> Output {
     static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = TURN.lock();
     let output = command(dir, line).output().unwrap();
     if line.starts_with("run") || line.starts_with("matrix") {
         measure_all(dir);
@@ -39,7 +39,7 @@ fn measure_all(dir: &Path) {
     static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let whole = dir.join("verdict.json").exists() && dir.join("run.json").exists();
     if whole {
-        let mut seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = SEEN.lock();
         if seen.insert(dir.canonicalize().unwrap()) {
             measure::agrees(dir).unwrap();
         }

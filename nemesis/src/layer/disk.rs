@@ -5,10 +5,10 @@ use std::fs::{self, File, FileTimes, Permissions};
 use std::io;
 use std::os::unix::fs::{DirEntryExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fuser::{FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, Request, TimeOrNow};
+use parking_lot::Mutex;
 
 use super::control::PROBE;
 use super::handles::{Entry, Handle, Handles};
@@ -75,7 +75,7 @@ impl Disk {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
         };
         let said = serde_json::to_vec(&self.obey(command)?)?;
-        *answer.lock().unwrap_or_else(PoisonError::into_inner) = said;
+        *answer.lock() = said;
         Ok(())
     }
 
@@ -85,7 +85,7 @@ impl Disk {
         let Handle::Control(answer) = &*open else {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
         };
-        let answer = answer.lock().unwrap_or_else(PoisonError::into_inner);
+        let answer = answer.lock();
         let from = answer.iter().skip(offset as usize);
         Ok(from.take(size as usize).copied().collect())
     }
@@ -104,14 +104,14 @@ impl Disk {
             Command::Cut { file } => {
                 let lost = self.unkept.lose(file)?;
                 if file.is_none() {
-                    let mut all = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut all = self.lost.lock();
                     all.files += lost.files;
                     all.bytes += lost.bytes;
                 }
                 Met::default()
             }
         };
-        let lost = *self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let lost = *self.lost.lock();
         Ok(Answer { met, lost })
     }
 

@@ -6,7 +6,6 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use fuser::{
@@ -15,6 +14,7 @@ use fuser::{
     ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use nix::sys::stat::{Mode, SFlag, mknod};
+use parking_lot::Mutex;
 
 use super::control::CONTROL;
 use super::disk::{BORN, CONTROL_INO, Change, Disk, TTL, control};
@@ -361,7 +361,7 @@ impl Filesystem for Disk {
         let Handle::Directory { entries, .. } = &*open else {
             return reply.error(Errno::ENOTDIR);
         };
-        let mut entries = entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = entries.lock();
         if offset == 0 {
             match self.list(ino) {
                 Ok(all) => *entries = all,

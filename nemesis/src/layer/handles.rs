@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use fuser::{FileHandle, FileType, INodeNo};
+use parking_lot::Mutex;
 
 pub struct Entry {
     pub ino: INodeNo,
@@ -50,20 +51,16 @@ pub struct Handles {
 impl Handles {
     pub fn add(&self, handle: Handle) -> FileHandle {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        self.lock().insert(number, Arc::new(handle));
+        self.all.lock().insert(number, Arc::new(handle));
         FileHandle(number)
     }
 
     pub fn get(&self, handle: FileHandle) -> io::Result<Arc<Handle>> {
-        let found = self.lock().get(&handle.0).cloned();
+        let found = self.all.lock().get(&handle.0).cloned();
         found.ok_or_else(|| io::Error::from_raw_os_error(libc::EBADF))
     }
 
     pub fn remove(&self, handle: FileHandle) {
-        self.lock().remove(&handle.0);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Handle>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock().remove(&handle.0);
     }
 }

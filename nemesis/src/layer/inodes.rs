@@ -8,10 +8,11 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fuser::{FileAttr, FileType, INodeNo};
+use parking_lot::Mutex;
 
 /// A file by a descriptor that can do nothing but name it.
 #[derive(Clone, Debug)]
@@ -70,7 +71,7 @@ impl Inodes {
         if ino == INodeNo::ROOT {
             return Ok(self.root.clone());
         }
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let known = known.get(&ino.0).map(|k| k.place.clone());
         known.ok_or_else(|| io::Error::from_raw_os_error(libc::ESTALE))
     }
@@ -79,7 +80,7 @@ impl Inodes {
     pub fn enter(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let place = Place::of(&self.place(parent)?.below(name))?;
         let attr = self.attr(&place.metadata()?);
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let known = known
             .entry(attr.ino.0)
             .or_insert(Known { place, lookups: 0 });
@@ -88,7 +89,7 @@ impl Inodes {
     }
 
     pub fn forget(&self, ino: INodeNo, lookups: u64) {
-        let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.known.lock();
         if let Some(known) = all.get_mut(&ino.0) {
             known.lookups = known.lookups.saturating_sub(lookups);
             if known.lookups == 0 {

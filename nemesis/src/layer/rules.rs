@@ -1,9 +1,9 @@
 //! The rules that are in force on one disk, and what they mean for an operation.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
@@ -62,18 +62,22 @@ pub struct Rules(Mutex<BTreeMap<String, Live>>);
 
 impl Rules {
     pub fn put(&self, id: String, rule: Rule) -> Met {
-        self.all().insert(id, Live::new(rule));
+        self.0.lock().insert(id, Live::new(rule));
         Met::default()
     }
 
     /// What a rule has met so far; nothing where there is none of that id.
     pub fn met(&self, id: &str) -> Met {
-        self.all().get(id).map_or(Met::default(), |live| live.met)
+        self.0
+            .lock()
+            .get(id)
+            .map_or(Met::default(), |live| live.met)
     }
 
     /// Ends a rule, and says what it met.
     pub fn take(&self, id: &str) -> Met {
-        self.all()
+        self.0
+            .lock()
             .remove(id)
             .map_or(Met::default(), |live| live.met)
     }
@@ -81,21 +85,17 @@ impl Rules {
     /// Whether anything that is written now may be lost.
     pub fn forget(&self) -> bool {
         let forgets = |live: &Live| matches!(live.rule.effect, Effect::Forget { .. });
-        self.all().values().any(forgets)
+        self.0.lock().values().any(forgets)
     }
 
     pub fn meet(&self, op: Op, probe: bool) -> Fate {
         let mut fate = Fate::default();
-        for live in self.all().values_mut() {
+        for live in self.0.lock().values_mut() {
             if live.rule.on.contains(&op) {
                 live.bend(op, probe, &mut fate);
             }
         }
         fate
-    }
-
-    fn all(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Live>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap, btree_map, hash_map};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::rule::Lost;
 
@@ -75,7 +76,7 @@ impl Unkept {
     /// # Errors
     /// When the file cannot be read.
     pub fn before(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let kept = match all.entry(file.metadata()?.ino()) {
             hash_map::Entry::Occupied(known) => known.into_mut(),
             hash_map::Entry::Vacant(new) => new.insert(Kept::of(file)?),
@@ -88,13 +89,13 @@ impl Unkept {
     /// # Errors
     /// When the file is no file.
     pub fn synced(&self, file: &File) -> io::Result<()> {
-        self.lock().remove(&file.metadata()?.ino());
+        self.0.lock().remove(&file.metadata()?.ino());
         Ok(())
     }
 
     /// Everything is safe as it is now.
     pub fn keep(&self) {
-        self.lock().clear();
+        self.0.lock().clear();
     }
 
     /// The power is gone: files are as they were last safe; of one of them only, if it is named.
@@ -102,7 +103,7 @@ impl Unkept {
     /// # Errors
     /// When a file cannot be put back.
     pub fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let gone: Vec<Kept> = match only {
             Some(ino) => all.remove(&ino).into_iter().collect(),
             None => all.drain().map(|(_, kept)| kept).collect(),
@@ -114,10 +115,6 @@ impl Unkept {
             lost.bytes += bytes;
         }
         Ok(lost)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Kept>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

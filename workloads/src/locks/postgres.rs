@@ -7,10 +7,11 @@
 //! are not rolled back, so it never repeats.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio_postgres::types::Type;
 
 use super::client::{
@@ -76,14 +77,10 @@ pub(super) fn number(key: &str) -> i64 {
     hash.cast_signed()
 }
 
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Postgres {
     async fn connection(&self) -> Result<PgConn, CallError> {
         loop {
-            let idle = lock(&self.idle).pop();
+            let idle = self.idle.lock().pop();
             match idle {
                 Some(conn) if conn.is_open() => return Ok(conn),
                 Some(_) => {}
@@ -137,11 +134,11 @@ impl Postgres {
     /// Keeps a connection that holds a lock, and reports the loss when it ends.
     fn hold(&self, owner: &Arc<str>, conn: PgConn) {
         let closed = conn.closed.clone();
-        lock(&self.held).insert(owner.clone(), conn);
+        self.held.lock().insert(owner.clone(), conn);
         let (held, signals, owner) = (self.held.clone(), self.signals.clone(), owner.clone());
         tokio::spawn(async move {
             closed.cancelled().await;
-            if lock(&held).remove(&owner).is_some() {
+            if held.lock().remove(&owner).is_some() {
                 signals.lost(&owner, "connection lost");
             }
         });
@@ -178,7 +175,7 @@ impl LockClient for Postgres {
             Err(e) => {
                 let undone = !self.in_transaction() || conn.run("ROLLBACK").await.is_ok();
                 if undone && matches!(e, CallError::Definite(_)) {
-                    lock(&self.idle).push(conn);
+                    self.idle.lock().push(conn);
                 }
                 Err(e)
             }
@@ -194,7 +191,7 @@ impl LockClient for Postgres {
             return Ok(true);
         }
         // Without its connection nothing is held any more.
-        let Some(conn) = lock(&self.held).remove(&grant.owner) else {
+        let Some(conn) = self.held.lock().remove(&grant.owner) else {
             return Ok(false);
         };
         let held = match self.variant {
@@ -212,14 +209,14 @@ impl LockClient for Postgres {
             }
         };
         if held.is_ok() {
-            lock(&self.idle).push(conn);
+            self.idle.lock().push(conn);
         }
         held
     }
 
     async fn close(&self) {
-        lock(&self.idle).clear();
-        lock(&self.held).clear();
+        self.idle.lock().clear();
+        self.held.lock().clear();
     }
 }
 

@@ -5,10 +5,11 @@
 //! asynchronous and an acknowledged grant can be lost) makes a grant and a
 //! renewal wait, by WAIT, until so many replicas have it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use redis::Value;
 
 use super::client::{
@@ -59,14 +60,11 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
 
 impl Failover {
     fn known(&self) -> Option<Arc<RedisLink>> {
-        self.primary
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.primary.lock().clone()
     }
 
     fn set(&self, link: Option<Arc<RedisLink>>) {
-        *self.primary.lock().unwrap_or_else(PoisonError::into_inner) = link;
+        *self.primary.lock() = link;
     }
 
     /// The primary as known, or as the first sentinel that answers tells.

@@ -8,7 +8,7 @@ use super::client::{CallError, ConfError, Grant, LockContext};
 
 /// Seeded retry delays of one client.
 pub struct Retry {
-    rng: std::sync::Mutex<StdRng>,
+    rng: parking_lot::Mutex<StdRng>,
     mean: Duration,
 }
 
@@ -23,7 +23,7 @@ impl Retry {
         let own = (u64::from(cx.worker) << 32) | u64::from(cx.client);
         let rng = StdRng::seed_from_u64(cx.seed ^ own.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         Ok(Retry {
-            rng: std::sync::Mutex::new(rng),
+            rng: parking_lot::Mutex::new(rng),
             mean,
         })
     }
@@ -61,10 +61,7 @@ impl Retry {
 
     fn delay(&self) -> Duration {
         let factor = {
-            let mut rng = self
-                .rng
-                .lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut rng = self.rng.lock();
             rng.random_range(0.5..1.5)
         };
         self.mean.mul_f64(factor)

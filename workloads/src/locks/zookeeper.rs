@@ -8,7 +8,7 @@
 //! tell nobody; what counts here as a renewal is `sync` and a look at the own
 //! node, which the leader has answered.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -35,7 +35,7 @@ const TRY: Duration = Duration::from_millis(100);
 struct Session {
     client: Client,
     asked: Duration,
-    owners: std::sync::Mutex<Vec<Arc<str>>>,
+    owners: parking_lot::Mutex<Vec<Arc<str>>>,
 }
 
 struct ZooKeeper {
@@ -168,7 +168,7 @@ impl ZooKeeper {
         let session = Arc::new(Session {
             client,
             asked,
-            owners: std::sync::Mutex::default(),
+            owners: parking_lot::Mutex::default(),
         });
         tokio::spawn(watch(
             Arc::downgrade(&session),
@@ -311,13 +311,9 @@ impl ZooKeeper {
 }
 
 impl Session {
-    fn owners(&self) -> std::sync::MutexGuard<'_, Vec<Arc<str>>> {
-        self.owners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reports all that was held under it as lost.
     fn end(&self, signals: &Signals, reason: &str) {
-        let owners = std::mem::take(&mut *self.owners());
+        let owners = std::mem::take(&mut *self.owners.lock());
         for owner in owners {
             signals.lost(&owner, reason);
         }

@@ -9,9 +9,10 @@
 //! names, for locks of etcd).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tonic::transport::Channel;
 
@@ -98,12 +99,7 @@ fn found(answer: &pb::TxnResponse) -> Option<&[u8]> {
 impl Inner {
     /// Makes sure that the key has a highest fence to compare with.
     async fn prepare(&self, key: &Arc<str>) -> Result<(), CallError> {
-        let known = |ready: &Mutex<Vec<Arc<str>>>| {
-            ready
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .contains(key)
-        };
+        let known = |ready: &Mutex<Vec<Arc<str>>>| ready.lock().contains(key);
         if known(&self.ready) {
             return Ok(());
         }
@@ -118,10 +114,7 @@ impl Inner {
             .txn(txn)
             .await
             .map_err(|e| CallError::definite(e.to_string()))?;
-        self.ready
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(key.clone());
+        self.ready.lock().push(key.clone());
         Ok(())
     }
 

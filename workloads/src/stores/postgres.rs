@@ -3,10 +3,11 @@
 //! (default false: accept a write iff the register still holds `prev`, whatever
 //! the fence), and those of the connection.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tokio_postgres::types::Type;
 
@@ -121,11 +122,7 @@ impl Inner {
     }
 
     async fn connection(&self) -> Result<PgConn, CallError> {
-        let idle = self
-            .idle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let idle = self.idle.lock().take();
         match idle.filter(PgConn::is_open) {
             Some(conn) => Ok(conn),
             None => self.addr.connect(SETUP).await,
@@ -133,7 +130,7 @@ impl Inner {
     }
 
     fn keep(&self, conn: PgConn) {
-        *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(conn);
+        *self.idle.lock() = Some(conn);
     }
 
     async fn run(&self, conn: PgConn, c: &Call) -> Result<Option<String>, CallError> {

@@ -4,9 +4,9 @@
 //! protoc to build. The messages are the few of `proto/`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
@@ -64,16 +64,12 @@ impl EtcdLink {
         })
     }
 
-    fn slot(&self) -> std::sync::MutexGuard<'_, Option<Channel>> {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The open channel, or a new one to the next server that can be reached.
     ///
     /// # Errors
     /// Definite: nothing was sent.
     pub async fn channel(&self) -> Result<Channel, CallError> {
-        if let Some(channel) = self.slot().clone() {
+        if let Some(channel) = self.channel.lock().clone() {
             return Ok(channel);
         }
         let mut why = String::new();
@@ -81,7 +77,7 @@ impl EtcdLink {
             let at = self.at.load(Ordering::Relaxed) % self.endpoints.len();
             match timeout(self.timeout, self.endpoints[at].connect()).await {
                 Ok(Ok(channel)) => {
-                    *self.slot() = Some(channel.clone());
+                    *self.channel.lock() = Some(channel.clone());
                     return Ok(channel);
                 }
                 Ok(Err(e)) => why = source_of(&e),
@@ -109,7 +105,7 @@ impl EtcdLink {
         };
         let gone = matches!(&result, Err(e) if *e == not_there());
         if gone || matches!(result, Err(CallError::Unknown(_))) {
-            *self.slot() = None;
+            *self.channel.lock() = None;
             self.at.fetch_add(1, Ordering::Relaxed);
         }
         result

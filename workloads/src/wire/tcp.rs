@@ -2,9 +2,9 @@
 //! exchange whose answer did not come: a late answer must not be taken for the
 //! next one's.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -49,7 +49,7 @@ impl<C: FromSocket> Slot<C> {
     /// # Errors
     /// Definite: without a connection nothing was sent.
     pub async fn take(&self) -> Result<C, CallError> {
-        while let Some(conn) = self.idle().pop() {
+        while let Some(conn) = self.idle.lock().pop() {
             if conn.is_open() {
                 return Ok(conn);
             }
@@ -59,14 +59,10 @@ impl<C: FromSocket> Slot<C> {
 
     /// Gives back a connection on which nothing is outstanding.
     pub fn put(&self, conn: C) {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         if idle.len() < KEPT {
             idle.push(conn);
         }
-    }
-
-    fn idle(&self) -> std::sync::MutexGuard<'_, Vec<C>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

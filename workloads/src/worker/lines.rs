@@ -3,8 +3,9 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
@@ -118,7 +119,7 @@ impl Out {
     }
 
     fn push(&self, write: impl FnOnce(&mut Vec<u8>)) {
-        write(&mut self.0.buf.lock().unwrap_or_else(PoisonError::into_inner));
+        write(&mut self.0.buf.lock());
         self.0.filled.notify_one();
     }
 
@@ -126,13 +127,7 @@ impl Out {
     pub async fn flush(&self) {
         loop {
             let emptied = self.0.emptied.notified();
-            if self
-                .0
-                .buf
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .is_empty()
-            {
+            if self.0.buf.lock().is_empty() {
                 return;
             }
             emptied.await;
@@ -146,7 +141,7 @@ async fn pump(shared: Arc<Shared>, mut sink: impl AsyncWrite + Unpin) {
         shared.filled.notified().await;
         loop {
             batch.clear();
-            batch.extend_from_slice(&shared.buf.lock().unwrap_or_else(PoisonError::into_inner));
+            batch.extend_from_slice(&shared.buf.lock());
             if batch.is_empty() {
                 break;
             }
@@ -154,11 +149,7 @@ async fn pump(shared: Arc<Shared>, mut sink: impl AsyncWrite + Unpin) {
                 std::process::exit(0);
             }
             // Removed only now, so that an empty buffer means that all is written.
-            shared
-                .buf
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .drain(..batch.len());
+            shared.buf.lock().drain(..batch.len());
             shared.emptied.notify_waiters();
         }
     }

@@ -1,8 +1,8 @@
 //! Operations that stopped at a point and wait for `go`.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ impl Points {
     /// Resolves once `go` came for this id, even if it came already.
     pub fn wait(&self, id: u64) -> impl Future<Output = ()> + use<> {
         let (tx, rx) = oneshot::channel();
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state.early.remove(&id) {
             // The receiver is at hand: sending cannot fail.
             let _ = tx.send(());
@@ -34,7 +34,7 @@ impl Points {
 
     /// Lets the operation of this id go on.
     pub fn go(&self, id: u64) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         match state.waiting.remove(&id) {
             // An operation that was dropped meanwhile needs no go.
             Some(tx) => drop(tx.send(())),

@@ -1,9 +1,11 @@
 //! What the tasks of a worker share: its clients' grants, and what was read and said.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::behaviour::Behaviour;
 use super::grants::{Grants, Held};
@@ -49,10 +51,6 @@ impl State {
         }
     }
 
-    fn grants(&self) -> MutexGuard<'_, Grants> {
-        self.grants.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn behaviour(&self) -> Behaviour {
         self.behaviour
     }
@@ -64,13 +62,13 @@ impl State {
 
     /// Id of the last request that was surely read by then.
     pub fn read_before(&self, then: Instant) -> Option<u64> {
-        let reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let reads = self.reads.lock();
         reads.iter().rev().find(|(at, _)| *at <= then).map(|r| r.1)
     }
 
     pub fn note_read(&self, id: u64) {
         self.last_read.store(id, Ordering::Relaxed);
-        let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reads = self.reads.lock();
         if reads.len() == READS {
             reads.pop_front();
         }
@@ -86,34 +84,34 @@ impl State {
     }
 
     pub fn insert(&self, client: u32, grant: Grant) -> tokio_util::sync::CancellationToken {
-        self.grants().insert(client, grant)
+        self.grants.lock().insert(client, grant)
     }
 
     pub fn extend(&self, owner: &str, sent: Instant, ttl: Duration) {
-        self.grants().extend(owner, sent, ttl);
+        self.grants.lock().extend(owner, sent, ttl);
     }
 
     /// Deadline of a grant that is believed held and has one.
     pub fn deadline(&self, owner: &str) -> Option<Instant> {
-        self.grants().get(owner).filter(|h| h.live)?.deadline
+        self.grants.lock().get(owner).filter(|h| h.live)?.deadline
     }
 
     pub fn remove(&self, owner: &str) -> Option<Grant> {
-        self.grants().remove(owner)
+        self.grants.lock().remove(owner)
     }
 
     pub fn find(&self, owner: &str) -> Option<Held> {
-        self.grants().get(owner).cloned()
+        self.grants.lock().get(owner).cloned()
     }
 
     /// What is believed held now.
     pub fn claims(&self) -> Vec<Claim> {
         self.sweep();
-        self.grants().claims()
+        self.grants.lock().claims()
     }
 
     pub fn drain(&self) -> Vec<Held> {
-        self.grants().drain()
+        self.grants.lock().drain()
     }
 
     /// Whether a write may go out under this grant, by the client's own check.
@@ -122,7 +120,7 @@ impl State {
             return true;
         }
         self.sweep();
-        let grants = self.grants();
+        let grants = self.grants.lock();
         match self.behaviour.own_deadline {
             true => grants.holds(owner, Instant::now()),
             false => grants.get(owner).is_some_and(|h| h.live),
@@ -130,7 +128,7 @@ impl State {
     }
 
     pub fn lose(&self, owner: &str, reason: &str) {
-        let lost = self.grants().lose(owner, reason, self.last_read());
+        let lost = self.grants.lock().lose(owner, reason, self.last_read());
         if let Some(event) = lost {
             self.say(&event);
         }
@@ -141,7 +139,7 @@ impl State {
         if !self.behaviour.own_deadline {
             return;
         }
-        let lost = self.grants().sweep(Instant::now(), self.last_read());
+        let lost = self.grants.lock().sweep(Instant::now(), self.last_read());
         for event in lost {
             self.say(&event);
         }

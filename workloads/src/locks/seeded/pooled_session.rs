@@ -3,10 +3,11 @@
 //! enters the lock once more, and an unlock on another backend frees nothing.
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio_postgres::types::Type;
 
 use crate::locks::client::{
@@ -47,11 +48,7 @@ fn new(cx: &LockContext) -> Result<BoxedLock, ConfError> {
 impl PooledSession {
     async fn borrow(&self) -> Result<PgConn, CallError> {
         loop {
-            let idle = POOL
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get_mut(&self.server)
-                .and_then(Vec::pop);
+            let idle = POOL.lock().get_mut(&self.server).and_then(Vec::pop);
             match idle {
                 Some(conn) if conn.is_open() => return Ok(conn),
                 Some(_) => {}
@@ -61,7 +58,7 @@ impl PooledSession {
     }
 
     fn give_back(&self, conn: PgConn) {
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = POOL.lock();
         pool.entry(self.server.clone()).or_default().push(conn);
     }
 

@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -41,7 +42,7 @@ impl Witness {
     /// many bytes were used. The log reaches the OS before any answer does.
     fn batch(&self, input: &[u8], answers: &mut Vec<u8>) -> io::Result<usize> {
         let mut used = 0;
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let Inner { state, log, lines } = &mut *inner;
         lines.clear();
         while let Some(len) = input[used..].iter().position(|b| *b == b'\n') {
