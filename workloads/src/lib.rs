@@ -9,3 +9,5 @@ pub mod stores;
 mod testing;
 mod wire;
 pub mod worker;
+
+pub use wire::redis::RedisLink;

@@ -12,7 +12,7 @@ use super::process::{block_on, fail};
 use super::{run, show};
 use crate::batch::{Pool, Results, carry_out, summary, table as runs_table};
 use crate::out::raw;
-use crate::record::rfc3339;
+use crate::record;
 use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 
 /// Seeds of `--full`.
@@ -72,7 +72,7 @@ struct File<'a> {
 }
 
 pub fn main(args: &Args) -> ExitCode {
-    let began = rfc3339(SystemTime::now());
+    let began = record::now();
     let (plan, mut results) = match prepared(args) {
         Ok(Ok(made)) => made,
         Ok(Err(e)) => return fail(exit::USAGE, e),

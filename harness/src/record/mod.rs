@@ -14,7 +14,7 @@ use fencepost_history::{Event, EventType, Process, Value};
 use thiserror::Error;
 
 pub use folder::{FolderError, RunFolder};
-pub use runfile::{describe, rfc3339, write};
+pub use runfile::{describe, now, write};
 
 /// Kept aside so that the end of a run can still be written when the disk is full.
 /// The smaller one is for disks that have no room for the larger.

@@ -57,7 +57,7 @@ pub fn describe(
         fencepost: env!("CARGO_PKG_VERSION").into(),
         versions: BTreeMap::new(),
         command,
-        started: rfc3339(SystemTime::now()),
+        started: now(),
         ended: None,
         status: Status::Running,
         failure: None,
@@ -82,41 +82,15 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
     fs::rename(staged, dir.join("run.json"))
 }
 
-/// A point in time as RFC 3339, UTC, to the second (civil date from days: H. Hinnant,
-/// "chrono-Compatible Low-Level Date Algorithms").
-pub fn rfc3339(at: SystemTime) -> String {
-    let seconds = at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
-    let (days, rest) = ((seconds / 86_400) as i64, seconds % 86_400);
-    let z = days + 719_468;
-    let era = z.div_euclid(146_097);
-    let of_era = z.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    let (h, m, s) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}Z")
+/// The present as RFC 3339, UTC, to the second.
+pub fn now() -> String {
+    humantime::format_rfc3339_seconds(SystemTime::now().max(UNIX_EPOCH)).to_string()
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use std::time::Duration;
-
-    #[test]
-    fn dates() {
-        let at = |s| rfc3339(UNIX_EPOCH + Duration::from_secs(s));
-        assert_eq!(at(0), "1970-01-01T00:00:00Z");
-        assert_eq!(at(951_782_400), "2000-02-29T00:00:00Z");
-        assert_eq!(at(1_795_996_799), "2026-11-29T23:59:59Z");
-    }
 
     #[test]
     fn the_file_names_everything_that_a_verdict_needs() {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::core::{Core, CoreHandle, Holders, Progress, Wiring, clients_of_each};
 use super::env::RunEnv;
 use super::error::RunError;
-use super::launch::{Launcher, Program, words};
+use super::launch::{Launcher, Program};
 use super::options::Options;
 use super::promised::Promised;
 use super::settings::settings;
@@ -312,7 +312,8 @@ impl Testbed {
                 args: vec!["worker".into()],
             },
             Some(line) => {
-                let mut words = words(line).into_iter();
+                let open = || RunError::Wrong(format!("--worker {line:?}: a quote is not closed"));
+                let mut words = shlex::split(line).ok_or_else(open)?.into_iter();
                 let program = words
                     .next()
                     .ok_or_else(|| RunError::Wrong("--worker is empty".into()))?;
@@ -403,7 +404,7 @@ impl Testbed {
         }
         self.promised.put_into(&mut self.file);
         self.file.status = status;
-        self.file.ended = Some(record::rfc3339(std::time::SystemTime::now()));
+        self.file.ended = Some(record::now());
         if let Err(e) = record::write(&self.folder.dir, &self.file, &self.scenario) {
             tracing::warn!("run.json: {e}");
         }

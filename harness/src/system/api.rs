@@ -188,3 +188,8 @@ where
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
+
+/// What lies at the bottom of a client library's error: its top only says that a request failed.
+pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
+    e.into().root_cause().to_string()
+}

@@ -12,14 +12,12 @@ mod etcd;
 mod files;
 mod http;
 mod noop;
-mod pg;
 mod postgres;
 mod raftlock;
 mod redis;
 mod redis_failover;
 mod redlock;
 mod registry;
-mod resp;
 #[cfg(test)]
 mod settings_tests;
 mod which;

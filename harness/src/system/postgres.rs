@@ -7,7 +7,7 @@ use fencepost_nemesis::{ProcId, env::ServerClock};
 use serde::Deserialize;
 
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params, pg,
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, api::cause, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
@@ -117,7 +117,7 @@ impl System for Postgres {
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let site = host.site();
         let addr = addr(site);
-        let ask = || pg::ask(addr, "SHOW server_version");
+        let ask = || query(addr, "SHOW server_version");
         let version = until_ready("postgres", within, ask).await?;
         // `17.5 (Debian 17.5-1)`
         let version = version.split(' ').next().unwrap_or_default().to_string();
@@ -129,12 +129,25 @@ impl System for Postgres {
     }
 }
 
+/// One text from a server that trusts the user `postgres`, on a connection of its own. The caller bounds the time.
+async fn query(addr: SocketAddr, sql: &str) -> Result<String, String> {
+    let mut config = tokio_postgres::Config::new();
+    config
+        .host(addr.ip().to_string())
+        .port(addr.port())
+        .user("postgres");
+    let (client, connection) = config.connect(tokio_postgres::NoTls).await.map_err(cause)?;
+    // The connection ends when its client is dropped.
+    let asked = async move { client.query_one(sql, &[]).await?.try_get(0) };
+    tokio::join!(asked, connection).0.map_err(cause)
+}
+
 struct Clock(SocketAddr);
 
 #[async_trait]
 impl ServerClock for Clock {
     async fn server_time(&self, _id: ProcId) -> Result<Duration, String> {
-        let ask = pg::ask(self.0, "SELECT extract(epoch FROM clock_timestamp())");
+        let ask = query(self.0, "SELECT extract(epoch FROM clock_timestamp())::text");
         let answer = tokio::time::timeout(Duration::from_secs(2), ask).await;
         let text = answer.map_err(|_| "no answer within 2 s".to_string())??;
         let seconds: f64 = text.parse().map_err(|e| format!("{text:?}: {e}"))?;

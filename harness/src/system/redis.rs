@@ -11,13 +11,13 @@ use fencepost_nemesis::{
     ProcId,
     env::{ServerClock, ServerVersion},
 };
+use fencepost_workloads::RedisLink;
+use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::Deserialize;
 
 use super::{
     ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
-    cluster::Cluster,
-    resp::{self, Reply},
-    until_ready,
+    cluster::Cluster, until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
 
@@ -134,12 +134,21 @@ pub(super) async fn ready(
 
 /// The version of a server that has loaded its data: until then it refuses a PING.
 async fn serving(addr: SocketAddr) -> Result<String, String> {
-    resp::ask(addr, &["PING"]).await?;
-    let info = resp::ask(addr, &["INFO", "server"]).await?;
-    info.text()
-        .and_then(|t| resp::info(t, "redis_version"))
-        .map(str::to_string)
+    ask::<()>(addr, &["PING"]).await?;
+    let info: InfoDict = ask(addr, &["INFO", "server"]).await?;
+    info.get("redis_version")
         .ok_or_else(|| "INFO names no redis_version".into())
+}
+
+/// One command to a server or sentinel, on a connection of its own. The caller bounds the time.
+pub(super) async fn ask<T: FromRedisValue>(
+    addr: SocketAddr,
+    command: &[&str],
+) -> Result<T, String> {
+    let link = RedisLink::new(addr.to_string(), Duration::from_secs(60));
+    link.call(Cmd::new().arg(command))
+        .await
+        .map_err(|e| e.to_string())
 }
 
 pub(super) struct Versions(pub Cluster);
@@ -165,38 +174,18 @@ impl ServerClock for Clock {
             .0
             .get(n as usize)
             .ok_or_else(|| format!("{id} is no Redis server"))?;
-        let ask = resp::ask((ip, PORT).into(), &["TIME"]);
-        let reply = tokio::time::timeout(Duration::from_secs(2), ask)
+        let ask = ask((ip, PORT).into(), &["TIME"]);
+        let (seconds, micros) = tokio::time::timeout(Duration::from_secs(2), ask)
             .await
             .map_err(|_| "TIME: no answer within 2 s".to_string())??;
-        time(&reply).ok_or_else(|| format!("TIME answered {reply:?}"))
+        Ok(Duration::from_secs(seconds) + Duration::from_micros(micros))
     }
-}
-
-fn time(reply: &Reply) -> Option<Duration> {
-    let [seconds, micros] = reply.list() else {
-        return None;
-    };
-    Some(
-        Duration::from_secs(seconds.text()?.parse().ok()?)
-            + Duration::from_micros(micros.text()?.parse().ok()?),
-    )
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn time_is_seconds_and_microseconds() {
-        let t = |s: &str| Reply::Text(s.into());
-        assert_eq!(
-            time(&Reply::List(vec![t("7"), t("250000")])),
-            Some(Duration::from_millis(7250))
-        );
-        assert_eq!(time(&Reply::Nil), None);
-    }
 
     #[test]
     fn append_only_is_a_parameter() {

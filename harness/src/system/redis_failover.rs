@@ -3,6 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use ::redis::{Value, from_redis_value};
 use async_trait::async_trait;
 use fencepost_nemesis::{
     ProcId,
@@ -13,7 +14,6 @@ use serde::Deserialize;
 use super::{
     ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
     redis::{self, Aof, Clock, PORT},
-    resp::{self, Reply},
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -182,12 +182,8 @@ impl System for Failover {
 }
 
 async fn replicas_online(primary: SocketAddr) -> Result<(), String> {
-    let info = resp::ask(primary, &["INFO", "replication"]).await?;
-    let online = info
-        .text()
-        .unwrap_or_default()
-        .matches("state=online")
-        .count();
+    let info: String = redis::ask(primary, &["INFO", "replication"]).await?;
+    let online = info.matches("state=online").count();
     if online == SERVERS - 1 {
         return Ok(());
     }
@@ -195,15 +191,9 @@ async fn replicas_online(primary: SocketAddr) -> Result<(), String> {
 }
 
 async fn knows_all(sentinel: SocketAddr) -> Result<(), String> {
-    let master = resp::ask(sentinel, &["SENTINEL", "MASTER", MASTER]).await?;
-    let field = |name: &str| {
-        let words: Vec<_> = master.list().iter().filter_map(Reply::text).collect();
-        let pairs = words.chunks_exact(2);
-        pairs
-            .clone()
-            .find(|p| p[0] == name)
-            .map(|p| p[1].to_string())
-    };
+    let master: std::collections::HashMap<String, String> =
+        redis::ask(sentinel, &["SENTINEL", "MASTER", MASTER]).await?;
+    let field = |name: &str| master.get(name).cloned();
     let seen = (field("num-slaves"), field("num-other-sentinels"));
     let wanted = ((SERVERS - 1).to_string(), (SENTINELS - 1).to_string());
     if seen == (Some(wanted.0), Some(wanted.1)) {
@@ -222,8 +212,8 @@ struct Control {
     failover_timeout_ms: String,
 }
 
-async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Reply, String> {
-    let answer = tokio::time::timeout(ASK, resp::ask(addr, command)).await;
+async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
+    let answer = tokio::time::timeout(ASK, redis::ask(addr, command)).await;
     answer.unwrap_or_else(|_| Err(format!("{addr} does not answer")))
 }
 
@@ -232,10 +222,9 @@ impl Control {
     async fn primary(&self) -> Option<usize> {
         for sentinel in &self.sentinels {
             let named = ask(*sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER]).await;
-            let Ok(Reply::List(words)) = named else {
-                continue;
-            };
-            let ip = words.first()?.text()?.parse().ok()?;
+            let Ok(named) = named else { continue };
+            let (ip, _): (String, u16) = from_redis_value(named).ok()?;
+            let ip = ip.parse().ok()?;
             return self
                 .servers
                 .iter()
@@ -291,7 +280,7 @@ impl LeaderHint for Control {
     async fn leader(&self) -> Option<ProcId> {
         let index = self.primary().await?;
         let role = ask(self.servers[index], &["ROLE"]).await.ok()?;
-        let leads = role.list().first().and_then(Reply::text) == Some("master");
+        let leads = *role.as_sequence()?.first()? == Value::BulkString("master".into());
         leads.then_some(ProcId::Node(u32::try_from(index).ok()?))
     }
 }
