@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fencepost_history::body::{Action, FaultStatus};
 use fencepost_history::{FaultKind, Serves};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -29,7 +30,7 @@ pub struct Report {
     pub fault: String,
     /// `None` of a fault that could not be built, which is skipped.
     pub kind: Option<FaultKind>,
-    pub action: &'static str,
+    pub action: Action,
     pub targets: Vec<ProcId>,
     pub affects: Vec<ProcId>,
     /// [`Fault::may_end`].
@@ -39,7 +40,7 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Serves>,
     /// `started`, then the receipt's status.
-    pub status: &'static str,
+    pub status: FaultStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
     pub receipt: Map<String, Value>,
@@ -51,19 +52,24 @@ pub struct Report {
 impl Report {
     fn result(mut self, receipt: Receipt) -> Self {
         self.status = match receipt.status {
-            Status::Installed => "installed",
-            Status::Healed => "healed",
-            Status::Skipped => "skipped",
-            Status::Indeterminate => "indeterminate",
+            Status::Installed => FaultStatus::Installed,
+            Status::Healed => FaultStatus::Healed,
+            Status::Skipped => FaultStatus::Skipped,
+            Status::Indeterminate => FaultStatus::Indeterminate,
         };
         self.reason = receipt.reason;
         self.receipt = receipt.evidence;
         self
     }
 
+    /// Whether it tells of an install, not of a heal.
+    pub fn installs(&self) -> bool {
+        self.action == Action::Install
+    }
+
     /// Whether the fault's effect was seen.
     pub fn took_hold(&self) -> bool {
-        self.status == "installed"
+        self.status == FaultStatus::Installed
     }
 }
 
@@ -113,12 +119,12 @@ impl Nemesis {
             id: order.id.clone(),
             fault: order.fault.clone(),
             kind: None,
-            action: "install",
+            action: Action::Install,
             targets: Vec::new(),
             affects: Vec::new(),
             may_end: false,
             serves: order.serves,
-            status: "started",
+            status: FaultStatus::Started,
             reason: None,
             receipt: Map::new(),
             since: None,
@@ -160,7 +166,7 @@ impl Nemesis {
         };
         if let Some(handle) = done.handle {
             let started = Report {
-                action: "heal",
+                action: Action::Heal,
                 serves: None,
                 ..p.started.clone()
             };
@@ -220,7 +226,7 @@ mod tests {
         block_on(async {
             let o = order("pause", "worker:0", serde_json::json!({}));
             let ready = n.prepare(o).await.ok().unwrap();
-            assert_eq!(ready.started().status, "started");
+            assert_eq!(ready.started().status, FaultStatus::Started);
             let report = n.install(ready).await;
             assert!(report.took_hold());
             let line = serde_json::to_value(&report).unwrap();
@@ -228,8 +234,8 @@ mod tests {
             assert_eq!(line["affects"][0], "worker:0");
             assert!(Stat::of(pid).unwrap().is_stopped());
             assert_eq!(n.holding(), ["f1"]);
-            assert_eq!(n.heal_started("f1").unwrap().action, "heal");
-            assert_eq!(n.heal("f1").await.unwrap().status, "healed");
+            assert_eq!(n.heal_started("f1").unwrap().action, Action::Heal);
+            assert_eq!(n.heal("f1").await.unwrap().status, FaultStatus::Healed);
             assert!(!Stat::of(pid).unwrap().is_stopped());
             assert!(n.heal("f1").await.is_none());
         });
@@ -260,7 +266,10 @@ mod tests {
         ] {
             let o = order(fault, target, serde_json::json!({}));
             let report = block_on(n.prepare(o)).err().unwrap();
-            assert_eq!((report.status, report.action), ("skipped", "install"));
+            assert_eq!(
+                (report.status, report.action),
+                (FaultStatus::Skipped, Action::Install)
+            );
             assert!(report.reason.is_some());
         }
     }
@@ -283,9 +292,9 @@ mod tests {
             let ready = n.prepare(with_id("kill", "kill")).await.ok().unwrap();
             assert!(n.install(ready).await.took_hold());
             let down = n.prepare(with_id("pause", "pause")).await.err().unwrap();
-            assert_eq!(down.status, "skipped");
+            assert_eq!(down.status, FaultStatus::Skipped);
             assert!(down.reason.unwrap().0.contains("does not run"));
-            assert_eq!(n.heal("kill").await.unwrap().status, "healed");
+            assert_eq!(n.heal("kill").await.unwrap().status, FaultStatus::Healed);
             assert!(n.heal("pause").await.is_none(), "nothing to resume");
             assert!(n.holding().is_empty());
 
@@ -294,13 +303,13 @@ mod tests {
             assert!(n.install(ready).await.took_hold());
             let ready = n.prepare(with_id("kill2", "kill")).await.ok().unwrap();
             assert!(n.install(ready).await.took_hold());
-            assert_eq!(n.heal("kill2").await.unwrap().status, "healed");
+            assert_eq!(n.heal("kill2").await.unwrap().status, FaultStatus::Healed);
             let now = env.procs()[0].root;
             let ready = n.prepare(with_id("pause3", "pause")).await.ok().unwrap();
             assert!(n.install(ready).await.took_hold());
-            assert_eq!(n.heal("pause2").await.unwrap().status, "healed");
+            assert_eq!(n.heal("pause2").await.unwrap().status, FaultStatus::Healed);
             assert!(Stat::of(now).unwrap().is_stopped(), "the third one's");
-            assert_eq!(n.heal("pause3").await.unwrap().status, "healed");
+            assert_eq!(n.heal("pause3").await.unwrap().status, FaultStatus::Healed);
             assert!(!Stat::of(now).unwrap().is_stopped());
         });
     }

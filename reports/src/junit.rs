@@ -4,7 +4,7 @@ use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, Te
 
 use crate::ReportError;
 use crate::load::Run;
-use crate::load::verdict::{Check, expected_word, word};
+use crate::load::verdict::{Check, expected_word};
 use crate::words::{clip, seconds};
 use fencepost_checker::verdict::Verdict;
 
@@ -84,7 +84,7 @@ fn case(check: &Check, class: &str) -> TestCase {
     let r = &check.result;
     let status = if !check.as_expected() {
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-        let found = word(r.verdict);
+        let found = r.verdict.word();
         let wanted = expected_word(r.expected);
         status.set_message(safe(&format!("{found}, expected {wanted}: {}", r.reason)));
         status.set_type(found);

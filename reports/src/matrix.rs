@@ -15,7 +15,7 @@ use crate::decide::{Choice, broken, choices, kept};
 use crate::link;
 use crate::page::CSS;
 pub use crate::row::{Row, UNFIT};
-use crate::words::{Tone, clip, ms, of, rate, span};
+use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
 
 /// What `fencepost matrix` wrote.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -113,14 +113,6 @@ pub fn page(matrix: &Matrix) -> Result<String, ReportError> {
     Ok(page.render()?)
 }
 
-fn tone(outcome: &str) -> Tone {
-    match outcome {
-        "as-expected" => Tone::Good,
-        "violated" | "not-seen" | "malformed" | "harness-failure" => Tone::Bad,
-        _ => Tone::Unsure,
-    }
-}
-
 fn violated(row: &Row) -> Vec<&str> {
     let all = row
         .checks
@@ -159,7 +151,7 @@ fn cell(row: &Row) -> Cell {
     let (tone, truth) = match (broken(row).as_slice(), kept) {
         ([], true) => (Tone::Good, "kept".to_owned()),
         ([], false) if row.outcome == "as-expected" => (Tone::Unsure, "not put to the test".into()),
-        ([], false) => (tone(&row.outcome), row.outcome.replace('-', " ")),
+        ([], false) => (outcome_of(&row.outcome).1, row.outcome.replace('-', " ")),
         ([..], _) => (Tone::Bad, "broken".into()),
     };
     let outage = row
@@ -185,7 +177,7 @@ fn detail(row: &Row) -> Detail {
         fault: row.fault.clone(),
         scenario: label(row),
         href: link::report(&row.run),
-        class: tone(&row.outcome).class(),
+        class: outcome_of(&row.outcome).1.class(),
         outcome: row.outcome.replace('-', " "),
         violated: iter::once(violated(row).join(", "))
             .filter(|v| !v.is_empty())

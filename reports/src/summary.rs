@@ -7,7 +7,7 @@ use crate::ReportError;
 use crate::findings::{finding, outcome};
 use crate::headline;
 use crate::load::Run;
-use crate::load::verdict::{Check, expected_word, word};
+use crate::load::verdict::{Check, expected_word};
 use crate::page::subject;
 use crate::words::{clip, count, ms, rate, seconds};
 
@@ -130,7 +130,7 @@ fn row(check: &Check) -> String {
     if r.evidence.len() > MAX_INDEXES {
         evidence.push(format!("and {} more", r.evidence.len() - MAX_INDEXES));
     }
-    let answer = word(r.verdict);
+    let answer = r.verdict.word();
     let answer = if check.as_expected() {
         answer.to_string()
     } else {
@@ -192,11 +192,8 @@ fn faults(run: &Run) -> Vec<String> {
             let status = f
                 .installed
                 .as_ref()
-                .map_or("no receipt", |s| s.status.as_str());
-            let healed = f
-                .healed
-                .as_ref()
-                .map_or("not healed", |s| s.status.as_str());
+                .map_or("no receipt", |s| s.status.name());
+            let healed = f.healed.as_ref().map_or("not healed", |s| s.status.name());
             let reason = f.installed.as_ref().and_then(|s| s.reason.as_deref());
             let reason = reason.map_or(String::new(), |r| format!(" ({r})"));
             let line = format!("{} of {}", clip(f.name(), 60), clip(&f.aim(), 200));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use fencepost_history::body::Phase;
 use fencepost_history::stamp::millis;
-use fencepost_history::{EventType, RunFile, names};
+use fencepost_history::{EventType, RunFile};
 
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::serving::Serving;

@@ -2,8 +2,10 @@
 
 use std::collections::HashSet;
 use std::path::Path;
+use std::sync::Arc;
 
-use fencepost_history::{Event, EventType, Reader, Value};
+use fencepost_history::body::{Action, Body, FaultStatus, Phase};
+use fencepost_history::{Event, Reader};
 
 /// Both in milliseconds; `None` where no fault was made, or nothing was granted afterwards.
 #[derive(Debug, Default, PartialEq)]
@@ -32,7 +34,7 @@ struct Scan {
     gaps: Gaps,
     faulted: bool,
     /// Faults that hold, or may.
-    open: HashSet<String>,
+    open: HashSet<Arc<str>>,
     /// When the last of them ended.
     ended: Option<i64>,
     granted: Option<i64>,
@@ -41,25 +43,24 @@ struct Scan {
 
 impl Scan {
     fn event(&mut self, e: &Event) {
-        let word = |name: &str| e.value.get(name).and_then(Value::as_str);
-        match (&*e.f, e.kind) {
-            ("fault", _) => {
-                let id = word("id").unwrap_or_default();
-                match (word("action"), word("status")) {
-                    (Some("install"), Some("skipped")) => drop(self.open.remove(id)),
-                    (Some("install"), _) => {
-                        self.faulted = true;
-                        self.open.insert(id.to_owned());
-                    }
-                    (Some("heal"), Some(status)) if status != "started" => {
-                        self.open.remove(id);
-                        self.ended = Some(e.time);
-                    }
-                    _ => {}
+        match Body::decode(e) {
+            Body::Fault(told) => match (told.action, told.status) {
+                (Action::Install, Some(FaultStatus::Skipped)) => drop(self.open.remove(&told.id)),
+                (Action::Install, _) => {
+                    self.faulted = true;
+                    self.open.insert(told.id);
                 }
-            }
-            ("phase", _) if word("phase") == Some("healed") => self.healed = Some(e.time),
-            ("acquire", EventType::Ok) => self.granted(e.time),
+                (Action::Heal, None | Some(FaultStatus::Started)) => {}
+                (Action::Heal, _) => {
+                    self.open.remove(&told.id);
+                    self.ended = Some(e.time);
+                }
+            },
+            Body::Phase {
+                phase: Some(Phase::Healed),
+                ..
+            } => self.healed = Some(e.time),
+            Body::Granted(_) => self.granted(e.time),
             _ => {}
         }
     }

@@ -82,10 +82,6 @@ impl Verdicts {
     }
 }
 
-pub fn word(verdict: Verdict) -> &'static str {
-    verdict.word()
-}
-
 pub fn expected_word(expected: Expected) -> &'static str {
     match expected {
         Expected::Holds => "holds",

@@ -1,6 +1,7 @@
 //! The faults and their receipts: what was done, and what proves that it took hold.
 
 use askama::Template;
+use fencepost_history::body::FaultStatus;
 
 use super::Panel;
 use crate::ReportError;
@@ -10,7 +11,12 @@ use crate::scan::receipts::{Stage, Told};
 use crate::words::{clip, seconds, span};
 use fencepost_history::Value;
 
-pub const PANEL: Panel = Panel { id: "faults", title: "Faults", open: false, body };
+pub const PANEL: Panel = Panel {
+    id: "faults",
+    title: "Faults",
+    open: false,
+    body,
+};
 
 const MAX_ROWS: usize = 150;
 const MAX_RECEIPT: usize = 400;
@@ -53,7 +59,7 @@ struct Row {
 struct Cell {
     class: &'static str,
     mark: &'static str,
-    status: String,
+    status: FaultStatus,
     when: String,
     index: u64,
     linked: bool,
@@ -66,7 +72,12 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     if faults.is_empty() {
         return Ok(None);
     }
-    let rows = faults.iter().take(MAX_ROWS).enumerate().map(|(n, f)| row(n, f, run)).collect();
+    let rows = faults
+        .iter()
+        .take(MAX_ROWS)
+        .enumerate()
+        .map(|(n, f)| row(n, f, run))
+        .collect();
     let more = faults.len().saturating_sub(MAX_ROWS) as u64 + run.scan.more_faults;
     Ok(Some(Body { rows, more }.render()?))
 }
@@ -74,7 +85,11 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 fn row(n: usize, told: &Told, run: &Run) -> Row {
     let outage = run.scan.outages.of.get(n).copied().unwrap_or_default();
     let outage = match (outage.longest, outage.recovery) {
-        (Some(l), Some(r)) => format!("{} at most; the next one {} after its end", span(l), span(r)),
+        (Some(l), Some(r)) => format!(
+            "{} at most; the next one {} after its end",
+            span(l),
+            span(r)
+        ),
         (Some(l), None) => format!("{} at most", span(l)),
         _ => "–".into(),
     };
@@ -99,9 +114,9 @@ fn row(n: usize, told: &Told, run: &Run) -> Row {
 }
 
 fn cell(stage: &Stage, run: &Run) -> Cell {
-    let (class, mark) = match stage.status.as_str() {
-        "installed" | "healed" => ("good", "✓"),
-        "skipped" => ("unsure", "–"),
+    let (class, mark) = match stage.status {
+        FaultStatus::Installed | FaultStatus::Healed => ("good", "✓"),
+        FaultStatus::Skipped => ("unsure", "–"),
         _ => ("bad", "?"),
     };
     let receipt = match &stage.receipt {
@@ -112,7 +127,7 @@ fn cell(stage: &Stage, run: &Run) -> Cell {
     Cell {
         class,
         mark,
-        status: stage.status.clone(),
+        status: stage.status,
         when: seconds(stage.at.time),
         index: stage.at.index,
         linked: run.shows(stage.at.index),

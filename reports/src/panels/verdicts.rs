@@ -4,12 +4,17 @@ use askama::Template;
 
 use super::Panel;
 use crate::ReportError;
-use crate::load::verdict::{Check, expected_word, word};
+use crate::load::verdict::{Check, expected_word};
 use crate::load::{MAX_EVIDENCE, Run};
-use crate::words::{clip, Tone, count, seconds};
+use crate::words::{Tone, clip, count, seconds};
 use fencepost_checker::verdict::Verdict;
 
-pub const PANEL: Panel = Panel { id: "verdicts", title: "Verdicts", open: true, body };
+pub const PANEL: Panel = Panel {
+    id: "verdicts",
+    title: "Verdicts",
+    open: true,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -79,7 +84,10 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
         Verdict::Unknown => Tone::Unsure,
     };
     let pointers = r.evidence.iter().take(MAX_EVIDENCE);
-    let evidence = pointers.map(|i| Pointer { index: *i, linked: run.shows(*i) });
+    let evidence = pointers.map(|i| Pointer {
+        index: *i,
+        linked: run.shows(*i),
+    });
     let steps = r.story.iter().take(MAX_EVIDENCE).map(|s| Step {
         when: seconds(s.time),
         text: clip(&s.text, 400),
@@ -97,7 +105,7 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
             _ => tone.class(),
         },
         mark: tone.mark(),
-        answer: word(r.verdict),
+        answer: r.verdict.word(),
         expected: expected_word(r.expected),
         reason: clip(&r.reason, 1_000),
         evidence: evidence.collect(),

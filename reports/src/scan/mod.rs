@@ -139,8 +139,8 @@ impl Scan {
                 self.done(op, *kind, event, fold);
             }
             What::Fault(number) => {
-                if let Some(n) = number {
-                    self.receipts.push(*n, event);
+                if let (Some(n), Body::Fault(told)) = (number, &seen.said) {
+                    self.receipts.push(*n, told, event);
                 }
                 if self.parts.open() {
                     self.parts.turn(event.time, &fold.faults.all);

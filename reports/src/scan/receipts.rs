@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_checker::fold::{Fault, Stamp};
+use fencepost_history::body::{self, Action, FaultStatus};
 use fencepost_history::{Event, Value};
 
 use crate::words::{clip, targets};
@@ -24,8 +25,7 @@ pub struct Told {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stage {
     pub at: Stamp,
-    /// `installed`, `healed`, `skipped` or `indeterminate`.
-    pub status: String,
+    pub status: FaultStatus,
     pub reason: Option<String>,
     pub receipt: Value,
 }
@@ -99,7 +99,7 @@ pub struct Receipts {
 
 impl Receipts {
     /// An event about the fault of this number.
-    pub fn push(&mut self, number: usize, event: &Event) {
+    pub fn push(&mut self, number: usize, told: &body::Told, event: &Event) {
         if number >= MAX {
             return;
         }
@@ -107,25 +107,22 @@ impl Receipts {
             self.all.resize(number + 1, [None, None]);
             self.affects.resize(number + 1, Vec::new());
         }
-        let v = &event.value;
-        let text = |name: &str| v.get(name).and_then(Value::as_str);
-        if let Some(affects @ [_, ..]) = v.get("affects").and_then(Value::items) {
-            let names = affects.iter().filter_map(Value::as_str);
-            self.affects[number] = names.map(str::to_owned).collect();
+        if !told.affects.is_empty() {
+            self.affects[number] = told.affects.iter().map(ToString::to_string).collect();
         }
-        let status = text("status").unwrap_or("indeterminate");
-        if status == "started" {
+        let status = told.status.unwrap_or(FaultStatus::Indeterminate);
+        if status == FaultStatus::Started {
             return;
         }
-        let heals = usize::from(text("action") == Some("heal"));
+        let heals = usize::from(told.action == Action::Heal);
         self.all[number][heals] = Some(Stage {
             at: Stamp {
                 index: event.index,
                 time: event.time,
             },
-            status: clip(status, 40),
-            reason: text("reason").map(|r| clip(r, 400)),
-            receipt: v.get("receipt").cloned().unwrap_or_default(),
+            status,
+            reason: told.reason.as_deref().map(|r| clip(r, 400)),
+            receipt: event.value.get("receipt").cloned().unwrap_or_default(),
         });
     }
 

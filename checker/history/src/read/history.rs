@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
+use super::format::Reading;
 use super::order::Record;
-use super::stream::{Reader, Reading};
+use super::stream::Reader;
 use crate::error::{BY_TIME, ReadError, STEPS_BACK, Warning, Warnings};
 use crate::{Event, EventType, Process};
 

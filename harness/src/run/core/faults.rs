@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::body::FaultStatus;
 use fencepost_history::names;
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
@@ -95,7 +96,7 @@ impl State {
             report.fault, report.action, report.status
         ));
         self.workers.note_pauses(report, self.recording.now());
-        if report.status != "started" {
+        if report.status != FaultStatus::Started {
             let actions = self.schedule.ended(report, holds, self.since_load());
             self.act(actions);
         }

@@ -111,7 +111,7 @@ impl Schedule {
     /// An install or a heal came to its end.
     pub fn ended(&mut self, report: &Report, holds: bool, now: Duration) -> Vec<Action> {
         self.acting = self.acting.saturating_sub(1);
-        if report.action != "install" {
+        if !report.installs() {
             self.scheduler.healed(&report.id, now);
             return Vec::new();
         }

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::time::Instant;
 
+use fencepost_history::body::{self, FaultStatus};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::{
     Answer, Fence, Granted, Hello, Init, Mode, Promises, Reply, StoreConf, SystemConf, ToWorker,
@@ -417,11 +418,15 @@ fn a_point_waits_for_its_fault_and_then_goes_on() {
     let cfg = with_story(false);
     let act = |core: &CoreHandle, action: Action| {
         let (id, action, status) = match &action {
-            Action::Install { order } => (order.id.clone(), "install", "installed"),
-            Action::Heal { id, .. } => (id.clone(), "heal", "healed"),
+            Action::Install { order } => (
+                order.id.clone(),
+                body::Action::Install,
+                FaultStatus::Installed,
+            ),
+            Action::Heal { id, .. } => (id.clone(), body::Action::Heal, FaultStatus::Healed),
             Action::Go { .. } => unreachable!("the core sends go by itself"),
         };
-        for status in ["started", status] {
+        for status in [FaultStatus::Started, status] {
             let report = fencepost_nemesis::Report {
                 id: id.clone(),
                 fault: "pause".into(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::body::FaultStatus;
 use fencepost_nemesis::{ProcId, Report};
 use fencepost_workloads::protocol::{Hello, Init, Op, OpName, VERSION};
 
@@ -326,15 +327,15 @@ impl Workers {
         if !report.kind.is_some_and(fencepost_history::FaultKind::stops) {
             return;
         }
-        let begins = report.action == "install" && report.status != "skipped";
+        let begins = report.installs() && report.status != FaultStatus::Skipped;
         for id in &report.affects {
             let ProcId::Worker(worker) = id else { continue };
             let Some(known) = self.known.get_mut(*worker as usize) else {
                 continue;
             };
-            if begins && report.status == "started" {
+            if begins && report.status == FaultStatus::Started {
                 known.pauses.push(report.id.clone());
-            } else if !begins && report.status != "started" {
+            } else if !begins && report.status != FaultStatus::Started {
                 known.pauses.retain(|f| *f != report.id);
                 known.resumed = now;
             }
