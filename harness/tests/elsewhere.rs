@@ -3,12 +3,13 @@
 
 mod common;
 
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
 use common::*;
+use fencepost_testkit::servers::free_addr;
 
 struct Server {
     child: Child,
@@ -24,7 +25,7 @@ impl Drop for Server {
 
 /// On loopback, with its data in `dir`.
 fn server(dir: &Path) -> Server {
-    let addr = free_addr();
+    let addr = free_addr(0).to_string();
     let line = format!(
         "node raftlock --listen={addr} --data={} --id=1 --min-ttl-ms=100 --trust-network",
         dir.join("data").display()
@@ -39,12 +40,6 @@ fn server(dir: &Path) -> Server {
         std::thread::sleep(Duration::from_millis(20));
     }
     server
-}
-
-/// Nobody listens there.
-fn free_addr() -> String {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    taken.local_addr().unwrap().to_string()
 }
 
 fn describe(dir: &Path, addr: &str, more: &str) {
@@ -71,7 +66,7 @@ fn workers_are_hit_and_the_servers_serve_on() {
 #[test]
 fn a_wrong_address_is_named_before_anything_starts() {
     let dir = tempfile::tempdir().unwrap();
-    let addr = free_addr();
+    let addr = free_addr(0).to_string();
     describe(dir.path(), &addr, "");
     let out = fencepost(dir.path(), "run healthy --system theirs.toml --out run");
     assert_eq!(code(&out), 3, "{}", told(&out));

@@ -382,3 +382,31 @@ fn how_far_a_clock_was_set_is_told() {
         );
     }
 }
+
+#[test]
+fn the_judges_pass_gives_the_same_page_as_reading_the_folder() {
+    let folder = example("L0");
+    let dir = folder.path();
+    let (verdict, pass) = fencepost_reports::Pass::judge(dir).unwrap();
+    std::fs::write(dir.join("verdict.json"), verdict.to_json()).unwrap();
+    fencepost_reports::render(dir).unwrap();
+    let read = rendered(dir, "report.html");
+    // It is not read again.
+    std::fs::write(dir.join("store.jsonl"), "").unwrap();
+    fencepost_reports::render_after(dir, pass).unwrap();
+    assert!(read == rendered(dir, "report.html"));
+}
+
+#[test]
+fn a_packed_history_gives_the_same_summary() {
+    let folder = example("L0");
+    let dir = folder.path();
+    let plain = rendered(dir, "summary.md");
+    let file = std::fs::File::create(dir.join("history.jsonl.gz")).unwrap();
+    let mut packed = flate2::write::GzEncoder::new(file, flate2::Compression::fast());
+    std::io::Write::write_all(&mut packed, rendered(dir, "history.jsonl").as_bytes()).unwrap();
+    packed.finish().unwrap();
+    std::fs::remove_file(dir.join("history.jsonl")).unwrap();
+    fencepost_reports::render(dir).unwrap();
+    assert_eq!(plain, rendered(dir, "summary.md"));
+}

@@ -9,6 +9,9 @@ pub mod locks;
 pub mod needs;
 pub mod objects;
 pub mod registers;
+// The checker has no runtime, not in its unit tests either.
+#[cfg(not(test))]
+pub mod servers;
 
 use fencepost_checker::{Model, NEVER, Timed};
 

@@ -211,3 +211,16 @@ fn a_paused_holder_is_past_its_lease_at_a_takeover_after_its_promised_end() {
     let s = writes(woken, 1050).ok(0).violates("double-holder.limit");
     assert_eq!((overruns(&s), answer(&s, CHECK).exercised), (1, 1));
 }
+
+#[test]
+fn the_log_is_read_again_only_where_the_history_leaves_a_question() {
+    let plain = || in_flight().ok(0).log("write", "a", 1, "v", true);
+    assert!(!plain().lineup().asks_store());
+    assert!(
+        plain()
+            .log("write", "z", 9, "w", true)
+            .lineup()
+            .asks_store()
+    );
+    assert!(in_flight().info(0).lineup().asks_store());
+}

@@ -2,7 +2,7 @@
 
 use fencepost_checker::verdict::Verdict;
 
-use crate::script::{Script, script, with};
+use crate::script::{Script, fifo, script};
 
 const FREED: &str = "freed-in-time";
 
@@ -205,10 +205,6 @@ fn a_ttl_that_restarts_after_the_faults_is_no_violation() {
         .clean();
 }
 
-fn fifo() -> Script {
-    with(r#"{"system":{"lease":true,"fence":true,"fifo":true},"lease":{"ttl_ms":1000}}"#)
-}
-
 fn queued(s: Script, p: u64) -> Script {
     s.acq(p)
         .named(&format!("w{p}"), "queued", &format!(r#"{{"process":{p}}}"#))
@@ -390,4 +386,20 @@ fn a_worker_that_was_started_again_may_hold_the_lock() {
     dead().t(10_500).acq(1).t(10_600).fail(1, "busy").clean();
     let late = dead().t(12_000).acq(1).t(12_100).fail(1, "busy");
     late.violates(FREED);
+}
+
+#[test]
+fn an_acquire_that_ended_with_its_worker_does_not_excuse_the_service() {
+    let after = |error| {
+        let s = killed()
+            .fault_on("cut", "node:0")
+            .fault_off("cut", "node:0");
+        let s = s
+            .t(2400)
+            .acq(2)
+            .done(2, fencepost_history::EventType::Info, "null", Some(error));
+        s.t(2500).acq(1).t(2600).fail(1, "busy").found(FREED)
+    };
+    assert_eq!(after("timeout"), 0);
+    assert_eq!(after(fencepost_history::names::WORKER_GONE), 1);
 }

@@ -1,13 +1,9 @@
 //! What looks odd and is right (N1 to N8 of `scenarios/controls/controls.toml`): no check flags it. Beside each stands the nearest
 //! history that is wrong.
 
-use super::script::{Script, script, with};
+use super::script::{Script, fifo, script};
 
 const TWICE: &str = "double-holder.service";
-
-fn fifo() -> Script {
-    with(r#"{"system":{"lease":true,"fence":true,"fifo":true},"lease":{"ttl_ms":1000}}"#)
-}
 
 /// 0 holds; 1 has queued, and then 2.
 fn two_wait(mut s: Script) -> Script {

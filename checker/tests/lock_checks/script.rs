@@ -336,8 +336,10 @@ impl Script {
         for e in &self.events {
             assert_eq!(lineup.event(e).odd, None, "{e:?}");
         }
-        for op in &self.store {
-            lineup.store_again(op);
+        if lineup.asks_store() {
+            for op in &self.store {
+                lineup.store_again(op);
+            }
         }
         lineup
     }
@@ -393,4 +395,9 @@ impl Script {
         }
         self
     }
+}
+
+/// Of a service that grants in the order of asking.
+pub fn fifo() -> Script {
+    with(r#"{"system":{"lease":true,"fence":true,"fifo":true},"lease":{"ttl_ms":1000}}"#)
 }

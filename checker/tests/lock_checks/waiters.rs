@@ -4,11 +4,7 @@ use fencepost_checker::verdict::Verdict::{Holds, Unknown, Violated};
 use fencepost_history::EventType;
 
 use crate::asking::Asking;
-use crate::script::{Script, script, with};
-
-fn fifo() -> Script {
-    with(r#"{"system":{"lease":true,"fence":true,"fifo":true},"lease":{"ttl_ms":1000}}"#)
-}
+use crate::script::{Script, fifo, script, with};
 
 fn is(s: Script, p: u64, what: &str) -> Script {
     s.named(&format!("w{p}"), what, &format!(r#"{{"process":{p}}}"#))

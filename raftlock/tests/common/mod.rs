@@ -5,13 +5,13 @@ pub mod replicas;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use fencepost_testkit::servers::{eventually, free_addr};
 use raftlock_client::{AcquireOptions, Grant, Stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
@@ -34,21 +34,6 @@ pub async fn hold(stream: &Stream, lock: &str, ttl_ms: u64) -> (String, Grant) {
     let session = open(stream, lock, ttl_ms).await;
     let grant = stream.acquire(lock, &session, &wait(0)).await;
     (session, grant.result().unwrap())
-}
-
-/// An address that nobody listens on, and that no other call gives.
-///
-/// Its port is below those that the kernel hands out, and is not bound to find out: a child that another thread starts meanwhile
-/// would have the listener until its exec.
-pub fn free_addr(net: u8) -> SocketAddr {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let nth = std::process::id() * 101 + GIVEN.fetch_add(1, Ordering::Relaxed);
-        let addr = SocketAddr::from(([127, 0, net, 1], (10_000 + nth % 20_000) as u16));
-        if TcpStream::connect(addr).is_err() {
-            return addr;
-        }
-    }
 }
 
 /// Peer addresses of replicas, by number.
@@ -255,15 +240,4 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Repeats a look until it sees something.
-pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    for _ in 0..400 {
-        if let Some(seen) = look().await {
-            return seen;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("not within 20 s: {what}");
 }

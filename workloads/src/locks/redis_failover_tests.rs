@@ -1,9 +1,11 @@
 #![allow(clippy::unwrap_used)]
+use fencepost_testkit::servers::{eventually, free_addr};
+
 use super::*;
-use crate::testing::{Server, free_port, lock_context, redis, start, want};
+use crate::testing::{Server, lock_context, redis, start, want};
 
 fn replica(of: &Server) -> Option<Server> {
-    let port = free_port();
+    let port = free_addr(0).port();
     let (host, their) = of.addr.rsplit_once(':').unwrap();
     start("redis-server", port, |_| {
         [
@@ -21,7 +23,7 @@ fn replica(of: &Server) -> Option<Server> {
 }
 
 fn sentinel(of: &Server) -> Option<Server> {
-    let port = free_port();
+    let port = free_addr(0).port();
     let (host, their) = of.addr.rsplit_once(':').unwrap();
     start("redis-server", port, |dir| {
         let conf = format!("{dir}/sentinel.conf");
@@ -41,16 +43,6 @@ fn client(sentinel: &Server, replicas: u32) -> BoxedLock {
     new(cx).unwrap()
 }
 
-async fn eventually<T>(mut what: impl AsyncFnMut() -> Option<T>) -> T {
-    for _ in 0..200 {
-        if let Some(t) = what().await {
-            return t;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("not within ten seconds");
-}
-
 #[tokio::test]
 async fn it_follows_the_sentinels_to_the_promoted_replica() {
     let Some(primary) = redis() else { return };
@@ -61,11 +53,14 @@ async fn it_follows_the_sentinels_to_the_promoted_replica() {
         return;
     };
     let lock = client(&sentinel, 1);
-    let first = eventually(async || lock.acquire(&want("L0", 60_000, 0)).await.ok()).await;
+    let first = eventually("a grant", async || {
+        lock.acquire(&want("L0", 60_000, 0)).await.ok()
+    })
+    .await;
     lock.renew(&first, Duration::from_secs(60)).await.unwrap();
     // The sentinel learns of replicas from the primary, every ten seconds.
     let link = RedisLink::new(sentinel.addr.clone(), Duration::from_secs(2));
-    eventually(async || {
+    eventually("the replica is known", async || {
         let ask = redis::cmd("SENTINEL")
             .arg("replicas")
             .arg("mymaster")
@@ -77,9 +72,12 @@ async fn it_follows_the_sentinels_to_the_promoted_replica() {
     })
     .await;
     drop(primary);
-    let held = eventually(async || lock.release(&first).await.ok()).await;
+    let held = eventually("a release", async || lock.release(&first).await.ok()).await;
     assert!(held, "WAIT had the grant on the replica");
-    let second = eventually(async || lock.acquire(&want("L1", 1_000, 0)).await.err()).await;
+    let second = eventually("a refusal", async || {
+        lock.acquire(&want("L1", 1_000, 0)).await.err()
+    })
+    .await;
     assert_eq!(
         second,
         CallError::definite("not replicated"),

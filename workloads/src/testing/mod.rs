@@ -6,11 +6,11 @@ pub mod proxy;
 pub mod record;
 pub mod trial;
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use fencepost_testkit::needs::left_out;
+use fencepost_testkit::servers::free_addr;
 
 use crate::locks::client::{BoxedLock, LockContext, Signals, Want};
 use crate::protocol::{Endpoint, Mode, Params, StoreConf, SystemConf};
@@ -28,15 +28,6 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// A port that was free a moment ago.
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port()
 }
 
 /// Starts a program and waits until it accepts connections on `port`.
@@ -83,7 +74,7 @@ fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Option<Server
 }
 
 pub fn redis() -> Option<Server> {
-    let port = free_port();
+    let port = free_addr(0).port();
     start("redis-server", port, |_| {
         [
             "--port",
@@ -170,7 +161,7 @@ pub fn access(key: &str, fence: u64) -> Access {
 }
 
 pub fn etcd() -> Option<Server> {
-    let (port, peer) = (free_port(), free_port());
+    let (port, peer) = (free_addr(0).port(), free_addr(0).port());
     start("etcd", port, |dir| {
         let (client, peer) = (
             format!("http://127.0.0.1:{port}"),
@@ -191,7 +182,7 @@ pub fn etcd() -> Option<Server> {
 }
 
 pub fn zookeeper() -> Option<Server> {
-    let port = free_port();
+    let port = free_addr(0).port();
     let server = start("java", port, |dir| {
         let conf = format!("{dir}/zoo.cfg");
         let text = format!(
@@ -210,7 +201,7 @@ pub fn zookeeper() -> Option<Server> {
         .map(String::from)
         .into()
     })?;
-    eventually("zookeeper", || {
+    until_ready("zookeeper", || {
         use std::io::{Read, Write};
         let Ok(mut socket) = std::net::TcpStream::connect(&server.addr) else {
             return false;
@@ -268,14 +259,14 @@ pub fn postgres() -> Option<Server> {
             return None;
         }
     }
-    let port = free_port();
+    let port = free_addr(0).port();
     server
         .arg("-D")
         .arg(&data)
         .args(["-F", "-h", "127.0.0.1", "-p", &port.to_string()]);
     server.arg("-k").arg(dir.path());
     let server = run(server, port, dir)?;
-    eventually("postgres", || {
+    until_ready("postgres", || {
         let mut ask = Command::new(bin.join("pg_isready"));
         let ask = ask.args(["-q", "-h", "127.0.0.1", "-p", &port.to_string()]);
         ask.status().is_ok_and(|s| s.success())
@@ -283,7 +274,7 @@ pub fn postgres() -> Option<Server> {
     Some(server)
 }
 
-fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
+fn until_ready(what: &str, mut ready: impl FnMut() -> bool) {
     let began = Instant::now();
     while !ready() {
         assert!(
