@@ -3,8 +3,8 @@
 //! [`check_events`] judges a history of events by one of the built-in models;
 //! [`check`] judges operations by any [`Model`].
 
-mod check;
 pub mod checks;
+mod engine;
 mod error;
 pub mod exit;
 pub mod explain;
@@ -35,7 +35,7 @@ mod vocabulary;
 #[cfg(test)]
 extern crate self as fencepost_checker;
 
-pub use check::{check, check_events, check_history, check_records};
+pub use engine::{check, check_events, check_history, check_records};
 pub use error::CheckError;
 pub use intake::{Intake, OwnerBy, Unjudged};
 pub use kind::ModelKind;

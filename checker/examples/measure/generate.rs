@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use fencepost_checker::models::lock::{Answer, LockOp};
+use fencepost_checker::models::lock_ops::{Answer, LockOp};
 use fencepost_checker::models::locks::FencedMutex;
 use fencepost_checker::{NEVER, Timed};
 use fencepost_history::Writer;

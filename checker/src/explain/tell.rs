@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::models::collections::{QueueOp, SetOp};
 use crate::models::kv::{KvCall, KvOp};
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::models::locks::Fenced;
 use crate::models::multi::Txn;
 use crate::models::register::{RegCall, RegOp, Took};

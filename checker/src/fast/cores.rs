@@ -17,7 +17,7 @@
 
 use super::Fast;
 use super::sessions::{self, Ghost, Hold, Holds};
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
 /// Load after each stamp at which it changes, with range minimum.

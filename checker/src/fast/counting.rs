@@ -24,7 +24,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Fast, Finding};
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
 type Pending = BinaryHeap<Reverse<(u64, usize)>>;

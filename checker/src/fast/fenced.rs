@@ -25,7 +25,7 @@ use std::collections::BinaryHeap;
 
 use super::sessions::{self, Ghost, Hold, Holds, Rules};
 use super::{Fast, Finding, cores};
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
 fn fence(ops: &[Timed<LockOp>], h: &Hold) -> u64 {

@@ -17,7 +17,7 @@
 use super::fenced;
 use super::sessions::{Hold, Holds};
 use super::{Fast, cores};
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -30,7 +30,7 @@ use std::collections::VecDeque;
 use hashbrown::HashSet;
 
 use super::Fast;
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
 /// A proven grant.

@@ -4,7 +4,7 @@
 
 use super::{Fast, Finding, cores, counting, fenced, fenced_register, reentrant, zones};
 use crate::model::Model;
-use crate::models::lock::LockOp;
+use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;

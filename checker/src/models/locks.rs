@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::lock::{Answer, LockCall, LockOp};
+use super::lock_ops::{Answer, LockCall, LockOp};
 use crate::model::Model;
 
 /// A lock or semaphore that knows no owner: an acquire takes one permit, a

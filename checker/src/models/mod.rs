@@ -3,7 +3,7 @@
 pub mod collections;
 pub(crate) mod fences;
 pub mod kv;
-pub mod lock;
+pub mod lock_ops;
 pub mod locks;
 pub mod multi;
 pub mod register;

@@ -3,7 +3,7 @@
 use fencepost_history::{Event, EventType, Strange, Value};
 
 use super::fences::Fences;
-use super::lock::unread;
+use super::lock_ops::unread;
 use super::values::Values;
 use crate::intake::{Intake, Unjudged};
 use crate::model::Model;

@@ -7,7 +7,7 @@ mod tables;
 
 use super::{Bounds, Found, run};
 use crate::model::Model;
-use crate::models::lock::LockOp;
+use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;

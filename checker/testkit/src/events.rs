@@ -2,7 +2,7 @@
 
 use fencepost_history::{Event, EventType, Process, Value};
 
-use fencepost_checker::models::lock::{Answer, LockCall, LockOp};
+use fencepost_checker::models::lock_ops::{Answer, LockCall, LockOp};
 use fencepost_checker::models::register::{RegCall, RegOp, Took};
 use fencepost_checker::{NEVER, Timed};
 

@@ -3,7 +3,7 @@
 
 use super::{Rng, Workload};
 use fencepost_checker::Model;
-use fencepost_checker::models::lock::{Answer, LockCall, LockOp};
+use fencepost_checker::models::lock_ops::{Answer, LockCall, LockOp};
 
 /// What lock clients do.
 #[derive(Clone, Copy, Debug, Default)]

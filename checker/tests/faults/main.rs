@@ -12,7 +12,7 @@ mod objects;
 mod oracle;
 mod witness;
 
-use fencepost_checker::models::lock::LockOp;
+use fencepost_checker::models::lock_ops::LockOp;
 use fencepost_checker::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use fencepost_checker::{Engine, Model, Options, Outcome, check_events};
 use fencepost_history::{Event, EventType, Value};

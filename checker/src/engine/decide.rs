@@ -248,7 +248,7 @@ impl<M: Model> Task<'_, M> {
 pub(super) mod tests {
     use super::*;
     use crate::explain::tell::Locks;
-    use crate::models::lock::{Answer, LockCall, LockOp};
+    use crate::models::lock_ops::{Answer, LockCall, LockOp};
     use crate::models::locks::Counting;
 
     /// Two grants with no release between: more than one permit allows.

@@ -16,7 +16,7 @@ use crate::kind::ModelKind;
 use crate::memory::SOON;
 use crate::models::collections::{Queue, QueueFamily, Set, SetFamily, contents};
 use crate::models::kv::{Kv, KvFamily, text};
-use crate::models::lock::{LockFamily, LockOp, LockView};
+use crate::models::lock_ops::{LockFamily, LockOp, LockView};
 use crate::models::locks::{
     Counting, FencedMutex, Owned, Reentrant, ReentrantFenced, ReentrantShared,
 };

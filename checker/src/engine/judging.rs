@@ -254,7 +254,7 @@ mod tests {
 
     use crate::explain::tell::Locks;
     use crate::fast::Fast;
-    use crate::models::lock::LockOp;
+    use crate::models::lock_ops::LockOp;
     use crate::models::locks::Counting;
     use crate::options::Engine;
 

@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 
 use crate::fast::{Fast, fenced};
 use crate::kind::ModelKind;
-use crate::models::lock::{Answer, LockCall, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::Timed;
 use crate::pair::Keyed;
 

@@ -2,7 +2,7 @@
 
 use fencepost_history::Value;
 
-use crate::models::lock::{Answer, LockCall, LockFamily, LockOp};
+use crate::models::lock_ops::{Answer, LockCall, LockFamily, LockOp};
 use crate::ops::{BEFORE, NEVER, Timed};
 use crate::pair::Keyed;
 
