@@ -8,20 +8,20 @@
 //! Adding a fault is one file in `faults/` and one line in [`registry`].
 
 pub mod env;
-pub mod fault;
-pub mod faults;
+mod fault;
+mod faults;
 pub mod layer;
 pub mod mend;
-pub mod net;
-pub mod order;
-pub mod process;
-pub mod receipt;
+mod net;
+mod order;
+mod process;
+mod receipt;
 pub mod registry;
 pub mod release;
 mod resolve;
-pub mod runner;
+mod runner;
 pub mod schedule;
-pub mod target;
+mod target;
 #[cfg(test)]
 mod testing;
 pub mod vdso;
