@@ -76,13 +76,10 @@ fn story(
     ))
     .granted(a);
     // Where another had the lock before the answer + TTL, the story tells of the promised end itself.
-    let a = &Grant {
-        passed: a
-            .passed
-            .filter(|p| *p < b.ok.time.max(act.time))
-            .or(a.promised.map(|p| p.max(a.ok.time))),
-        ..a.clone()
-    };
+    let a = &mut a.clone();
+    if a.passed.is_some_and(|p| p >= b.ok.time.max(act.time)) {
+        a.passed = a.promised.map(|p| p.max(a.ok.time));
+    }
     let fault = a.passed.and_then(|p| fold.faults.across(a.worker, p));
     f = f.ran_out(a, fault);
     f = f

@@ -398,7 +398,7 @@ fn an_acquire_that_ended_with_its_worker_does_not_excuse_the_service() {
             .t(2400)
             .acq(2)
             .done(2, fencepost_history::EventType::Info, "null", Some(error));
-        s.t(2500).acq(1).t(2600).fail(1, "busy").found(FREED)
+        s.t(2500).acq(1).t(2600).fail(1, "busy").judge()[FREED].count
     };
     assert_eq!(after("timeout"), 0);
     assert_eq!(after(fencepost_history::names::WORKER_GONE), 1);

@@ -48,7 +48,7 @@ async fn a_hold_ends_with_its_connection_and_that_is_reported() {
     let lost = Arc::new(Mutex::new(Vec::new()));
     let mut cx = lock_context("postgres", &[&server.addr], serde_json::json!({}), 0);
     let seen = lost.clone();
-    cx.signals = Signals::new(move |s| lock(&seen).push(format!("{s:?}")));
+    cx.signals = Signals::new(move |s| seen.lock().push(format!("{s:?}")));
     let a = new(cx).unwrap();
     let held = a.acquire(&want("L0", 0, 0)).await.unwrap();
     let addr = PgAddr::new(
@@ -63,9 +63,9 @@ async fn a_hold_ends_with_its_connection_and_that_is_reported() {
     let b = client(&server.addr, "session", 1);
     b.acquire(&want("L0", 0, 2_000)).await.unwrap();
     let began = Instant::now();
-    while lock(&lost).is_empty() && began.elapsed() < Duration::from_secs(2) {
+    while lost.lock().is_empty() && began.elapsed() < Duration::from_secs(2) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(lock(&lost)[0].contains("connection lost"));
+    assert!(lost.lock()[0].contains("connection lost"));
     assert!(!a.release(&held).await.unwrap());
 }

@@ -384,7 +384,7 @@ impl LockClient for ZooKeeper {
             }
         };
         let owner: Arc<str> = path.into();
-        session.owners().push(owner.clone());
+        session.owners.lock().push(owner.clone());
         Ok(Grant {
             key: want.key.clone(),
             mode: want.mode,
@@ -414,7 +414,7 @@ impl LockClient for ZooKeeper {
 
     async fn release(&self, grant: &Grant) -> Result<bool, CallError> {
         let session = self.session(None).await?;
-        session.owners().retain(|o| *o != grant.owner);
+        session.owners.lock().retain(|o| *o != grant.owner);
         match timeout(self.timeout, session.client.delete(&grant.owner, None)).await {
             Ok(Ok(())) => Ok(true),
             Ok(Err(Error::NoNode)) => Ok(false),

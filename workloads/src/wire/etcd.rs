@@ -286,6 +286,6 @@ mod tests {
             1,
             "the next call goes elsewhere"
         );
-        assert!(link.slot().is_none());
+        assert!(link.channel.lock().is_none());
     }
 }
