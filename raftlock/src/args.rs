@@ -45,6 +45,9 @@ pub struct ServeArgs {
     /// Groups that share the name space [default: 1]
     #[arg(long)]
     pub groups: Option<u32>,
+    /// Threads that serve; one answers soonest, more can share several busy groups or much TLS among cores [default: 1]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..))]
+    pub threads: Option<u8>,
     /// Shortest session TTL granted, ms [default: 5000]
     #[arg(long)]
     pub min_ttl_ms: Option<u64>,

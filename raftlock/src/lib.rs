@@ -7,6 +7,7 @@ pub mod backup;
 pub mod buckets;
 mod chance;
 pub mod config;
+mod consensus;
 mod flaw;
 pub mod group;
 mod host;

@@ -48,14 +48,12 @@ enum Command {
     Bench(cli::bench::BenchArgs),
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let cli = Cli::parse();
     // What the clients of a benchmark say at its end is no news.
     let default = match cli.command {
         Command::Bench(_) => "error",
-        // openraft warns of an absent replica a hundred times a second, and of the end of its tasks when a node stops.
-        _ => "info,openraft=error,openraft::raft::raft_inner=off",
+        _ => "info",
     };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let logs = tracing_subscriber::fmt()
@@ -71,7 +69,7 @@ async fn main() -> ExitCode {
         // SAFETY: the default action touches no memory of this program.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     }
-    run(cli.command).await.unwrap_or_else(|error| {
+    run(cli.command).unwrap_or_else(|error| {
         let Some(error) = error.downcast_ref::<ServeError>() else {
             eprintln!("raftlock: {error:#}");
             return ExitCode::FAILURE;
@@ -85,18 +83,22 @@ async fn main() -> ExitCode {
     })
 }
 
-async fn run(command: Command) -> anyhow::Result<ExitCode> {
+fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Serve(args) => raftlock::run_until_signal(args).await?,
-        Command::Lock(args) => return cli::lock::run(args).await,
-        Command::Status(args) => return cli::look::status(args).await,
-        Command::Locks(args) => return cli::look::locks(args).await,
-        Command::Break(args) => return cli::look::break_it(args).await,
-        Command::Member(args) => return cli::member::run(args).await,
-        Command::TransferLeader(args) => cli::look::admin(args, "transfer-leader").await?,
-        Command::Snapshot(args) => cli::backup::snapshot(args).await?,
+        Command::Serve(args) => raftlock::run_until_signal(args)?,
+        Command::Lock(args) => return wait(cli::lock::run(args)),
+        Command::Status(args) => return wait(cli::look::status(args)),
+        Command::Locks(args) => return wait(cli::look::locks(args)),
+        Command::Break(args) => return wait(cli::look::break_it(args)),
+        Command::Member(args) => return wait(cli::member::run(args)),
+        Command::TransferLeader(args) => wait(cli::look::admin(args, "transfer-leader"))?,
+        Command::Snapshot(args) => wait(cli::backup::snapshot(args))?,
         Command::Restore(args) => cli::backup::restore(&args)?,
-        Command::Bench(args) => cli::bench::run(args).await?,
+        Command::Bench(args) => wait(cli::bench::run(args))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn wait<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Runtime::new()?.block_on(command)
 }

@@ -16,7 +16,7 @@ use crate::args::ServeArgs;
 use crate::backup::{self, Backup};
 use crate::buckets;
 use crate::config::Config;
-use crate::host::{sleep, timeout};
+use crate::host::{self, sleep, timeout};
 use crate::http::{self, App};
 use crate::raft::{Identity, Node, NodeError, NodeSetup, PeerBook, ReplicaStatus};
 use crate::transport::{self, Live, MutualTls, Tcp, TlsListener, Transport};
@@ -344,7 +344,14 @@ fn check_log(dir: &dyn Dir) -> std::io::Result<()> {
 }
 
 /// Serves until SIGINT or SIGTERM, or until the disk fails. SIGHUP reads the configuration anew.
-pub async fn run_until_signal(args: ServeArgs) -> Result<(), ServeError> {
+///
+/// It brings its own runtime, and must not be called within one.
+pub fn run_until_signal(args: ServeArgs) -> Result<(), ServeError> {
+    let ran = host::run(args.threads.map_or(1, usize::from), until_signal(args));
+    ran.map_err(|error| ServeError::Failed(error.to_string()))?
+}
+
+async fn until_signal(args: ServeArgs) -> Result<(), ServeError> {
     let read = || Config::try_from(args.clone()).map_err(ServeError::Config);
     let signals = |source| ServeError::Config(format!("cannot listen for signals: {source}"));
     let mut hangup = signal(SignalKind::hangup()).map_err(signals)?;

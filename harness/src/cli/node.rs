@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use fencepost_checker::exit;
 
-use super::process::{block_on, fail};
+use super::process::fail;
 
 /// Serve one node of a lock service that is part of this program
 #[derive(clap::Args)]
@@ -22,10 +22,9 @@ enum Node {
 
 pub fn main(args: Args) -> ExitCode {
     let Node::Raftlock(serve) = args.node;
-    match block_on(raftlock::run_until_signal(serve)) {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(e @ raftlock::ServeError::Config(_))) => fail(exit::USAGE, e),
-        Ok(Err(e)) => fail(exit::HARNESS, e),
-        Err(code) => code,
+    match raftlock::run_until_signal(serve) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(e @ raftlock::ServeError::Config(_)) => fail(exit::USAGE, e),
+        Err(e) => fail(exit::HARNESS, e),
     }
 }

@@ -4,14 +4,14 @@ mod clock;
 mod late;
 mod sleep;
 mod steady;
+mod thread;
 
 use std::future::Future;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tokio::task::JoinHandle;
-
 pub use clock::now;
-pub use sleep::{Elapsed, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
+pub use sleep::{Sleep, sleep, sleep_until, timeout};
+pub use thread::{between_tasks, run};
 #[cfg(test)]
 pub use {clock::BEFORE, steady::Steady};
 
@@ -42,8 +42,7 @@ pub fn scoped<F: Future>(future: F) -> process::Scoped<F> {
 }
 
 /// A task that nobody awaits was started: in a simulation it ends with the process.
-pub fn spawned<T>(task: &JoinHandle<T>) {
-    #[cfg(test)]
+#[cfg(test)]
+pub fn spawned<T>(task: &tokio::task::JoinHandle<T>) {
     process::spawned(task.abort_handle());
-    let _ = task;
 }

@@ -42,9 +42,7 @@ pub(super) async fn snapshot(
     caller.may_tend()?;
     says_nothing(&body)?;
     for raft in app.replicas.iter() {
-        raft.trigger()
-            .snapshot()
-            .await
+        raft.take_snapshot()
             .map_err(|error| ApiError::stopped(&error))?;
     }
     app.book.flushes().log.trim();

@@ -3,27 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::errors::{NetworkError, RPCError, Unreachable};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::Types;
 use super::peers::PeerBook;
+use super::replica::{Input, Replica};
+use super::snapshot::Snapshot;
 use super::wire::{self, Ask, FRAME_LIMIT, Hello, Request, Response, Tell};
+use crate::consensus::{Blob, Message};
 use crate::host::{self, sleep, timeout};
 use crate::transport::{self, Transport};
 
-/// What openraft is told of a failed request.
-pub type RpcError = RPCError<Types>;
-
-/// Requests in a row without an answer after which a connection is given up: under a partition that drops packets,
-/// TCP alone would stay silent for long after the heal.
-const STRIKES: u32 = 4;
+/// For a part of a snapshot to be taken, and for the whole to be read and saved. A peer that is gone is noticed sooner.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 const REDIAL: Duration = Duration::from_millis(60);
 const HELLO_TIME: Duration = Duration::from_secs(1);
 /// How often a replica tells each other one how far logs are on disk. Who leads hears it with every answer; the others need it only
@@ -33,6 +30,8 @@ const TELL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Open {
     out: Option<mpsc::UnboundedSender<Vec<u8>>>,
+    /// Into the connection that the other dialled: answers go back the way that requests came.
+    back: Option<mpsc::UnboundedSender<Vec<u8>>>,
     pending: BTreeMap<u64, oneshot::Sender<Tell>>,
 }
 
@@ -41,19 +40,16 @@ pub struct Link {
     target: u64,
     open: Mutex<Open>,
     next: AtomicU64,
-    strikes: AtomicU32,
-    cut: tokio::sync::Notify,
+    replicas: Arc<Vec<Replica>>,
 }
 
 impl Link {
-    fn new(target: u64) -> Arc<Self> {
-        let (next, strikes) = (AtomicU64::new(1), AtomicU32::new(0));
+    fn new(target: u64, replicas: &Arc<Vec<Replica>>) -> Arc<Self> {
         Arc::new(Link {
             target,
             open: Mutex::default(),
-            next,
-            strikes,
-            cut: tokio::sync::Notify::new(),
+            next: AtomicU64::new(1),
+            replicas: Arc::clone(replicas),
         })
     }
 
@@ -61,57 +57,47 @@ impl Link {
         self.open.lock()
     }
 
-    /// Sends now; the receiver resolves with the answer or when the connection breaks.
-    pub fn start(&self, group: u32, ask: Ask) -> Result<oneshot::Receiver<Tell>, RpcError> {
+    /// Sends now; nothing if there is no connection.
+    fn send(&self, id: u64, group: u32, ask: Ask) -> Option<()> {
+        let bytes = wire::frame(&Request { id, group, ask }).ok()?;
+        self.open().out.as_ref()?.send(bytes).ok()
+    }
+
+    /// Sends, and awaits the answer; nothing if none comes in time, or the request failed.
+    async fn call(&self, group: u32, ask: Ask, limit: Duration) -> Option<Tell> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let bytes =
-            wire::frame(&Request { id, group, ask }).map_err(|error| NetworkError::new(&error))?;
         let (tx, rx) = oneshot::channel();
-        let mut open = self.open();
-        let out = open
-            .out
-            .clone()
-            .ok_or_else(|| Unreachable::from_string("not connected"))?;
-        open.pending.insert(id, tx);
-        if out.send(bytes).is_err() {
-            open.pending.remove(&id);
-            return Err(Unreachable::from_string("the connection broke").into());
-        }
-        Ok(rx)
+        self.open().pending.insert(id, tx);
+        let told = match self.send(id, group, ask) {
+            Some(()) => timeout(limit, rx).await.ok(),
+            None => None,
+        };
+        self.open().pending.remove(&id);
+        told?.ok().filter(|tell| !matches!(tell, Tell::Failed(_)))
     }
 
-    /// Awaits the answer to a request that was started.
-    pub async fn finish(
-        self: Arc<Self>,
-        started: Result<oneshot::Receiver<Tell>, RpcError>,
-        limit: Duration,
-    ) -> Result<Tell, RpcError> {
-        match timeout(limit, started?).await {
-            Ok(Ok(Tell::Failed(why))) => Err(NetworkError::from_string(why).into()),
-            Ok(Ok(tell)) => {
-                self.strikes.store(0, Ordering::Relaxed);
-                Ok(tell)
-            }
-            Ok(Err(_)) => Err(NetworkError::from_string("the connection broke").into()),
-            Err(_) => {
-                if self.strikes.fetch_add(1, Ordering::Relaxed) + 1 >= STRIKES {
-                    self.strikes.store(0, Ordering::Relaxed);
-                    self.cut.notify_one();
-                }
-                Err(NetworkError::from_string(format!("no answer in {limit:?}")).into())
-            }
+    /// Sends a snapshot as the leader of `term`, part by part; nothing if it did not arrive.
+    pub async fn send_snapshot(&self, group: u32, term: u64, snapshot: Snapshot) -> Option<()> {
+        let (transfer, mut crc) = (crate::chance::random(), crc32fast::Hasher::new());
+        for part in snapshot.snapshot.chunks(wire::PART) {
+            crc.update(part);
+            let bytes = Blob(part.into());
+            self.call(group, Ask::SnapshotPart { transfer, bytes }, SNAPSHOT_TIME)
+                .await?;
         }
+        let (meta, crc) = (snapshot.meta, crc.finalize());
+        let end = Ask::SnapshotEnd {
+            transfer,
+            term,
+            meta,
+            crc,
+        };
+        self.call(group, end, SNAPSHOT_TIME).await.map(drop)
     }
 
-    /// Sends, and awaits the answer.
-    pub async fn call(
-        self: &Arc<Self>,
-        group: u32,
-        ask: Ask,
-        limit: Duration,
-    ) -> Result<Tell, RpcError> {
-        let started = self.start(group, ask);
-        Arc::clone(self).finish(started, limit).await
+    /// The other has dialled; Raft's answers go there from now on.
+    pub fn answer_by(&self, back: mpsc::UnboundedSender<Vec<u8>>) {
+        self.open().back = Some(back);
     }
 
     /// Keeps the connection up as long as the replica is a member.
@@ -139,11 +125,17 @@ impl Link {
         }
     }
 
-    async fn tell(self: &Arc<Self>, book: &PeerBook) -> io::Result<()> {
-        loop {
-            sleep(TELL).await;
-            let _ = self.call(0, Ask::Known(book.told()), TELL).await;
+    /// Ends where nothing is heard from one telling to the next: under a partition that drops packets, TCP alone would stay
+    /// silent for long after the heal.
+    async fn tell(&self, book: &PeerBook, heard: &AtomicBool) -> io::Result<()> {
+        while heard.swap(false, Ordering::Relaxed) {
+            self.send(0, 0, Ask::Known(book.told()));
+            // In steps, so that a standstill of this process uses up only one.
+            for _ in 0..4 {
+                sleep(TELL / 4).await;
+            }
         }
+        Err(io::Error::other("the peer stopped answering"))
     }
 
     async fn serve(
@@ -152,26 +144,23 @@ impl Link {
         run: u64,
         book: &PeerBook,
     ) -> String {
-        let (reader, mut writer) = tokio::io::split(stream);
+        let (reader, writer) = tokio::io::split(stream);
         let mut reader = BufReader::new(reader);
-        let (tx, mut rx) = mpsc::unbounded_channel::<Vec<u8>>();
+        let (tx, rx) = mpsc::unbounded_channel::<Vec<u8>>();
         self.open().out = Some(tx);
-        let write = async {
-            let mut frames = Vec::new();
-            while rx.recv_many(&mut frames, 64).await > 0 {
-                let bytes = frames.drain(..).reduce(|mut all, next| {
-                    all.extend_from_slice(&next);
-                    all
-                });
-                writer.write_all(&bytes.unwrap_or_default()).await?;
-            }
-            io::Result::Ok(())
-        };
+        let heard = AtomicBool::new(true);
         let read = async {
             let mut buffer = Vec::new();
             loop {
                 let response: Response = wire::read(&mut reader, &mut buffer, FRAME_LIMIT).await?;
                 book.acknowledged(self.target, run, response.sequence);
+                heard.store(true, Ordering::Relaxed);
+                if let Tell::Raft(group, message) = response.tell {
+                    if let Some(replica) = self.replicas.get(group as usize) {
+                        replica.tell(Input::Message(self.target, message));
+                    }
+                    continue;
+                }
                 let waiting = self.open().pending.remove(&response.id);
                 if let Some(tx) = waiting {
                     let _ = tx.send(response.tell);
@@ -180,10 +169,9 @@ impl Link {
         };
         let ended: io::Result<()> = tokio::select! {
             biased;
-            ended = write => ended,
+            ended = wire::write_all(writer, rx) => ended,
             ended = read => ended,
-            ended = self.tell(book) => ended,
-            () = self.cut.notified() => Err(io::Error::other("the peer stopped answering")),
+            ended = self.tell(book, &heard) => ended,
         };
         self.close();
         ended.map_or_else(|error| error.to_string(), |()| "closed".to_owned())
@@ -239,6 +227,7 @@ pub struct Links {
     links: Arc<Mutex<BTreeMap<u64, Arc<Link>>>>,
     book: Arc<PeerBook>,
     transport: Arc<dyn Transport>,
+    replicas: Arc<Vec<Replica>>,
 }
 
 impl Links {
@@ -246,12 +235,14 @@ impl Links {
     pub fn start(
         book: &Arc<PeerBook>,
         transport: &Arc<dyn Transport>,
+        replicas: &Arc<Vec<Replica>>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let links = Links {
             links: Arc::default(),
             book: Arc::clone(book),
             transport: Arc::clone(transport),
+            replicas: Arc::clone(replicas),
         };
         tasks.spawn(host::scoped(links.clone().follow()));
         links
@@ -288,12 +279,34 @@ impl Links {
     /// The link to a replica. One that is no member yet is connected once it is.
     pub fn to(&self, target: u64) -> Arc<Link> {
         let mut links = self.links.lock();
-        Arc::clone(links.entry(target).or_insert_with(|| Link::new(target)))
+        Arc::clone(
+            links
+                .entry(target)
+                .or_insert_with(|| Link::new(target, &self.replicas)),
+        )
     }
 
     /// Asks a replica of one group for something.
     pub async fn ask(&self, target: u64, group: u32, ask: Ask, limit: Duration) -> Option<Tell> {
-        self.to(target).call(group, ask, limit).await.ok()
+        self.to(target).call(group, ask, limit).await
+    }
+
+    /// Sends a message of a group's Raft. Without a connection it is lost, which Raft bears.
+    pub fn send(&self, target: u64, group: u32, message: Message) {
+        let link = self.to(target);
+        if !message.body.is_answer() {
+            link.send(0, group, Ask::Raft(message));
+            return;
+        }
+        let (sequence, tell) = (self.book.sequence(), Tell::Raft(group, message));
+        if let Ok(bytes) = wire::frame(&Response {
+            id: 0,
+            sequence,
+            tell,
+        }) && let Some(back) = &link.open().back
+        {
+            let _ = back.send(bytes);
+        }
     }
 
     /// Who answers at an address, before it is a member: a directory that waits to be added to this cluster.

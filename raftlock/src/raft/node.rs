@@ -2,29 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::InitializeError;
-use openraft::{Config, SnapshotPolicy};
+use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::engine::{Engine, Parts};
 use super::links::Links;
-use super::network::GroupNetworks;
+use super::replica::{self, Input};
 use super::snapshot::SnapshotFile;
 use super::tend::Tender;
-use super::{LogStore, PeerBook, Raft, RaftBackend, Replica, ReplicaStatus, StateMachine};
-use super::{replica, server, state_machine};
+use super::{PeerBook, Replica, ReplicaStatus, records, server};
 use crate::backup::Backup;
 use crate::chance;
-use crate::flaw::{self, Flaw};
+use crate::consensus::{Log, Raft, SnapshotMeta};
 use crate::group::{Applier, Driver, Group, Shared};
 use crate::host::{self, sleep, timeout};
+use crate::machine::Machine;
 use crate::transport::Transport;
-use crate::wal::{Dir, Flusher, Record};
+use crate::wal::{Dir, Flusher, RESTORE, Record};
 
 /// Why a node cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -45,14 +44,6 @@ pub enum NodeError {
         /// What the system said.
         source: io::Error,
     },
-    /// Raft refused the setup.
-    #[error("cannot start group {group}: {why}")]
-    Raft {
-        /// The group.
-        group: u32,
-        /// What it said.
-        why: String,
-    },
     /// The cluster was formed of others than the configuration has.
     #[error(
         "the configured peers are replicas {configured:?}, and this directory's cluster was formed of {formed:?}; name the same ones \
@@ -72,7 +63,7 @@ pub struct NodeSetup {
     pub peers: BTreeMap<u64, String>,
     /// Groups.
     pub groups: u32,
-    /// Heartbeat interval; elections start after five to ten of them.
+    /// Heartbeat interval; elections start after eight to ten of them.
     pub heartbeat: Duration,
     /// Bytes of log after which a group takes a snapshot.
     pub snapshot_bytes: usize,
@@ -99,6 +90,8 @@ pub struct Node {
     replicas: Arc<Vec<Replica>>,
     tender: Arc<Tender>,
     id: u64,
+    /// Engines and drivers, which end by themselves when they are told to.
+    running: JoinSet<()>,
     tasks: JoinSet<()>,
 }
 
@@ -110,7 +103,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         let (peers, book) = (setup.peers.clone(), Arc::clone(&setup.book));
         let node = Self::begin(setup, failed).await?;
-        if let Err(error) = node.initialize(&peers, &book).await {
+        if let Err(error) = node.initialize(&peers, &book) {
             node.stop().await;
             return Err(error);
         }
@@ -127,21 +120,20 @@ impl Node {
             records.entry(record.group).or_default().push(record);
         }
         let id = setup.book.id;
-        let common = Common {
-            links: Links::start(&setup.book, &setup.transport, &mut tasks),
-            config: Arc::new(raft_config(&setup).map_err(|why| NodeError::Raft { group: 0, why })?),
-            boot: chance::random(),
-            setup: &setup,
-            failed,
-        };
-        let (mut groups, mut replicas) = (Vec::new(), Vec::new());
+        let (boot, mut running) = (chance::random(), JoinSet::new());
+        let (mut groups, mut engines) = (Vec::new(), Vec::new());
         for group in 0..setup.groups.max(1) {
             let records = records.remove(&group).unwrap_or_default();
-            let (handle, replica) = common.start(group, records, &mut tasks).await?;
+            let (handle, parts) = recover(&setup, group, records, boot, &mut running)
+                .map_err(|source| NodeError::Recover { group, source })?;
             groups.push(handle);
-            replicas.push(replica);
+            engines.push(parts);
         }
-        let replicas = Arc::new(replicas);
+        let replicas = Arc::new(engines.iter().map(|parts| parts.replica.clone()).collect());
+        let links = Links::start(&setup.book, &setup.transport, &replicas, &mut tasks);
+        for parts in engines {
+            running.spawn(host::scoped(run(parts, links.clone(), failed.clone())));
+        }
         if let Some(addr) = setup.peers.get(&id) {
             let listening = setup.transport.listen(addr).await;
             let listener = listening.map_err(|source| NodeError::Listen {
@@ -152,12 +144,13 @@ impl Node {
                 listener,
                 Arc::clone(&setup.book),
                 Arc::clone(&replicas),
+                links.clone(),
             )));
         }
         let tender = Tender::start(
             groups.clone(),
             Arc::clone(&replicas),
-            common.links.clone(),
+            links,
             Arc::clone(&setup.book),
             &mut tasks,
         );
@@ -166,6 +159,7 @@ impl Node {
             replicas,
             tender,
             id,
+            running,
             tasks,
         })
     }
@@ -175,39 +169,21 @@ impl Node {
     /// then brings the membership. Asked first, the answer could change before the deed.
     ///
     /// A replica that joins writes none, and where the members were changed the log knows better than the configuration.
-    async fn initialize(
-        &self,
-        peers: &BTreeMap<u64, String>,
-        book: &PeerBook,
-    ) -> Result<(), NodeError> {
+    fn initialize(&self, peers: &BTreeMap<u64, String>, book: &PeerBook) -> Result<(), NodeError> {
         let members: BTreeSet<u64> = if peers.is_empty() {
             [self.id].into()
         } else {
             peers.keys().copied().collect()
         };
-        let forms = !book.has_joined() && book.roster.agreed().is_none();
-        for (group, raft) in (0..).zip(self.replicas.iter()) {
-            let done = match forms {
-                true => raft.initialize(members.clone()).await,
-                false => Ok(()),
-            };
-            match done {
-                Ok(()) if forms => continue,
-                Ok(()) => {}
-                Err(error) if matches!(error.api_error(), Some(InitializeError::NotAllowed(_))) => {
-                    let formed = raft.members();
-                    if !formed.is_empty() && formed != members && !raft.has_changed() {
-                        let configured = members;
-                        return Err(NodeError::Members { configured, formed });
-                    }
-                }
-                Err(error) => {
-                    let why = error.to_string();
-                    return Err(NodeError::Raft { group, why });
-                }
-            }
-            if book.is_lone() {
-                let _ = raft.trigger().elect(false).await;
+        if book.has_joined() || book.roster.agreed().is_some() {
+            return Ok(());
+        }
+        for replica in self.replicas.iter() {
+            replica.act(|raft| raft.found(members.clone()));
+            let formed = replica.members();
+            if !formed.is_empty() && formed != members && !replica.has_changed() {
+                let configured = members;
+                return Err(NodeError::Members { configured, formed });
             }
         }
         Ok(())
@@ -245,171 +221,90 @@ impl Node {
     /// Hands leaderships to others, then stops.
     pub async fn stop(mut self) {
         transfer_all(&self.replicas).await;
-        for raft in self.replicas.iter() {
-            let _ = timeout(Duration::from_secs(2), raft.shutdown()).await;
+        for replica in self.replicas.iter() {
+            replica.tell(Input::Stop);
         }
-        self.tasks.abort_all();
-        while self.tasks.join_next().await.is_some() {}
+        let ended = async { while self.running.join_next().await.is_some() {} };
+        let _ = timeout(Duration::from_secs(2), ended).await;
+        self.running.shutdown().await;
+        self.tasks.shutdown().await;
     }
 }
 
-/// What the groups of a node that starts have in common.
-struct Common<'a> {
-    setup: &'a NodeSetup,
-    config: Arc<Config>,
-    links: Links,
+/// Recovers a group from its snapshot, or a backup, and its part of the log; starts its driver.
+fn recover(
+    setup: &NodeSetup,
+    group: u32,
+    records: Vec<Record>,
     boot: u64,
-    failed: watch::Sender<Option<String>>,
+    running: &mut JoinSet<()>,
+) -> io::Result<(Group, Parts)> {
+    let file = SnapshotFile::new(Arc::clone(&setup.dir), group);
+    let (machine, meta) = match (file.load()?, &setup.beginning) {
+        (Some(found), _) => (
+            Machine::from_bytes(&found.snapshot).map_err(io::Error::other)?,
+            found.meta,
+        ),
+        (None, Some(backup)) => (backup.machine(group)?, SnapshotMeta::default()),
+        (None, None) => (Machine::new(), SnapshotMeta::default()),
+    };
+    let (log, vote) = Log::recover(records::decode(records)?, meta)
+        .map_err(|why| io::Error::other(format!("{why}; {RESTORE}")))?;
+    let id = setup.book.id;
+    let (replica, ends) = Replica::new(Raft::new(id, log, vote, setup.heartbeat, chance::random()));
+    let shared = Shared::new(machine);
+    let (applier, events) = Applier::new(Arc::clone(&shared), id, boot);
+    let (handle, inbox) = Group::new(group, Arc::clone(&shared));
+    let driver = Driver::new(
+        Arc::new(replica.clone()),
+        Arc::clone(&shared),
+        group,
+        id,
+        boot,
+    );
+    running.spawn(host::scoped(driver.run(inbox, events)));
+    let parts = Parts {
+        group,
+        replica,
+        ends,
+        shared,
+        applier,
+        file,
+        flusher: setup.flusher.clone(),
+        snapshot_bytes: setup.snapshot_bytes,
+        keep_entries: setup.keep_entries,
+    };
+    Ok((handle, parts))
 }
 
-impl Common<'_> {
-    /// Recovers a group from its snapshot and its part of the log, and starts its tasks.
-    async fn start(
-        &self,
-        group: u32,
-        records: Vec<Record>,
-        tasks: &mut JoinSet<()>,
-    ) -> Result<(Group, Replica), NodeError> {
-        let (setup, id, boot) = (self.setup, self.setup.book.id, self.boot);
-        let recovering = |source| NodeError::Recover { group, source };
-        let file = SnapshotFile::new(Arc::clone(&setup.dir), group);
-        let (machine, meta) =
-            state_machine::recover(&file, group, setup.beginning.as_ref()).map_err(recovering)?;
-        let (flusher, last) = (setup.flusher.clone(), meta.last_log_id);
-        let log =
-            LogStore::recover(group, flusher, records, file.covered(), last).map_err(recovering)?;
-        let shared = Shared::new(machine);
-        let (applier, events) = Applier::new(Arc::clone(&shared), id, boot);
-        let machine = StateMachine::new(Arc::clone(&shared), applier, file, meta);
-        let alone = Arc::new(AtomicBool::new(false));
-        let network = GroupNetworks::new(self.links.clone(), group, Arc::clone(&alone));
-        let config = Arc::clone(&self.config);
-        let raft = Raft::new(id, config, network, log.clone(), machine).await;
-        let raft = raft.map_err(|error| NodeError::Raft {
-            group,
-            why: error.to_string(),
-        })?;
-        let replica = Replica::new(raft, id, setup.heartbeat, alone);
-        let backend = Arc::new(RaftBackend::new(replica.clone(), tasks));
-        let (handle, inbox) = Group::new(group, Arc::clone(&shared));
-        let driver = Driver::new(backend, shared, group, id, boot);
-        tasks.spawn(host::scoped(driver.run(inbox, events)));
-        let house = House {
-            snapshot_bytes: setup.snapshot_bytes,
-            stays: setup.keep_entries + purge_batch(setup.keep_entries) + 1,
-        };
-        let kept = keep_house(group, replica.clone(), log, house, self.failed.clone());
-        tasks.spawn(host::scoped(kept));
-        Ok((handle, replica))
-    }
+/// Runs a group, and tells when it cannot go on, also after a panic.
+async fn run(parts: Parts, links: Links, failed: watch::Sender<Option<String>>) {
+    let group = parts.group;
+    let why = match AssertUnwindSafe(Engine::new(parts, links).run())
+        .catch_unwind()
+        .await
+    {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "it panicked; report this".to_owned(),
+    };
+    failed.send_if_modified(|told| {
+        let first = told.is_none();
+        told.get_or_insert_with(|| format!("group {group} stopped: {why}"));
+        first
+    });
 }
 
 /// Hands every leadership to the voter that has most of the log; waits a second at most.
 pub async fn transfer_all(replicas: &[Replica]) {
-    let mut moving = Vec::new();
-    for raft in replicas.iter().filter(|raft| raft.is_leader()) {
-        if let Some(target) = raft.heir()
-            && raft.trigger().transfer_leader(target).await.is_ok()
-        {
-            moving.push(raft);
-        }
-    }
+    let mut moving: Vec<&Replica> = replicas.iter().filter(|raft| raft.hand_over()).collect();
     let moved = async {
-        while moving.iter().any(|raft| raft.is_leader()) {
+        while !moving.is_empty() {
             sleep(Duration::from_millis(10)).await;
+            moving.retain(|raft| raft.leader_elsewhere().is_none());
         }
     };
     let _ = timeout(Duration::from_secs(1), moved).await;
-}
-
-fn raft_config(setup: &NodeSetup) -> Result<Config, String> {
-    let beat = setup.heartbeat.as_millis() as u64;
-    let config = Config {
-        heartbeat_interval: beat,
-        election_timeout_min: beat * 3,
-        election_timeout_max: beat * 5,
-        max_payload_entries: 32,
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: setup.keep_entries,
-        purge_batch_size: purge_batch(setup.keep_entries),
-        install_snapshot_timeout: 5_000,
-        enable_pre_vote: Some(true),
-        // A restarted leader must win an election: a new term is a new epoch, and every session starts a full TTL.
-        enable_leader_restore: Some(false),
-        ..Config::default()
-    };
-    config.validate().map_err(|error| error.to_string())
-}
-
-/// Entries that must be covered before they are purged.
-fn purge_batch(keep_entries: u64) -> u64 {
-    (keep_entries / 3).max(1)
-}
-
-/// When a group makes its log smaller.
-struct House {
-    snapshot_bytes: usize,
-    /// Entries that may stay after a snapshot.
-    stays: u64,
-}
-
-impl House {
-    /// Takes a snapshot where the group's log is large. Where the node's log is, and this group keeps its oldest segment:
-    /// a snapshot if that helps much, and otherwise the rest is written again, which is little.
-    async fn keep(&self, group: u32, raft: &Raft, log: &LogStore) {
-        let (bytes, size) = (log.bytes(), log.size());
-        size.need(group, bytes as u64);
-        let (applied, covered) = {
-            let metrics = raft.metrics();
-            let seen = metrics.borrow_watched();
-            (seen.last_applied, seen.snapshot)
-        };
-        // Of what no snapshot covers; the entries that stay may be large, and another snapshot would not change it.
-        let new = applied > covered;
-        let mut snapshot = new && bytes > self.snapshot_bytes;
-        if size.must_let_go(group) && !flaw::active(Flaw::KeepOldSegments) {
-            let helps = new && applied.is_some_and(|at| log.unpurged(at.index) > self.stays);
-            if helps && bytes > self.snapshot_bytes / 8 {
-                snapshot = true;
-            } else if let Err(error) = log.rewrite() {
-                tracing::warn!(group, %error, "cannot write again what the group needs of the log");
-            }
-        }
-        if snapshot {
-            let _ = raft.trigger().snapshot().await;
-        }
-    }
-}
-
-/// Keeps the log small and tells when the group has stopped, also by a panic.
-async fn keep_house(
-    group: u32,
-    raft: Replica,
-    log: LogStore,
-    house: House,
-    failed: watch::Sender<Option<String>>,
-) {
-    let mut metrics = raft.server_metrics();
-    let mut over = std::pin::pin!(async move { while metrics.changed().await.is_ok() {} });
-    let mut alone = false;
-    loop {
-        let ended = timeout(Duration::from_millis(250), &mut over).await.is_ok();
-        let running = raft.metrics().borrow_watched().running_state.clone();
-        if ended || running.is_err() {
-            let why = running.map_or_else(
-                |error| error.to_string(),
-                |()| "it ended without a reason".to_owned(),
-            );
-            failed.send_if_modified(|told| {
-                let first = told.is_none();
-                told.get_or_insert_with(|| format!("group {group} stopped: {why}"));
-                first
-            });
-            return;
-        }
-        alone = raft.look(alone);
-        house.keep(group, &raft, &log).await;
-    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
-use openraft::raft::VoteRequest;
 use tokio::sync::oneshot;
 
-use super::super::{Identity, Vote};
+use super::super::Identity;
 use super::*;
+use crate::consensus::{Body, Message};
 use crate::transport::Tcp;
 use crate::wal::{RealDir, Wal, WalOptions};
 
@@ -43,10 +43,9 @@ async fn a_vote_asked_for_before_the_first_membership_ends_nothing() {
     let (setup, _) = setup(path.path());
     let (peers, book) = (setup.peers.clone(), Arc::clone(&setup.book));
     let node = Node::begin(setup, watch::channel(None).0).await.unwrap();
-    let vote = Vote::new(1, 1);
-    let told = node.replicas[0].vote(VoteRequest::new(vote, None)).await;
-    assert!(told.unwrap().vote_granted);
-    node.initialize(&peers, &book).await.unwrap();
+    let body = Body::Vote(None);
+    node.replicas[0].act(|raft| raft.step(1, Message { term: 1, body }));
+    node.initialize(&peers, &book).unwrap();
     let seen = &node.status()[0];
     assert_eq!((seen.term, seen.last_log), (1, None), "it keeps its vote");
     node.stop().await;

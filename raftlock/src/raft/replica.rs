@@ -1,46 +1,62 @@
-//! One group's Raft on this node, and whether the leader that it names still leads.
+//! One group's Raft on this node, as the rest of the node sees it. `engine.rs` does what follows.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
-use openraft::rt::Instant as _;
-use openraft::{RaftMetrics, ReadPolicy};
-use tokio::time::Instant;
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{mpsc, oneshot, watch};
 
-use super::state_machine::StateMachine;
+use super::snapshot::Snapshot;
 use super::view::View;
-use super::{LogId, Types, wire::Ask};
-use crate::host;
+use crate::consensus::{LogId, Message, Raft};
+use crate::flaw::{self, Flaw};
+use crate::group::{Backend, Batch, ProposeError};
 
-/// One group's Raft.
-pub type Raft = openraft::Raft<Types, StateMachine>;
+/// Where it is told what became of a proposal.
+pub(super) type Outcome = oneshot::Sender<Result<(), ProposeError>>;
 
-/// Heartbeats within which a leader must have been heard, or is not taken for one. Followers that hear nothing ask for votes after
-/// eight to ten; two more are for their ticks and the election itself. With less, a stall that deposes nobody would make a node
-/// say that it is not ready; with more, clients would be sent to a dead leader while nobody can be elected.
-const SILENCE: u32 = 12;
-
-type Metrics = RaftMetrics<Types>;
-
-/// When a leader was last heard: its term and the moment, in ns since `begun`.
-struct Heard {
-    begun: Instant,
-    term: AtomicU64,
-    at: AtomicU64,
+/// What a group's engine takes.
+pub(super) enum Input {
+    /// From a replica.
+    Message(u64, Message),
+    /// Its connection ended, after all its messages.
+    HungUp(u64),
+    Propose(Batch, Outcome),
+    /// Answered with the last committed index, once the leadership is confirmed and that is applied; dropped otherwise.
+    Read(oneshot::Sender<u64>),
+    /// So many more writes are durable, or the disk failed.
+    Synced(Result<usize, String>),
+    /// A leader's snapshot; `done` is dropped when it was dealt with.
+    Install {
+        from: u64,
+        term: u64,
+        snapshot: Snapshot,
+        done: oneshot::Sender<()>,
+    },
+    TakeSnapshot,
+    /// Raft was called, and may have something to be done.
+    Look,
+    Stop,
 }
 
 /// One group's Raft on this node. Cheap to clone.
 #[derive(Clone)]
 pub struct Replica {
-    raft: Raft,
-    id: u64,
-    silence: Duration,
-    heard: Arc<Heard>,
-    alone: Arc<AtomicBool>,
+    raft: Arc<Mutex<Raft>>,
+    inputs: mpsc::UnboundedSender<Input>,
+    /// The term, while this node leads.
+    leading: watch::Receiver<Option<u64>>,
+    /// The length of the log that the machine has.
+    applied: watch::Receiver<u64>,
+}
+
+/// The engine's ends of a [`Replica`].
+pub(super) struct Ends {
+    pub inputs: mpsc::UnboundedReceiver<Input>,
+    pub leading: watch::Sender<Option<u64>>,
+    pub applied: watch::Sender<u64>,
 }
 
 /// One group's state for status pages.
@@ -62,86 +78,65 @@ pub struct ReplicaStatus {
     pub snapshot: Option<u64>,
 }
 
-impl Deref for Replica {
-    type Target = Raft;
-
-    fn deref(&self) -> &Raft {
-        &self.raft
-    }
-}
-
 impl Replica {
-    /// The Raft of node `id`. `alone` is what its network tells followers, see [`Replica::look`].
-    pub fn new(raft: Raft, id: u64, heartbeat: Duration, alone: Arc<AtomicBool>) -> Self {
-        let heard = Heard {
-            begun: host::now(),
-            term: AtomicU64::new(0),
-            at: AtomicU64::new(0),
+    pub(super) fn new(raft: Raft) -> (Self, Ends) {
+        let (inputs, taken) = mpsc::unbounded_channel();
+        let ends = Ends {
+            inputs: taken,
+            leading: watch::Sender::new(None),
+            applied: watch::Sender::new(raft.applied()),
         };
-        Replica {
-            raft,
-            id,
-            silence: heartbeat * SILENCE,
-            heard: Arc::new(heard),
-            alone,
-        }
-    }
-
-    /// Whether this node leads and no majority answers it. Followers are told where that was so `before` too: they would go on
-    /// to send clients to it. One that has just been elected was not answered yet.
-    pub fn look(&self, before: bool) -> bool {
-        let alone = self.is_leader() && self.leader().is_none();
-        self.alone.store(before && alone, Ordering::Relaxed);
-        alone
-    }
-
-    /// Notes that a leader was heard that may commit. Its term is compared when the leader is asked for, so that a deposed one changes nothing.
-    pub fn hear(&self, ask: &Ask) {
-        let vote = match ask {
-            Ask::Append(append) => &append.vote,
-            Ask::SnapshotEnd { vote, .. } => vote,
-            _ => return,
+        let replica = Replica {
+            raft: Arc::new(Mutex::new(raft)),
+            inputs,
+            leading: ends.leading.subscribe(),
+            applied: ends.applied.subscribe(),
         };
-        let (term, heard) = (vote.leader_id.term, &self.heard);
-        if term < heard.term.load(Ordering::Acquire) {
-            return;
-        }
-        let since = host::now().saturating_duration_since(heard.begun);
-        heard.at.store(since.as_nanos() as u64, Ordering::Release);
-        heard.term.store(term, Ordering::Release);
+        (replica, ends)
     }
 
-    /// The leader as far as this node can know. Raft itself names the last one until there is another: one that is dead, and one
-    /// that its followers do not answer, which may be this node.
+    /// Held briefly, and never while the machine is waited for.
+    pub(super) fn raft(&self) -> MutexGuard<'_, Raft> {
+        self.raft.lock()
+    }
+
+    /// An engine that has stopped drops it.
+    pub(super) fn tell(&self, input: Input) {
+        let _ = self.inputs.send(input);
+    }
+
+    /// Calls Raft, and has done what follows from it.
+    pub(super) fn act<T>(&self, call: impl FnOnce(&mut Raft) -> T) -> T {
+        let result = call(&mut self.raft());
+        self.tell(Input::Look);
+        result
+    }
+
+    /// Does this node lead?
+    pub fn is_leader(&self) -> bool {
+        self.leading.borrow().is_some()
+    }
+
+    /// The leader, unless it has gone silent or hears no majority.
     pub fn leader(&self) -> Option<u64> {
-        self.named(&self.raft.metrics().borrow_watched())
+        self.raft().leader()
     }
 
-    fn named(&self, seen: &Metrics) -> Option<u64> {
-        let leader = seen.current_leader?;
-        let silent = if leader == self.id {
-            let acked = seen.last_quorum_acked.as_ref();
-            acked.map_or(Duration::MAX, |acked| acked.elapsed())
-        } else if self.heard.term.load(Ordering::Acquire) == seen.current_term {
-            let at = Duration::from_nanos(self.heard.at.load(Ordering::Acquire));
-            host::now().saturating_duration_since(self.heard.begun + at)
-        } else {
-            Duration::MAX
-        };
-        (silent < self.silence || self.is_lone(seen)).then_some(leader)
-    }
-
-    /// Is it the only voter?
-    fn is_lone(&self, seen: &Metrics) -> bool {
-        let voters = &seen.membership_config.membership().get_joint_config()[..];
-        matches!(voters, [voters] if voters.len() == 1 && voters.contains(&self.id))
+    /// Another node that leads.
+    pub fn leader_elsewhere(&self) -> Option<u64> {
+        let raft = self.raft();
+        raft.leader().filter(|leader| *leader != raft.id())
     }
 
     /// The voters that the log names; none before the cluster was formed.
     pub fn members(&self) -> BTreeSet<u64> {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        seen.membership_config.voter_ids().collect()
+        self.raft()
+            .members()
+            .configs
+            .iter()
+            .flatten()
+            .copied()
+            .collect()
     }
 
     /// Were the members changed since the cluster was formed? That wrote the first entry of the log.
@@ -150,83 +145,108 @@ impl Replica {
     }
 
     /// The entry that says who the members are.
-    pub fn membership_at(&self) -> Option<LogId> {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        *seen.membership_config.log_id()
+    pub(super) fn membership_at(&self) -> Option<LogId> {
+        self.raft().log().configuration().at
     }
 
     /// The voters of each configuration in force, and all who have the log, as far as a majority has agreed to it.
     pub fn committed(&self) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        let members = seen.committed_membership_config.membership();
-        let nodes = members.nodes().map(|(id, _)| *id).collect();
-        (members.get_joint_config().clone(), nodes)
+        let raft = self.raft();
+        let members = &raft.committed_configuration().members;
+        (members.configs.clone(), members.nodes.clone())
     }
 
     /// Who has the log, and how well, as the leader sees it.
     pub fn view(&self) -> View {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        let members = seen.membership_config.membership();
-        let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
-        let last = next(seen.last_log_index);
-        let heard: BTreeSet<u64> = (seen.heartbeat.iter().flatten())
-            .filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < self.silence))
-            .map(|(id, _)| *id)
-            .collect();
-        let behind: BTreeMap<u64, u64> = (seen.replication.iter().flatten())
-            .filter(|(id, _)| heard.contains(id))
-            .map(|(id, at)| (*id, last.saturating_sub(next(at.map(|at| at.index)))))
-            .chain([(self.id, 0)])
-            .collect();
+        let raft = self.raft();
         View {
-            id: self.id,
-            configs: members.get_joint_config().clone(),
-            nodes: members.nodes().map(|(id, _)| *id).collect(),
-            behind,
+            id: raft.id(),
+            configs: raft.members().configs.clone(),
+            nodes: raft.members().nodes.clone(),
+            behind: raft.behind().into_iter().chain([(raft.id(), 0)]).collect(),
         }
     }
 
-    /// The other voter that has most of the log; a learner cannot lead.
-    pub fn heir(&self) -> Option<u64> {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        let voters = seen
-            .membership_config
-            .membership()
-            .get_joint_config()
-            .last()?;
-        let others = (seen.replication.iter().flatten())
-            .filter(|(peer, _)| **peer != self.id && voters.contains(peer));
-        let heir = others.max_by_key(|(_, matched)| matched.map(|log| log.index));
-        heir.map(|(peer, _)| *peer)
+    /// Begins to hand the leadership to the other voter that has most of the log; false if there is none that answers.
+    pub fn hand_over(&self) -> bool {
+        self.act(|raft| {
+            let voters = raft.members().configs.last();
+            let votes = |(id, _): &(u64, u64)| voters.is_some_and(|voters| voters.contains(id));
+            let heir = raft
+                .behind()
+                .into_iter()
+                .filter(votes)
+                .min_by_key(|(_, lacks)| *lacks);
+            heir.is_some_and(|(heir, _)| raft.transfer(heir))
+        })
     }
 
-    /// How far one must have applied to have seen all that is committed now; nothing if this node does not lead.
+    /// Begins a snapshot.
+    ///
+    /// # Errors
+    /// Where the group has stopped.
+    pub fn take_snapshot(&self) -> io::Result<()> {
+        let sent = self.inputs.send(Input::TakeSnapshot);
+        sent.map_err(|_| io::Error::other("the group has stopped"))
+    }
+
+    /// The index that one must have applied to have seen all that is committed now; nothing if this node does not lead. It is
+    /// applied here by then.
     pub async fn read_index(&self) -> Option<u64> {
-        let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        Some(linearizer.ok()?.read_log_id().index())
-    }
-
-    /// Another node that leads.
-    pub fn leader_elsewhere(&self) -> Option<u64> {
-        self.leader().filter(|leader| *leader != self.id)
+        let (tx, rx) = oneshot::channel();
+        self.tell(Input::Read(tx));
+        rx.await.ok()
     }
 
     fn status(&self, group: u32) -> ReplicaStatus {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
+        let raft = self.raft();
         ReplicaStatus {
             group,
-            state: format!("{:?}", seen.state),
-            term: seen.current_term,
-            leader: self.named(&seen),
-            last_log: seen.last_log_index,
-            applied: seen.last_applied.map(|id| id.index),
-            snapshot: seen.snapshot.map(|id| id.index),
+            state: raft.role().to_owned(),
+            term: raft.term(),
+            leader: raft.leader(),
+            last_log: raft.log().length().checked_sub(1),
+            applied: self.applied.borrow().checked_sub(1),
+            snapshot: raft.log().covered().checked_sub(1),
         }
+    }
+
+    /// Waits until the machine has the entry at `index`; nothing if the group stops before.
+    pub async fn wait_applied(&self, index: u64) -> Option<()> {
+        let mut applied = self.applied.clone();
+        applied
+            .wait_for(|applied| *applied > index)
+            .await
+            .ok()
+            .map(drop)
+    }
+}
+
+impl Backend for Replica {
+    fn propose(&self, batch: Batch) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let (tx, rx) = oneshot::channel();
+        self.tell(Input::Propose(batch, tx));
+        let lost = ProposeError::Unknown("the leader changed or stopped before it was committed");
+        Box::pin(async move { rx.await.unwrap_or(Err(lost)) })
+    }
+
+    fn confirm(&self) -> BoxFuture<'static, Result<(), ProposeError>> {
+        if flaw::active(Flaw::KeepaliveWithoutQuorum) {
+            return Box::pin(async { Ok(()) });
+        }
+        let replica = self.clone();
+        Box::pin(async move {
+            let confirmed = replica.read_index().await;
+            confirmed.map(drop).ok_or(ProposeError::NotLeader(None))
+        })
+    }
+
+    fn leading(&self) -> watch::Receiver<Option<u64>> {
+        self.leading.clone()
+    }
+
+    fn leader(&self) -> Option<u64> {
+        self.leader_elsewhere()
     }
 }
 

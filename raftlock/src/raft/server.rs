@@ -5,22 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::HashMap;
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use tokio::io::{AsyncWriteExt, BufReader, ReadHalf};
-use tokio::sync::mpsc;
-use tokio::task::{JoinSet, unconstrained};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
+use super::links::Links;
 use super::peers::PeerBook;
 use super::refusals::Refusals;
+use super::replica::{Input, Replica};
+use super::snapshot::Snapshot;
 use super::wire::{self, Ask, FRAME_LIMIT, Request, Response, Tell};
-use super::{Replica, Snapshot};
 use crate::host::{self, sleep, timeout};
 use crate::transport::{Listener, Stranger, Strangers, Stream};
 
-/// Requests read and not yet begun.
-const BACKLOG: usize = 64;
 /// Connections that have not said who they are.
 const STRANGERS: usize = 64;
 /// Largest snapshot taken, bytes.
@@ -31,6 +28,7 @@ pub async fn accept(
     mut listener: Box<dyn Listener>,
     book: Arc<PeerBook>,
     replicas: Arc<Vec<Replica>>,
+    links: Links,
 ) {
     let mut connections = JoinSet::new();
     let mut strangers = Strangers::new(STRANGERS);
@@ -41,8 +39,8 @@ pub async fn accept(
             accepted = listener.accept() => match accepted {
                 Ok(stream) => strangers.enter(|stranger| {
                     let (book, replicas) = (Arc::clone(&book), Arc::clone(&replicas));
-                    let refusals = Arc::clone(&refusals);
-                    connections.spawn(host::scoped(connection(stream, stranger, book, replicas, refusals)))
+                    let (links, refusals) = (links.clone(), Arc::clone(&refusals));
+                    connections.spawn(host::scoped(connection(stream, stranger, book, replicas, links, refusals)))
                 }),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept on the peer port");
@@ -59,9 +57,10 @@ async fn connection(
     stranger: Stranger,
     book: Arc<PeerBook>,
     replicas: Arc<Vec<Replica>>,
+    links: Links,
     refusals: Arc<Refusals>,
 ) {
-    if let Err(error) = talk(stream, stranger, &book, replicas, &refusals).await {
+    if let Err(error) = talk(stream, stranger, &book, replicas, links, &refusals).await {
         tracing::debug!(%error, "a peer's connection ended");
     }
 }
@@ -69,8 +68,9 @@ async fn connection(
 async fn talk(
     mut stream: Box<dyn Stream>,
     stranger: Stranger,
-    book: &PeerBook,
+    book: &Arc<PeerBook>,
     replicas: Arc<Vec<Replica>>,
+    links: Links,
     refusals: &Refusals,
 ) -> io::Result<()> {
     let hello = timeout(Duration::from_secs(2), wire::read_greeting(&mut stream)).await??;
@@ -86,154 +86,122 @@ async fn talk(
     drop(stranger);
     // A partition can leave this side of an older connection open for long: the newer one takes its place.
     let mut displaced = book.take_seat(hello.from);
-    let (reader, mut writer) = tokio::io::split(stream);
-    let (requests, inbox) = mpsc::channel(BACKLOG);
-    let (answers, mut outbox) = mpsc::unbounded_channel::<Vec<u8>>();
-    let write = async {
-        let mut frames = Vec::new();
-        while outbox.recv_many(&mut frames, 64).await > 0 {
-            let bytes: Vec<u8> = frames.drain(..).flatten().collect();
-            writer.write_all(&bytes).await?;
-        }
-        io::Result::Ok(())
+    let (reader, writer) = tokio::io::split(stream);
+    let (frames, outbox) = mpsc::unbounded_channel();
+    links.to(hello.from).answer_by(frames.clone());
+    let asker = Asker {
+        id: hello.from,
+        book: Arc::clone(book),
+        frames,
     };
-    tokio::select! {
-            biased;
-        ended = read_requests(reader, requests) => ended,
-        ended = write => ended,
-        _ = &mut displaced => Ok(()),
-        () = handle(inbox, answers, book, &replicas) => Ok(()),
+    let ended = tokio::select! {
+        biased;
+        _ = &mut displaced => return Ok(()),
+        ended = wire::write_all(writer, outbox) => ended,
+        ended = handle(reader, &asker, &replicas) => ended,
+    };
+    for replica in replicas.iter() {
+        replica.tell(Input::HungUp(hello.from));
     }
+    ended
 }
 
-async fn read_requests(
-    reader: ReadHalf<Box<dyn Stream>>,
-    requests: mpsc::Sender<Request>,
-) -> io::Result<()> {
-    let (mut reader, mut buffer) = (BufReader::new(reader), Vec::new());
-    loop {
-        let request = wire::read(&mut reader, &mut buffer, FRAME_LIMIT).await?;
-        if requests.send(request).await.is_err() {
-            return Ok(());
+/// The replica at a connection's other end.
+#[derive(Clone)]
+struct Asker {
+    id: u64,
+    book: Arc<PeerBook>,
+    frames: mpsc::UnboundedSender<Vec<u8>>,
+}
+
+impl Asker {
+    fn answer(&self, id: u64, tell: Tell) {
+        let sequence = self.book.sequence();
+        if let Ok(bytes) = wire::frame(&Response { id, sequence, tell }) {
+            let _ = self.frames.send(bytes);
         }
+    }
+
+    /// Answers once it is known, while later requests are taken.
+    fn answer_later(
+        &self,
+        id: u64,
+        running: &mut JoinSet<()>,
+        tell: impl Future<Output = Tell> + Send + 'static,
+    ) {
+        while running.try_join_next().is_some() {}
+        let asker = self.clone();
+        running.spawn(host::scoped(async move { asker.answer(id, tell.await) }));
     }
 }
 
 async fn handle(
-    mut inbox: mpsc::Receiver<Request>,
-    answers: mpsc::UnboundedSender<Vec<u8>>,
-    book: &PeerBook,
+    reader: ReadHalf<Box<dyn Stream>>,
+    asker: &Asker,
     replicas: &[Replica],
-) {
-    let mut running: FuturesUnordered<BoxFuture<'_, (u64, Tell)>> = FuturesUnordered::new();
-    let mut transfers: HashMap<u64, Vec<u8>> = HashMap::default();
-    let answer = |(id, tell): (u64, Tell)| {
-        if let Ok(bytes) = wire::frame(&Response {
-            id,
-            sequence: book.sequence(),
-            tell,
-        }) {
-            let _ = answers.send(bytes);
-        }
-    };
+) -> io::Result<()> {
+    let (mut reader, mut buffer) = (BufReader::with_capacity(64 << 10, reader), Vec::new());
+    let (mut running, mut transfers) = (JoinSet::new(), HashMap::default());
     loop {
-        tokio::select! {
-            biased;
-            request = inbox.recv() => {
-                let Some(Request { id, group, ask }) = request else { return };
-                if let Ask::Known(told) = &ask {
-                    if book.learn(told).is_err() { return }
-                    answer((id, Tell::Taken));
+        let Request { id, group, ask } = wire::read(&mut reader, &mut buffer, FRAME_LIMIT).await?;
+        let Some(replica) = replicas.get(group as usize) else {
+            asker.answer(id, Tell::Failed(format!("no group {group}")));
+            continue;
+        };
+        match ask {
+            Ask::Raft(message) => replica.tell(Input::Message(asker.id, message)),
+            Ask::Known(told) => {
+                asker.book.learn(&told).map_err(io::Error::other)?;
+                asker.answer(id, Tell::Taken);
+            }
+            Ask::SnapshotPart { transfer, bytes } => {
+                asker.answer(id, take_part(&mut transfers, transfer, &bytes.0))
+            }
+            Ask::SnapshotEnd {
+                transfer,
+                term,
+                meta,
+                crc,
+            } => {
+                let snapshot = Arc::new(transfers.remove(&transfer).unwrap_or_default());
+                if crc32fast::hash(&snapshot) != crc {
+                    asker.answer(id, Tell::Failed("the snapshot arrived damaged".to_owned()));
                     continue;
                 }
-                let Some(replica) = replicas.get(group as usize) else {
-                    answer((id, Tell::Failed(format!("no group {group}"))));
-                    continue;
-                };
-                replica.hear(&ask);
-                let mut job: BoxFuture<'_, (u64, Tell)> = match take_part(&mut transfers, ask) {
-                    Ok(tell) => { answer((id, tell)); continue }
-                    Err(step) => Box::pin(run(replica, step).map(move |tell| (id, tell))),
-                };
-                // Polled once here, so that appends reach the group in the order in which they came; without tokio's budget,
-                // which could end this poll before the request is handed over, and let later ones pass it.
-                match futures_util::poll!(unconstrained(&mut job)) {
-                    std::task::Poll::Ready(done) => answer(done),
-                    std::task::Poll::Pending => running.push(job),
-                }
+                let (from, snapshot) = (asker.id, Snapshot { meta, snapshot });
+                let (done, is_done) = oneshot::channel();
+                replica.tell(Input::Install {
+                    from,
+                    term,
+                    snapshot,
+                    done,
+                });
+                // This promises nothing: the leader goes on to ask how far the log is.
+                asker.answer_later(id, &mut running, async {
+                    let _ = is_done.await;
+                    Tell::Taken
+                });
             }
-            Some(done) = running.next(), if !running.is_empty() => answer(done),
+            Ask::ReadIndex => {
+                let replica = replica.clone();
+                asker.answer_later(id, &mut running, async move {
+                    let index = replica.read_index().await;
+                    index.map_or_else(|| Tell::Failed("no leader".to_owned()), Tell::ReadIndex)
+                });
+            }
         }
     }
 }
 
-enum Step {
-    Ask(Box<Ask>),
-    Install(Box<Snapshot>, super::Vote),
-}
-
-/// Collects a snapshot's parts; anything else is passed on.
-fn take_part(transfers: &mut HashMap<u64, Vec<u8>>, ask: Ask) -> Result<Tell, Step> {
-    match ask {
-        Ask::SnapshotPart { transfer, bytes } => {
-            if !transfers.contains_key(&transfer) && transfers.len() >= 64 {
-                transfers.clear();
-            }
-            let whole = transfers.entry(transfer).or_default();
-            if whole.len() + bytes.len() > SNAPSHOT_LIMIT {
-                return Ok(Tell::Failed("the snapshot is too large".to_owned()));
-            }
-            whole.extend_from_slice(&bytes);
-            Ok(Tell::Taken)
-        }
-        Ask::SnapshotEnd {
-            transfer,
-            vote,
-            meta,
-            crc,
-        } => {
-            let bytes = transfers.remove(&transfer).unwrap_or_default();
-            if crc32fast::hash(&bytes) != crc {
-                return Ok(Tell::Failed("the snapshot arrived damaged".to_owned()));
-            }
-            Err(Step::Install(
-                Box::new(Snapshot {
-                    meta,
-                    snapshot: Arc::new(bytes),
-                }),
-                vote,
-            ))
-        }
-        other => Err(Step::Ask(Box::new(other))),
+/// Collects a snapshot's parts.
+fn take_part(transfers: &mut HashMap<u64, Vec<u8>>, transfer: u64, bytes: &[u8]) -> Tell {
+    if !transfers.contains_key(&transfer) && transfers.len() >= 64 {
+        transfers.clear();
     }
-}
-
-async fn run(raft: &Replica, step: Step) -> Tell {
-    let failed = |error: &dyn std::fmt::Display| Tell::Failed(error.to_string());
-    match step {
-        Step::Ask(ask) => match *ask {
-            Ask::Append(rpc) | Ask::AppendAlone(rpc) => raft
-                .append_entries(rpc)
-                .await
-                .map_or_else(|e| failed(&e), Tell::Append),
-            Ask::Vote(rpc) => raft.vote(rpc).await.map_or_else(|e| failed(&e), Tell::Vote),
-            Ask::PreVote(rpc) => raft
-                .pre_vote(rpc)
-                .await
-                .map_or_else(|e| failed(&e), Tell::Vote),
-            Ask::Transfer(rpc) => raft
-                .handle_transfer_leader(rpc)
-                .await
-                .map_or_else(|e| failed(&e), Tell::Transfer),
-            Ask::ReadIndex => raft
-                .read_index()
-                .await
-                .map_or_else(|| failed(&"no leader"), Tell::ReadIndex),
-            Ask::Known(_) | Ask::SnapshotPart { .. } | Ask::SnapshotEnd { .. } => Tell::Taken,
-        },
-        Step::Install(snapshot, vote) => raft
-            .install_full_snapshot(vote, *snapshot)
-            .await
-            .map_or_else(|e| failed(&e), Tell::Snapshot),
+    let whole = transfers.entry(transfer).or_default();
+    if whole.len() + bytes.len() > SNAPSHOT_LIMIT {
+        return Tell::Failed("the snapshot is too large".to_owned());
     }
+    whole.extend_from_slice(bytes);
+    Tell::Taken
 }

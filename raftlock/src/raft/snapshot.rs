@@ -4,11 +4,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{Snapshot, SnapshotMeta};
+use crate::consensus::{SnapshotMeta, length};
 use crate::wal::{Dir, RESTORE};
 
 const MAGIC: &[u8; 8] = b"RLSNAP02";
@@ -19,28 +18,16 @@ const HEAD: usize = 16;
 pub struct SnapshotFile {
     dir: Arc<dyn Dir>,
     name: String,
-    covered: Covered,
-    saving: Arc<Mutex<()>>,
+    /// The length of the log that the one on disk covers.
+    covered: Arc<Mutex<u64>>,
 }
 
-/// The first log index that the snapshot on disk does not cover; 0 without one.
-#[derive(Clone, Default)]
-pub struct Covered(Arc<AtomicU64>);
-
-/// The first log index that a snapshot does not cover.
-fn next(meta: &SnapshotMeta) -> u64 {
-    meta.last_log_id.map_or(0, |last| last.index + 1)
-}
-
-impl Covered {
-    /// Is the entry at `index` in the snapshot on disk?
-    pub fn has(&self, index: u64) -> bool {
-        index < self.0.load(Ordering::Acquire)
-    }
-
-    fn set(&self, meta: &SnapshotMeta) {
-        self.0.store(next(meta), Ordering::Release);
-    }
+/// A machine, and what it is of.
+pub struct Snapshot {
+    /// What it covers.
+    pub meta: SnapshotMeta,
+    /// The machine's bytes.
+    pub snapshot: Arc<Vec<u8>>,
 }
 
 impl SnapshotFile {
@@ -49,25 +36,19 @@ impl SnapshotFile {
         SnapshotFile {
             dir,
             name: format!("snapshot-{group}.bin"),
-            covered: Covered::default(),
-            saving: Arc::default(),
+            covered: Arc::default(),
         }
-    }
-
-    /// How far the snapshot on disk goes, as it changes.
-    pub fn covered(&self) -> Covered {
-        self.covered.clone()
     }
 
     /// Replaces the snapshot; durable when this returns. One that goes less far than the one on disk changes nothing: it
     /// was begun before that one was received.
     pub fn save(&self, meta: &SnapshotMeta, machine: &[u8]) -> io::Result<()> {
-        let _saving = self.saving.lock();
-        if self.covered.has(next(meta)) {
+        let (mut covered, covers) = (self.covered.lock(), length(meta.last_log_id));
+        if covers < *covered {
             return Ok(());
         }
-        let covered = meta;
-        let meta = postcard::to_stdvec(meta).map_err(io::Error::other)?;
+        // The format has a name here, which nobody reads.
+        let meta = postcard::to_stdvec(&(meta, "")).map_err(io::Error::other)?;
         let mut bytes = Vec::with_capacity(HEAD + meta.len() + machine.len());
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&[0; 4]);
@@ -77,13 +58,19 @@ impl SnapshotFile {
         let crc = crc32fast::hash(&bytes[12..]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         self.dir.replace(&self.name, &bytes)?;
-        self.covered.set(covered);
+        *covered = covers;
         Ok(())
     }
 
-    /// Must everything run on the one thread of a simulation?
-    pub fn simulated(&self) -> bool {
-        self.dir.simulated()
+    /// Does what takes long for a large machine where it holds up nothing else.
+    pub async fn beside<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        match self.dir.simulated() {
+            true => work(&self),
+            false => tokio::task::spawn_blocking(move || work(&self)).await?,
+        }
     }
 
     /// The snapshot, if there is one. A damaged one is an error: the log before it is gone.
@@ -99,7 +86,8 @@ impl SnapshotFile {
                 "{name} is damaged, or of another version; {RESTORE}"
             ))
         })?;
-        self.covered.set(&snapshot.meta);
+        let mut covered = self.covered.lock();
+        *covered = length(snapshot.meta.last_log_id).max(*covered);
         Ok(Some(snapshot))
     }
 }
@@ -122,8 +110,8 @@ fn parse(bytes: &[u8]) -> Option<Snapshot> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::super::LogId;
     use super::*;
+    use crate::consensus::LogId;
     use crate::wal::RealDir;
 
     #[test]
@@ -132,7 +120,7 @@ mod tests {
         let dir: Arc<dyn Dir> = Arc::new(RealDir::open(temporary.path()).unwrap());
         let file = SnapshotFile::new(Arc::clone(&dir), 0);
         let at = |index: Option<u64>| SnapshotMeta {
-            last_log_id: index.map(|index| LogId::new_term_index(3, index)),
+            last_log_id: index.map(|index| LogId { term: 3, index }),
             ..SnapshotMeta::default()
         };
         file.save(&at(None), b"nothing").unwrap();

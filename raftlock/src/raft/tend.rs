@@ -8,15 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
-use openraft::impls::EmptyNode;
-use openraft::raft::Precondition;
 use tokio::task::JoinSet;
 
 use super::links::Links;
 use super::view::{Step, View};
 use super::wire::{Ask, Tell};
-use super::{LogId, PeerBook, Replica};
+use super::{PeerBook, Replica};
+use crate::consensus::Raft;
 use crate::group::{Answer, Cmd, Group};
 use crate::host::{self, sleep, timeout};
 use crate::machine::{Op, Reply};
@@ -160,9 +158,7 @@ impl Tender {
             }
         };
         let index = timeout(LIMIT, read_index).await.ok()??;
-        let applied = replica.wait(Some(LIMIT));
-        let applied = applied.applied_index_at_least(Some(index), "all that is committed");
-        applied.await.ok().map(drop)
+        timeout(LIMIT, replica.wait_applied(index)).await.ok()?
     }
 
     async fn follow(self: Arc<Self>) {
@@ -261,27 +257,21 @@ impl Tender {
         if !matches!(step, Step::Done | Step::Wait) {
             tracing::info!(group, ?step, "the group's members change");
         }
-        match step {
-            Step::Done | Step::Wait => {}
-            Step::HandOver(heir) => drop(replica.trigger().transfer_leader(heir).await),
-            Step::Learn(ids) => {
-                let nodes = ids.into_iter().map(|id| (id, EmptyNode {}));
-                write(replica, ChangeMembers::AddNodes(nodes.collect()), before).await;
-            }
-            Step::Forget(ids) => write(replica, ChangeMembers::RemoveNodes(ids), before).await,
-            Step::Vote(ids) => write(replica, ChangeMembers::ReplaceAllVoters(ids), before).await,
-        }
-        Some(())
+        // What is refused is tried again.
+        let taken = replica.act(|raft| raft.log().configuration().at == before && take(raft, step));
+        taken.then_some(())
     }
 }
 
-/// Changes the membership, if it is still that of `before`. Who votes no more goes on to get the log, until it is forgotten.
-async fn write(replica: &Replica, change: ChangeMembers<u64, EmptyNode>, before: Option<LogId>) {
-    let unchanged = Precondition::LastMembershipLogId {
-        last_membership_log_id: before,
-    };
-    let written = replica.change_membership_if(change, true, [unchanged]);
-    if let Err(error) = written.await {
-        tracing::debug!(%error, "the membership did not change; trying again");
+/// Who votes no more goes on to get the log, until it is forgotten.
+fn take(raft: &mut Raft, step: Step) -> bool {
+    let members = Arc::clone(raft.members());
+    let voters = members.configs.last().cloned().unwrap_or_default();
+    match step {
+        Step::Done | Step::Wait => false,
+        Step::HandOver(heir) => raft.transfer(heir),
+        Step::Learn(ids) => raft.change(voters, &members.nodes | &ids),
+        Step::Forget(ids) => raft.change(voters, &members.nodes - &ids),
+        Step::Vote(ids) => raft.change(ids, members.nodes.clone()),
     }
 }

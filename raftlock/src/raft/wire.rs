@@ -2,19 +2,16 @@
 
 use std::io;
 
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
 
 use super::runs::{Flushed, Run};
-use super::{SnapshotMeta, Types, Vote};
+use crate::consensus::{Blob, Message, SnapshotMeta};
 use crate::members::Agreed;
 
 /// Version of this protocol.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 /// Largest frame before the peer is known: nine members with long names have room.
 const HELLO_LIMIT: usize = 16 << 10;
 /// Largest frame between known peers.
@@ -60,28 +57,19 @@ pub struct More {
 /// A request of one group.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Ask {
-    /// AppendEntries.
-    Append(AppendEntriesRequest<Types>),
-    /// RequestVote.
-    Vote(VoteRequest<Types>),
-    /// The vote before the vote, which raises no term.
-    PreVote(VoteRequest<Types>),
-    /// The leader wants another to lead.
-    Transfer(TransferLeaderRequest<Types>),
+    /// For its Raft, which answers when and if it sees fit.
+    Raft(Message),
     /// What the sender knows of how far logs are on disk, its own too.
     Known(Vec<Flushed>),
     /// A part of a snapshot's bytes.
-    SnapshotPart { transfer: u64, bytes: Vec<u8> },
+    SnapshotPart { transfer: u64, bytes: Blob },
     /// All parts were sent.
     SnapshotEnd {
         transfer: u64,
-        vote: Vote,
+        term: u64,
         meta: SnapshotMeta,
         crc: u32,
     },
-    /// AppendEntries of a leader that no majority answers: nobody should be sent to it. A replica that does not know this word
-    /// closes the connection, and hears it anew.
-    AppendAlone(AppendEntriesRequest<Types>),
     /// How far must one have applied to have seen all that is committed now? For the leader.
     ReadIndex,
 }
@@ -89,16 +77,10 @@ pub enum Ask {
 /// An answer.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Tell {
-    /// To `Append`.
-    Append(AppendEntriesResponse<Types>),
-    /// To `Vote` and `PreVote`.
-    Vote(VoteResponse<Types>),
-    /// To `Transfer`.
-    Transfer(TransferLeaderResponse<Types>),
-    /// To `SnapshotPart` and `Known`.
+    /// For the Raft of this group.
+    Raft(u32, Message),
+    /// To `Known`, `SnapshotPart` and `SnapshotEnd`.
     Taken,
-    /// To `SnapshotEnd`.
-    Snapshot(SnapshotResponse<Types>),
     /// The receiver's Raft has stopped or refused.
     Failed(String),
     /// To `ReadIndex`.
@@ -108,7 +90,7 @@ pub enum Tell {
 /// A request with its number and group.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// Number within the connection.
+    /// Number within the connection; 0 where nobody waits for an answer.
     pub id: u64,
     /// The group.
     pub group: u32,
@@ -142,6 +124,23 @@ fn closed(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     let length = u32::try_from(bytes.len() - 4).map_err(io::Error::other)?;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     Ok(bytes)
+}
+
+/// Writes frames as they come, those that wait in one go.
+pub async fn write_all(
+    mut to: impl AsyncWrite + Unpin,
+    mut frames: mpsc::UnboundedReceiver<Vec<u8>>,
+) -> io::Result<()> {
+    while let Some(mut bytes) = frames.recv().await {
+        while bytes.len() < PART
+            && let Ok(next) = frames.try_recv()
+        {
+            bytes.extend_from_slice(&next);
+        }
+        to.write_all(&bytes).await?;
+        to.flush().await?;
+    }
+    Ok(())
 }
 
 /// Reads one message of at most `limit` bytes.

@@ -3,10 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use openraft::ServerState;
-use openraft::async_runtime::watch::WatchReceiver;
-
 use super::record;
+use crate::group::Backend;
 use crate::host;
 use crate::raft::Replica;
 
@@ -51,29 +49,28 @@ pub fn reset() {
     });
 }
 
-/// Follows whom a replica that starts now takes for leaders.
+/// A replica sent what only a leader sends.
+pub fn acts(node: u64, group: u32, term: u64) {
+    let broken = SEEN.with_borrow_mut(|all| all.leads(group, term, node, None));
+    broken.into_iter().for_each(record::broken);
+}
+
+/// Follows in which terms a replica that starts now leads.
 pub fn follow(node: u64, replicas: &[Replica]) {
     let start = SEEN.with_borrow_mut(|seen| {
         seen.starts += 1;
         seen.starts
     });
     for (group, raft) in (0..).zip(replicas) {
-        let mut metrics = raft.server_metrics();
+        let mut leading = raft.leading();
         let task = tokio::spawn(host::scoped(async move {
             loop {
-                let (term, leader, itself) = {
-                    let seen = metrics.borrow_and_update();
-                    let itself = seen.state == ServerState::Leader && seen.vote.committed;
-                    // Not `current_leader`, which may be ahead of the vote.
-                    let leader = seen.vote.committed.then_some(seen.vote.leader_id.voted_for);
-                    (seen.vote.leader_id.term, leader, itself)
-                };
-                if let Some(leader) = leader {
-                    let start = (itself && leader == node).then_some(start);
-                    let broken = SEEN.with_borrow_mut(|all| all.leads(group, term, leader, start));
+                if let Some(term) = *leading.borrow_and_update() {
+                    let broken =
+                        SEEN.with_borrow_mut(|all| all.leads(group, term, node, Some(start)));
                     broken.into_iter().for_each(record::broken);
                 }
-                if metrics.changed().await.is_err() {
+                if leading.changed().await.is_err() {
                     return;
                 }
             }

@@ -22,7 +22,6 @@ mod session;
 mod shape;
 mod tests;
 mod votes;
-pub mod watch;
 mod wire;
 mod world;
 

@@ -104,7 +104,7 @@ found! {
     flaw_keep_old_segments: KeepOldSegments,
 }
 
-/// By the votes themselves; that openraft stops over its log is another matter.
+/// By the votes themselves; that a replica stops over its log is another matter.
 fn forgotten_vote(run: &Run) -> Option<String> {
     let of_votes = |broken: &&String| broken.contains(votes::BROKEN);
     run.broken.iter().find(of_votes).cloned()

@@ -1,5 +1,5 @@
-//! Votes, as they leave a replica: none goes to two candidates of a group in one term, and a replica that began anew votes
-//! in no term below the last in which it voted.
+//! Votes, as they leave a replica: none goes to two candidates of a group in one term, and a replica that began anew votes, and
+//! asks for pre-votes, in no term below the last in which it voted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::process::{self, Process};
-use super::record;
-use crate::raft::Vote;
-use crate::raft::wire::{Ask, Request, Response, Tell};
+use super::{leads, record};
+use crate::consensus::{Body, Message};
+use crate::raft::wire::{Ask, Hello, Request, Response, Tell};
 use crate::transport::Stream;
 
 /// What is said of every broken vote.
@@ -37,12 +37,13 @@ struct Voter {
 }
 
 impl Cast {
+    /// Without a candidate it only says which term it is in.
     fn vote(
         &mut self,
         process: &Arc<Process>,
         group: u32,
         term: u64,
-        candidate: u64,
+        candidate: impl Into<Option<u64>>,
     ) -> Option<String> {
         let id = process.replica;
         let voter = self.0.entry((id, group)).or_default();
@@ -51,15 +52,17 @@ impl Cast {
             voter.process = Some(Arc::clone(process));
             voter.before = voter.votes.last_key_value().map_or(0, |(term, _)| *term);
         }
-        let first = *voter.votes.entry(term).or_insert(candidate);
-        if first != candidate {
+        if let Some(candidate) = candidate.into()
+            && let first = *voter.votes.entry(term).or_insert(candidate)
+            && first != candidate
+        {
             return Some(format!(
                 "{BROKEN}: replica {id} voted for {first} and for {candidate} in term {term} of group {group}"
             ));
         }
         let before = voter.before;
         (term < before).then(|| {
-            format!("{BROKEN}: replica {id} votes in term {term} of group {group}; before it began anew it voted in {before}")
+            format!("{BROKEN}: replica {id} is in term {term} of group {group}; before it began anew it voted in {before}")
         })
     }
 }
@@ -73,7 +76,7 @@ pub fn reset() {
 #[derive(Default)]
 struct Passed {
     bytes: Vec<u8>,
-    greeted: bool,
+    greeting: Option<Hello>,
 }
 
 impl Passed {
@@ -85,10 +88,9 @@ impl Passed {
             && let Some(frame) = rest.get(..u32::from_le_bytes(*length) as usize)
         {
             at += 4 + frame.len();
-            // The first one is the greeting.
-            if std::mem::replace(&mut self.greeted, true)
-                && let Ok(message) = postcard::from_bytes(frame)
-            {
+            if self.greeting.is_none() {
+                self.greeting = postcard::from_bytes(frame).ok();
+            } else if let Ok(message) = postcard::from_bytes(frame) {
                 messages.push(message);
             }
         }
@@ -103,9 +105,6 @@ pub struct Watched {
     process: Option<Arc<Process>>,
     dialled: bool,
     sent: Passed,
-    read: Passed,
-    /// Votes asked for, and in which group.
-    asked: BTreeMap<u64, u32>,
 }
 
 impl Watched {
@@ -116,45 +115,40 @@ impl Watched {
             process: process::owner(),
             dialled,
             sent: Passed::default(),
-            read: Passed::default(),
-            asked: BTreeMap::new(),
         }
     }
 
     fn sent(&mut self, bytes: &[u8]) {
         if self.dialled {
-            // Who asks for votes has given itself its own.
             for Request { group, ask, .. } in self.sent.messages(bytes) {
-                if let Ask::Vote(asked) = ask {
-                    self.cast(group, asked.vote);
+                if let Ask::Raft(message) = ask {
+                    self.note(group, &message);
                 }
             }
             return;
         }
-        for Response { id, tell, .. } in self.sent.messages(bytes) {
-            if let Some(group) = self.asked.remove(&id)
-                && let Tell::Vote(told) = tell
-                && told.vote_granted
-            {
-                self.cast(group, told.vote);
+        for Response { tell, .. } in self.sent.messages(bytes) {
+            if let Tell::Raft(group, message) = tell {
+                self.note(group, &message);
             }
         }
     }
 
-    fn read(&mut self, bytes: &[u8]) {
-        if self.dialled {
+    fn note(&self, group: u32, message: &Message) {
+        let (Some(process), Some(hello)) = (&self.process, &self.sent.greeting) else {
             return;
-        }
-        for Request { id, group, ask } in self.read.messages(bytes) {
-            if matches!(ask, Ask::Vote(_)) {
-                self.asked.insert(id, group);
+        };
+        let term = message.term;
+        let candidate = match message.body {
+            // Who asks for votes has given itself its own.
+            Body::Vote(_) => Some(hello.from),
+            Body::Voted => Some(hello.to),
+            Body::PreVote(_) => None,
+            Body::Append { .. } | Body::Heartbeat { .. } => {
+                return leads::acts(hello.from, group, term);
             }
-        }
-    }
-
-    fn cast(&self, group: u32, vote: Vote) {
-        let Some(process) = &self.process else { return };
-        let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
+            _ => return,
+        };
         let broken = CAST.with_borrow_mut(|cast| cast.vote(process, group, term, candidate));
         broken.into_iter().for_each(record::broken);
     }
@@ -166,10 +160,7 @@ impl AsyncRead for Watched {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.read(&buffer.filled()[before..]);
-        polled
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
 

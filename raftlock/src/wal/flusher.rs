@@ -1,20 +1,30 @@
-//! One thread writes for all groups: take all that is waiting, write it as one frame, sync once, call back.
+//! One writer for all groups: take all that is waiting, write it as one frame, sync once, call back.
+//!
+//! A small write to a quick disk is done by the node's own thread, since to wake another and be woken by it takes about as long. All others
+//! are done by a thread beside it, while the node takes the next requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{LogSize, Record, Wal, WalError};
+use crate::host;
 use crate::meter::Times;
+
+/// Syncs that take longer on average are not waited for by the node's thread.
+const QUICK: Duration = Duration::from_micros(500);
+/// Nor are those of more bytes: many clients are at work then.
+const SMALL: usize = 1 << 10;
 
 /// Records to be made durable together and what to call afterwards.
 pub struct Job {
     /// The records, in order.
     pub records: Vec<Record>,
-    /// Called once on the flusher's thread, after the sync or the failure.
+    /// Called once, in the order of queueing, after the sync or the failure.
     pub done: Box<dyn FnOnce(Result<(), String>) + Send>,
 }
 
@@ -73,16 +83,27 @@ impl Flusher {
         failed: impl Fn(&WalError) + Send + 'static,
     ) -> std::io::Result<(Self, oneshot::Receiver<()>)> {
         let (ended, over) = oneshot::channel();
-        let (jobs, inbox) = mpsc::channel();
+        let (thread, inbox) = mpsc::channel::<Arc<Writer>>();
         let stats = FlushStats::of(&wal);
-        let counts = Arc::clone(&stats);
         std::thread::Builder::new()
             .name("raftlock-flush".to_owned())
             .spawn(move || {
-                run(wal, &inbox, &counts, &failed);
+                for writer in inbox {
+                    while writer.call_back(writer.flush()) {}
+                }
                 let _ = ended.send(());
             })?;
-        let jobs = move |job| jobs.send(job).map_err(|mpsc::SendError(job)| job);
+        let writer = Arc::new(Writer {
+            wal: Mutex::new(wal),
+            queue: Mutex::default(),
+            failed: Mutex::new(Some(Box::new(failed))),
+            stats: Arc::clone(&stats),
+            thread,
+        });
+        let jobs = move |job| {
+            writer.submit(job);
+            Ok(())
+        };
         Ok((
             Flusher {
                 jobs: Arc::new(jobs),
@@ -117,36 +138,96 @@ impl Flusher {
     }
 }
 
-fn run(mut wal: Wal, inbox: &mpsc::Receiver<Job>, stats: &FlushStats, failed: &dyn Fn(&WalError)) {
-    let mut reported = false;
-    while let Ok(first) = inbox.recv() {
-        let mut records = first.records;
-        let mut callbacks = vec![first.done];
-        while let Ok(job) = inbox.try_recv() {
-            records.extend(job.records);
-            callbacks.push(job.done);
+#[derive(Default)]
+struct Queue {
+    jobs: Vec<Job>,
+    /// A thread was told to flush, and has not yet found the queue empty. So only one does at a time.
+    busy: bool,
+    /// Moving average of a flush.
+    usual: Duration,
+}
+
+type Failed = Box<dyn Fn(&WalError) + Send>;
+type Flushed = (Vec<Job>, Result<(), WalError>);
+
+struct Writer {
+    wal: Mutex<Wal>,
+    queue: Mutex<Queue>,
+    failed: Mutex<Option<Failed>>,
+    stats: Arc<FlushStats>,
+    /// Dropped after the log, which ends the thread.
+    thread: mpsc::Sender<Arc<Writer>>,
+}
+
+impl Writer {
+    fn submit(self: &Arc<Self>, job: Job) {
+        let bytes: usize = job.records.iter().map(|record| record.payload.len()).sum();
+        let mut queue = self.queue.lock();
+        queue.jobs.push(job);
+        if std::mem::replace(&mut queue.busy, true) {
+            return;
         }
+        let is_short = bytes <= SMALL && queue.usual <= QUICK;
+        drop(queue);
+        if !(is_short && Arc::clone(self).flush_here()) {
+            self.flush_beside();
+        }
+    }
+
+    fn flush_here(self: Arc<Self>) -> bool {
+        host::between_tasks(Box::new(move || {
+            let flushed = self.flush();
+            Box::new(move || {
+                if self.call_back(flushed) {
+                    self.flush_beside();
+                }
+            })
+        }))
+    }
+
+    fn flush_beside(self: &Arc<Self>) {
+        // The thread lives as long as this does.
+        let _ = self.thread.send(Arc::clone(self));
+    }
+
+    fn flush(&self) -> Flushed {
+        let mut jobs = std::mem::take(&mut self.queue.lock().jobs);
+        let records: Vec<Record> = jobs
+            .iter_mut()
+            .flat_map(|job| job.records.drain(..))
+            .collect();
+        let (mut wal, stats) = (self.wal.lock(), &self.stats);
         let begun = Instant::now();
         let result = wal.append(&records);
-        let nanos = u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let took = begun.elapsed();
+        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         stats.syncs.fetch_add(1, Ordering::Relaxed);
         stats
             .records
             .fetch_add(records.len() as u64, Ordering::Relaxed);
         stats.nanos.fetch_add(nanos, Ordering::Relaxed);
-        stats.times.add(begun.elapsed());
+        stats.times.add(took);
         stats.worst_nanos.fetch_max(nanos, Ordering::Relaxed);
         if result.is_ok() {
             stats.set_sequence(wal.sequence());
         }
+        let mut queue = self.queue.lock();
+        queue.usual = (queue.usual * 15 + took) / 16;
+        (jobs, result)
+    }
+
+    /// True if more waits, which the caller must have flushed.
+    fn call_back(&self, (jobs, result): Flushed) -> bool {
         if let Err(error) = &result
-            && !reported
+            && let Some(failed) = self.failed.lock().take()
         {
-            reported = true;
             failed(error);
         }
-        for done in callbacks {
-            done(result.as_ref().copied().map_err(ToString::to_string));
+        for job in jobs {
+            (job.done)(result.as_ref().copied().map_err(ToString::to_string));
         }
+        let mut queue = self.queue.lock();
+        queue.busy = !queue.jobs.is_empty();
+        queue.busy
     }
 }

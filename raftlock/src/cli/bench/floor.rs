@@ -58,7 +58,10 @@ fn follow(mut from: TcpStream, mut acks: TcpStream, mut log: Log) -> io::Result<
     while from.read_exact(&mut frame).is_ok() {
         log.append()?;
         round += 1;
-        acks.write_all(&round.to_le_bytes())?;
+        // The leader does not wait for the slower one at the end.
+        if acks.write_all(&round.to_le_bytes()).is_err() {
+            break;
+        }
     }
     Ok(())
 }

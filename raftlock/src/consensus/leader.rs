@@ -1,0 +1,330 @@
+//! What a leader does: replication, commits, rounds for reads, changes of the members, handing over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::state::{AGAIN, Flow, Leading, Progress, Raft};
+use super::types::{Blob, Body, Entry, LogId, Membership, Message, Payload, length};
+
+/// Appends on the way to one follower at once.
+const WINDOW: usize = 16;
+/// Heartbeats after which a member that has not answered counts as away; without a majority the leader stands down.
+const AWAY: u32 = 12;
+/// Heartbeats after which a transfer is given up.
+const TRANSFER: u32 = 5;
+/// How long a commit waits for entries to take it along. A hand-over is then one message to each follower, not two.
+const LINGER: Duration = Duration::from_millis(5);
+
+impl Raft {
+    /// Appends a command.
+    ///
+    /// # Errors
+    /// Who leads or is about to, if it is known; nothing was done.
+    pub fn propose(&mut self, command: Blob) -> Result<LogId, Option<u64>> {
+        match self.leading.as_ref().map(|leading| leading.transfer) {
+            None => Err(self.leader()),
+            Some(Some((heir, _))) => Err(Some(heir)),
+            Some(None) => Ok(self.append(Payload::Command(command))),
+        }
+    }
+
+    /// Changes the members: other voters come by joint consensus. Who votes until now goes on to get the log, and so does the leader.
+    /// False, and nothing is done, unless it leads, has committed in its term, and no change or transfer is under way.
+    pub fn change(&mut self, voters: BTreeSet<u64>, mut nodes: BTreeSet<u64>) -> bool {
+        let mut configs = self.members().configs.clone();
+        if !self.may_change() || configs.len() != 1 || voters.is_empty() {
+            return false;
+        }
+        configs.push(voters);
+        configs.dedup();
+        nodes.extend(configs.iter().flatten().chain([&self.id]));
+        self.append(Payload::Membership(Arc::new(Membership { configs, nodes })));
+        true
+    }
+
+    fn may_change(&self) -> bool {
+        let is_settled =
+            |leading: &Leading| self.commit > leading.first && leading.transfer.is_none();
+        self.leading.as_ref().is_some_and(is_settled)
+            && length(self.log.configuration().at) <= self.commit
+    }
+
+    /// Takes no more proposals, and has this other voter elected once it has the whole log. False where that cannot be.
+    pub fn transfer(&mut self, heir: u64) -> bool {
+        let fits = heir != self.id && self.members().votes(heir);
+        let Some(leading) = self.leading.as_mut().filter(|_| fits) else {
+            return false;
+        };
+        leading
+            .transfer
+            .get_or_insert((heir, self.now + TRANSFER * self.heartbeat));
+        self.hand_over();
+        true
+    }
+
+    /// Begins a round of heartbeats and gives its number; nothing unless it leads. Once it is [`Raft::confirmed`] in this term,
+    /// the commit has all that was committed anywhere before this call.
+    pub fn read(&mut self) -> Option<u64> {
+        let leading = self.leading.as_mut()?;
+        leading.round += 1;
+        let round = leading.round;
+        self.on_heard(self.id, round);
+        self.heartbeats(|_| true);
+        Some(round)
+    }
+
+    /// The last round that a majority has answered; 0 before an entry of this term is committed.
+    pub fn confirmed(&self) -> u64 {
+        match &self.leading {
+            Some(leading) if self.commit > leading.first => self.reached(|peer| peer.round),
+            _ => 0,
+        }
+    }
+
+    /// At the leader, how many entries each other member lacks that is not away.
+    pub fn behind(&self) -> BTreeMap<u64, u64> {
+        let is_recent = |heard| self.now < heard + AWAY * self.heartbeat;
+        self.peers()
+            .filter(|(id, peer)| **id != self.id && peer.heard.is_some_and(is_recent))
+            .map(|(id, peer)| (*id, self.log.length() - peer.matched))
+            .collect()
+    }
+
+    /// Is the snapshot on its way to anybody?
+    pub fn sends_snapshot(&self) -> bool {
+        self.peers().any(|(_, peer)| peer.flow == Flow::Snapshot)
+    }
+
+    /// The snapshot that was asked for in `term` has arrived, and covers this length; or it has not.
+    pub fn snapshot_sent(&mut self, to: u64, term: u64, covered: Option<u64>) {
+        let is_current = term == self.vote.term;
+        let Some(peer) = self
+            .peer(to)
+            .filter(|peer| is_current && peer.flow == Flow::Snapshot)
+        else {
+            return;
+        };
+        peer.flow = Flow::Probe;
+        if let Some(covered) = covered {
+            peer.next = covered.max(peer.matched);
+            self.probe(to);
+        }
+    }
+
+    pub(super) fn lead(&mut self) {
+        self.stand_down(AGAIN);
+        self.deadline = self.now;
+        self.leading = Some(Leading {
+            since: self.now,
+            first: self.log.length(),
+            ..Leading::default()
+        });
+        self.append(Payload::Blank);
+    }
+
+    fn append(&mut self, payload: Payload) -> LogId {
+        let (term, index) = (self.vote.term, self.log.length());
+        let (id, is_command) = (
+            LogId { term, index },
+            matches!(payload, Payload::Command(_)),
+        );
+        self.push(Entry { id, payload });
+        if !is_command && let Some(leading) = &mut self.leading {
+            let nodes = &self.log.configuration().members.nodes;
+            leading.peers.retain(|id, _| nodes.contains(id));
+            for id in nodes {
+                let new = Progress {
+                    next: index,
+                    ..Progress::default()
+                };
+                leading.peers.entry(*id).or_insert(new);
+            }
+        }
+        self.promise(self.id, Body::Appended(index + 1));
+        id
+    }
+
+    fn peers(&self) -> impl Iterator<Item = (&u64, &Progress)> {
+        self.leading.iter().flat_map(|leading| &leading.peers)
+    }
+
+    fn peer(&mut self, id: u64) -> Option<&mut Progress> {
+        self.leading.as_mut()?.peers.get_mut(&id)
+    }
+
+    /// A member that has just answered.
+    fn hear(&mut self, id: u64) -> Option<&mut Progress> {
+        let now = self.now;
+        let peer = self.peer(id)?;
+        peer.heard = Some(now);
+        Some(peer)
+    }
+
+    fn reached(&self, of: fn(&Progress) -> u64) -> u64 {
+        let peer = |id| self.leading.as_ref()?.peers.get(&id);
+        self.members().reached(|id| peer(id).map_or(0, of))
+    }
+
+    /// Once a heartbeat: check-quorum, and whatever may have been lost is asked for.
+    pub(super) fn beat(&mut self) {
+        let (now, there) = (self.now, self.behind());
+        let is_followed = self
+            .members()
+            .is_quorum(|id| id == self.id || there.contains_key(&id));
+        let Some(leading) = &mut self.leading else {
+            return;
+        };
+        if !is_followed && now >= leading.since + AWAY * self.heartbeat {
+            return self.stand_down(AGAIN);
+        }
+        leading.transfer.take_if(|(_, until)| now >= *until);
+        self.deadline = now + self.heartbeat;
+        self.heartbeats(|_| true);
+        for (id, lacks) in there {
+            let Some(peer) = self.peer(id) else { continue };
+            let stands = peer.stood_at == Some(peer.matched);
+            peer.stood_at = (lacks > 0).then_some(peer.matched);
+            if stands && peer.flow != Flow::Snapshot {
+                self.probe(id);
+            }
+        }
+        self.leave_joint();
+        self.hand_over();
+    }
+
+    fn heartbeats(&mut self, to: impl Fn(&Progress) -> bool) {
+        let Some(leading) = &mut self.leading else {
+            return;
+        };
+        let (term, round) = (self.vote.term, leading.round);
+        leading.tell_at = None;
+        for (id, peer) in &mut leading.peers {
+            if *id != self.id && to(peer) {
+                peer.told = self.commit.min(peer.matched);
+                let commit = self.log.end_of(peer.told);
+                let body = Body::Heartbeat { round, commit };
+                self.output.messages.push((*id, Message { term, body }));
+            }
+        }
+    }
+
+    /// Asks whether a follower has all before its next entry; if that is purged, it gets the snapshot.
+    fn probe(&mut self, to: u64) {
+        let (first, commit) = (self.log.first(), self.commit);
+        let Some(peer) = self.peer(to) else { return };
+        let next = peer.next;
+        if next < first {
+            peer.flow = Flow::Snapshot;
+            peer.in_flight.clear();
+            return self.output.snapshots.push(to);
+        }
+        let (prev, entries) = (self.log.end_of(next), Vec::new());
+        self.send(
+            to,
+            Body::Append {
+                prev,
+                entries,
+                commit,
+            },
+        );
+    }
+
+    /// Sends what followers lack, whether or not it is on disk here.
+    pub(super) fn replicate(&mut self) {
+        let Some(leading) = &mut self.leading else {
+            return;
+        };
+        let (term, commit, log) = (self.vote.term, self.commit, &self.log);
+        let is_untold = |peer: &Progress| peer.told < commit.min(peer.matched);
+        let mut untold = false;
+        for (id, peer) in leading.peers.iter_mut().filter(|(id, _)| **id != self.id) {
+            while peer.flow == Flow::Replicate
+                && peer.in_flight.len() < WINDOW
+                && (log.first()..log.length()).contains(&peer.next)
+            {
+                let prev = log.end_of(peer.next);
+                let entries = log.read(peer.next, log.length(), self.append_bytes);
+                peer.next += entries.len() as u64;
+                peer.in_flight.push_back(peer.next);
+                peer.told = commit.min(peer.next);
+                let body = Body::Append {
+                    prev,
+                    entries,
+                    commit,
+                };
+                self.output.messages.push((*id, Message { term, body }));
+            }
+            untold |= is_untold(peer);
+        }
+        leading.tell_at = untold.then(|| leading.tell_at.unwrap_or(self.now + LINGER));
+        if leading.tell_at.is_some_and(|at| self.now >= at) {
+            self.heartbeats(is_untold);
+        }
+    }
+
+    pub(super) fn on_appended(&mut self, from: u64, length: u64) {
+        let whole = self.log.length();
+        let Some(peer) = self.hear(from).filter(|_| length <= whole) else {
+            return;
+        };
+        peer.matched = peer.matched.max(length);
+        peer.in_flight.retain(|end| *end > length);
+        if peer.flow == Flow::Probe && length >= peer.next {
+            peer.flow = Flow::Replicate;
+        }
+        peer.next = peer.next.max(length);
+        let reached = self.reached(|peer| peer.matched);
+        // Entries of earlier terms are not committed by counting (section 3.6.2).
+        if self
+            .leading
+            .as_ref()
+            .is_some_and(|leading| reached > leading.first)
+        {
+            self.commit = self.commit.max(reached);
+        }
+        self.leave_joint();
+        self.hand_over();
+    }
+
+    pub(super) fn on_rejected(&mut self, from: u64, asked: u64, hint: u64) {
+        let Some(peer) = self.hear(from) else { return };
+        let is_news = match peer.flow {
+            Flow::Replicate => asked <= peer.next,
+            Flow::Probe => asked == peer.next,
+            Flow::Snapshot => false,
+        };
+        if is_news && asked > peer.matched {
+            peer.flow = Flow::Probe;
+            peer.next = hint.clamp(peer.matched, asked - 1);
+            peer.in_flight.clear();
+            self.probe(from);
+        }
+    }
+
+    pub(super) fn on_heard(&mut self, from: u64, round: u64) {
+        if let Some(peer) = self.hear(from) {
+            peer.round = peer.round.max(round);
+        }
+    }
+
+    fn leave_joint(&mut self) {
+        if let [_, voters] = &self.members().configs[..]
+            && self.may_change()
+        {
+            let (configs, nodes) = (vec![voters.clone()], self.members().nodes.clone());
+            self.append(Payload::Membership(Arc::new(Membership { configs, nodes })));
+        }
+    }
+
+    /// Not before all is committed: those who proposed it get their answers.
+    fn hand_over(&mut self) {
+        let whole = self.log.length();
+        if let Some((heir, _)) = self.leading.as_ref().and_then(|leading| leading.transfer)
+            && self.commit == whole
+            && self.peer(heir).is_some_and(|peer| peer.matched == whole)
+        {
+            self.send(heir, Body::TimeoutNow);
+        }
+    }
+}

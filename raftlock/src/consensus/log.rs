@@ -1,0 +1,176 @@
+//! A group's log in memory, from its last purge on. The disk is read only at the start.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::types::{Configuration, Entry, LogId, Payload, SnapshotMeta, Vote, Write, length};
+
+/// Entries without a gap, and the memberships among them.
+#[derive(Debug, Default)]
+pub struct Log {
+    purged: Option<LogId>,
+    entries: VecDeque<Entry>,
+    bytes: usize,
+    /// What the snapshot on disk covers: all that is purged, and maybe more.
+    snapshot: SnapshotMeta,
+    /// Those after the snapshot's.
+    configurations: Vec<Configuration>,
+}
+
+impl Log {
+    /// Rebuilds log and vote from what was written, in its order, and the snapshot on disk.
+    ///
+    /// # Errors
+    /// A sentence, where entries are missing that the snapshot does not cover.
+    pub fn recover(writes: Vec<Write>, snapshot: SnapshotMeta) -> Result<(Log, Vote), String> {
+        let (mut found, mut purged, mut vote) = (BTreeMap::new(), None, Vote::default());
+        for write in writes {
+            match write {
+                Write::Vote(cast) => vote = cast,
+                Write::Entry(entry) => drop(found.insert(entry.id.index, entry)),
+                Write::Truncate(from) => drop(found.split_off(&from)),
+                // A segment begins with the purge that is in force, also before entries that the purge covers.
+                Write::Purge(upto) => purged = purged.max(Some(upto)),
+            }
+        }
+        let last = snapshot.last_log_id;
+        let (first, covered) = (length(purged), length(last));
+        if first > covered {
+            return Err(format!(
+                "the log begins at entry {first}, and the snapshot covers {covered}"
+            ));
+        }
+        // A snapshot was received, and the process ended before the log was purged to it. Entries after it may be there
+        // already, and a later snapshot of this replica's own: then the log has a gap below that.
+        let mut below = found.range(first..covered);
+        if below.clone().count() as u64 != covered - first
+            || below.next_back().map(|(_, entry)| entry.id) != last
+        {
+            purged = last;
+        }
+        let mut log = Log {
+            purged,
+            snapshot,
+            ..Log::default()
+        };
+        for (index, entry) in found.split_off(&length(purged)) {
+            if index != log.length() {
+                return Err(format!("the log lacks entry {}", log.length()));
+            }
+            log.push(entry);
+        }
+        Ok((log, vote))
+    }
+
+    /// Index of the first entry that is not purged.
+    pub fn first(&self) -> u64 {
+        length(self.purged)
+    }
+
+    /// Entries, with those that are purged.
+    pub fn length(&self) -> u64 {
+        self.first() + self.entries.len() as u64
+    }
+
+    /// Its last entry.
+    pub fn last(&self) -> Option<LogId> {
+        self.end_of(self.length())
+    }
+
+    /// About how many bytes the entries take that are not purged.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The length that the snapshot on disk covers.
+    pub fn covered(&self) -> u64 {
+        length(self.snapshot.last_log_id)
+    }
+
+    /// The membership in force.
+    pub fn configuration(&self) -> &Configuration {
+        self.configuration_of(u64::MAX)
+    }
+
+    /// The last membership within this length, which is at least the snapshot's.
+    pub(super) fn configuration_of(&self, within: u64) -> &Configuration {
+        let mut all = self.configurations.iter();
+        let found = all.rfind(|known| length(known.at) <= within);
+        found.unwrap_or(&self.snapshot.configuration)
+    }
+
+    /// The last entry of this length; nothing for 0, and where it is not known here.
+    pub(super) fn end_of(&self, length: u64) -> Option<LogId> {
+        match length.checked_sub(self.first())? {
+            0 => self.purged,
+            kept => self.entries.get(kept as usize - 1).map(|entry| entry.id),
+        }
+    }
+
+    /// Does it agree with a leader's log up to `last`? What is purged was committed, and does.
+    pub(super) fn has(&self, last: Option<LogId>) -> bool {
+        length(last) < self.first() || self.end_of(length(last)) == last
+    }
+
+    /// Index of the first entry here of this term or a later one.
+    pub(super) fn start_of(&self, term: u64) -> u64 {
+        self.first() + self.entries.partition_point(|entry| entry.id.term < term) as u64
+    }
+
+    /// Entries `from..to`, none of which is purged, until they are `bytes` large.
+    pub(super) fn read(&self, from: u64, to: u64, bytes: usize) -> Vec<Entry> {
+        let mut taken = 0;
+        let wanted = self.entries.iter().skip((from - self.first()) as usize);
+        let fits = |entry: &&Entry| {
+            let has_room = taken < bytes;
+            taken += entry.bytes();
+            has_room && entry.id.index < to
+        };
+        wanted.take_while(fits).cloned().collect()
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        if let Payload::Membership(members) = &entry.payload
+            && entry.id.index >= self.covered()
+        {
+            let (at, members) = (Some(entry.id), Arc::clone(members));
+            self.configurations.push(Configuration { at, members });
+        }
+        self.bytes += entry.bytes();
+        self.entries.push_back(entry);
+    }
+
+    pub(super) fn truncate(&mut self, from: u64) {
+        while let Some(cut) = self.entries.pop_back_if(|entry| entry.id.index >= from) {
+            self.bytes -= cut.bytes();
+        }
+        self.configurations.retain(|known| length(known.at) <= from);
+    }
+
+    pub(super) fn cover(&mut self, snapshot: SnapshotMeta) {
+        let covered = length(snapshot.last_log_id);
+        self.configurations
+            .retain(|known| length(known.at) > covered);
+        self.snapshot = snapshot;
+    }
+
+    pub(super) fn purge(&mut self, upto: LogId) {
+        while let Some(cut) = self
+            .entries
+            .pop_front_if(|entry| entry.id.index <= upto.index)
+        {
+            self.bytes -= cut.bytes();
+        }
+        self.purged = Some(upto);
+    }
+
+    /// Writes that make void all earlier ones of the log, and say it again. They must reach the disk all or none.
+    pub fn rewritten(&self) -> Vec<Write> {
+        let purge = self.purged.map(Write::Purge).into_iter();
+        let entries = self.entries.iter().cloned().map(Write::Entry);
+        purge
+            .chain([Write::Truncate(self.first())])
+            .chain(entries)
+            .collect()
+    }
+}
