@@ -133,6 +133,59 @@ fn who_lacks_what_it_acknowledged_stops() {
     assert!(wiped.output().unwrap_err().contains("acknowledged"));
 }
 
+/// One of three in term 1, with entries 1 to 3 of that term, none known to be committed.
+fn with_a_tail() -> Raft {
+    let mut raft = Raft::new(0, Log::default(), Vote::default(), BEAT, 0);
+    raft.found([0, 1, 2].into());
+    raft.cast(1, None);
+    for index in 1..=3 {
+        let (id, payload) = (at(index), Payload::Blank);
+        raft.push(Entry { id, payload });
+    }
+    raft
+}
+
+fn sync(raft: &mut Raft) -> Vec<Write> {
+    let writes = raft.output().unwrap().writes;
+    raft.synced(writes.len());
+    writes
+}
+
+/// Figure 3.7 of the dissertation, which random runs hardly come upon.
+#[test]
+fn entries_of_an_earlier_term_are_committed_only_by_one_of_this() {
+    let mut raft = with_a_tail();
+    raft.campaign();
+    for (body, commit) in [
+        (Body::Voted, 0),
+        (Body::Appended(4), 0),
+        (Body::Appended(5), 5),
+    ] {
+        sync(&mut raft);
+        raft.step(1, Message { term: 2, body });
+        assert_eq!(raft.commit(), commit);
+    }
+}
+
+#[test]
+fn what_contradicts_a_snapshot_does_not_follow_it_after_a_crash() {
+    let mut raft = with_a_tail();
+    let last_log_id = Some(LogId { term: 2, index: 2 });
+    let meta = SnapshotMeta {
+        last_log_id,
+        ..SnapshotMeta::default()
+    };
+    assert!(raft.offer(1, 2, &meta));
+    let writes = sync(&mut raft);
+    let last = |saved| Log::recover(writes.clone(), saved).unwrap().0.last();
+    assert_eq!(last(meta), last_log_id);
+    assert_eq!(
+        last(SnapshotMeta::default()),
+        Some(at(1)),
+        "before it is saved"
+    );
+}
+
 fn at(index: u64) -> LogId {
     LogId { term: 1, index }
 }
