@@ -8,6 +8,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use crate::buckets::BucketMap;
 use crate::machine::Machine;
 use crate::wal::Dir;
 
@@ -23,8 +24,16 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Adds the next group's machine.
-    pub fn push(&mut self, machine: &Machine) -> io::Result<()> {
+    /// Of these machines.
+    pub fn of(machines: &[Machine]) -> io::Result<Self> {
+        let mut backup = Backup::default();
+        machines
+            .iter()
+            .try_for_each(|machine| backup.push(machine))?;
+        Ok(backup)
+    }
+
+    fn push(&mut self, machine: &Machine) -> io::Result<()> {
         self.groups
             .push(machine.to_bytes().map_err(io::Error::other)?);
         Ok(())
@@ -72,12 +81,14 @@ impl Backup {
     pub fn machine(&self, group: u32) -> io::Result<Machine> {
         let bytes = self.groups.get(group as usize);
         let bytes = bytes.ok_or_else(|| io::Error::other(format!("it has no group {group}")))?;
-        Machine::from_bytes(bytes).map_err(io::Error::other)
+        Machine::from_bytes(bytes)
     }
 
     /// The same with tokens above all of the lost history: `restore_epoch` must be above that of every earlier restore.
     pub fn restored(&self, restore_epoch: u16, keep_sessions: bool) -> io::Result<Self> {
         let mut restored = Backup::default();
+        let map = self.machine(self.groups() as u32)?.map().cloned();
+        let map = map.unwrap_or_else(|| BucketMap::even(self.groups() as u32).into());
         for group in 0..self.groups.len() as u32 {
             let mut machine = self.machine(group)?;
             let before = machine.restore_epoch();
@@ -86,6 +97,7 @@ impl Backup {
                     "its restore epoch is {before} already; name one above that of every earlier restore"
                 )));
             }
+            machine.settle_moves(&map, group);
             machine.restore(restore_epoch, keep_sessions);
             restored.push(&machine)?;
         }

@@ -3,6 +3,8 @@
 //! The map is the state of a Raft group of its own, the one after the last group of locks. All nodes follow it; clients keep a
 //! copy, and whoever answers them says which version it goes by.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -12,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 /// Buckets of the name space. Fixed for good: a name's bucket never changes, only the bucket's group does.
 pub const BUCKETS: usize = 4096;
+
+/// A bucket's number, below [`BUCKETS`].
+pub type Bucket = u16;
 
 /// Which group keeps each bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,14 +42,39 @@ impl BucketMap {
         self.groups.len() == BUCKETS
     }
 
+    /// How many buckets a group keeps.
+    pub fn kept_by(&self, group: u32) -> usize {
+        self.groups.iter().filter(|at| **at == group).count()
+    }
+
+    /// A group of `over` for each of `buckets`, so that their shares differ by one at most and as few as can be must move.
+    pub fn deal(&self, buckets: &BTreeSet<Bucket>, over: &BTreeSet<u32>) -> BTreeMap<Bucket, u32> {
+        let kept = |group: &u32| {
+            let here = |bucket: &Bucket| self.groups.get(usize::from(*bucket)) == Some(group);
+            (*group, buckets.iter().copied().filter(here).collect())
+        };
+        let mut groups: Vec<(u32, Vec<Bucket>)> = over.iter().map(kept).collect();
+        // The larger shares are for those that have most.
+        groups.sort_by_key(|(_, kept)| Reverse(kept.len()));
+        let (mut dealt, mut places) = (BTreeMap::new(), Vec::new());
+        for (rank, (group, kept)) in groups.into_iter().enumerate() {
+            let share = buckets.len() / over.len() + usize::from(rank < buckets.len() % over.len());
+            dealt.extend(kept.iter().take(share).map(|bucket| (*bucket, group)));
+            places.extend((kept.len()..share).map(|_| group));
+        }
+        let loose = buckets.iter().filter(|bucket| !dealt.contains_key(*bucket));
+        let moved: Vec<(Bucket, u32)> = loose.copied().zip(places).collect();
+        dealt.extend(moved);
+        dealt
+    }
+
     /// The group that keeps `name`.
     pub fn group_of(&self, name: &str) -> u32 {
         self.groups.get(bucket_of(name)).copied().unwrap_or(0)
     }
 }
 
-/// The map as logs and snapshots keep it. A map that knows more, such as buckets on their way from one group to another, is
-/// a further variant; what was written stays readable.
+/// The map as logs and snapshots keep it. A map that knows more is a further variant; what was written stays readable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredMap {
     /// A group for each bucket.
@@ -79,6 +109,19 @@ impl StoredMap {
             Some(members) => StoredMap::V2(Arc::new(next), members),
             None => StoredMap::V1(Arc::new(next)),
         }
+    }
+
+    /// The next version: the same members, with these buckets at that group.
+    pub fn with_buckets(mut self, buckets: &BTreeSet<Bucket>, to: u32) -> Self {
+        let (StoredMap::V1(map) | StoredMap::V2(map, _)) = &mut self;
+        let map = Arc::make_mut(map);
+        map.version += 1;
+        for (bucket, group) in (0..).zip(&mut map.groups) {
+            if buckets.contains(&bucket) {
+                *group = to;
+            }
+        }
+        self
     }
 
     /// May it come after `before`? Members that were changed are never forgotten.
@@ -133,6 +176,28 @@ mod tests {
         check_groups(&dir, 4).unwrap();
         let why = check_groups(&dir, 5).unwrap_err().to_string();
         assert!(why.contains("--groups 4"), "{why}");
+    }
+
+    #[test]
+    fn buckets_are_dealt_out_evenly_by_the_fewest_moves() {
+        let all = (0..4096).collect();
+        let deal = |count, over: &[u32]| {
+            let before = BucketMap::even(count);
+            let groups: Vec<u32> = before
+                .deal(&all, &over.iter().copied().collect())
+                .into_values()
+                .collect();
+            let moved = groups
+                .iter()
+                .zip(&before.groups)
+                .filter(|(now, was)| now != was)
+                .count();
+            let after = BucketMap { version: 2, groups };
+            ([0, 1, 2].map(|group| after.kept_by(group)), moved)
+        };
+        assert_eq!(deal(3, &[0, 1, 2]), ([1366, 1365, 1365], 0));
+        assert_eq!(deal(2, &[0, 1, 2]), ([1366, 1365, 1365], 1365));
+        assert_eq!(deal(3, &[1, 2]), ([0, 2048, 2048], 1366));
     }
 
     #[test]

@@ -29,6 +29,20 @@ pub enum Flaw {
     KeepOldSegments,
     /// A replica that lost its directory is taken for who it was.
     AdmitWiped,
+    /// Who is removed is no member at once, while groups still count on its vote.
+    LeaveAtOnce,
+    /// A group goes on serving buckets that it has packed.
+    MoveWithoutFreeze,
+    /// The taker of a bucket does not raise its tokens above the giver's.
+    MoveWithoutTokens,
+    /// A bucket arrives without its grants.
+    MoveWithoutGrants,
+    /// Grants that were moved outlive their sessions.
+    GuestsStay,
+    /// The format is raised as soon as one replica knows the next.
+    UpgradeWithoutAll,
+    /// A restored cluster counts its tokens on from those of the backup.
+    RestoreWithoutEpoch,
 }
 
 #[cfg(test)]

@@ -8,12 +8,14 @@ pub mod buckets;
 mod chance;
 pub mod config;
 mod flaw;
+pub mod format;
 pub mod group;
 mod host;
 pub mod http;
 pub mod machine;
 pub mod members;
 pub mod meter;
+mod mover;
 pub mod raft;
 mod serve;
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::flaw::{self, Flaw};
+
 /// Voters at most: each entry waits for a majority, and a greeting names all.
 const MOST: usize = 9;
 /// Longest address or URL, bytes.
@@ -90,6 +92,7 @@ impl Members {
                 "{count} replicas bear no more failures than {}; use 1, 3 or 5: several can be added or removed at once",
                 count - 1
             )),
+            _ if flaw::active(Flaw::LeaveAtOnce) => Ok(next.without(remove)),
             _ => Ok(next),
         }
     }

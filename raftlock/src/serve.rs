@@ -14,13 +14,13 @@ use tokio_util::sync::DropGuard;
 
 use crate::args::ServeArgs;
 use crate::backup::{self, Backup};
-use crate::buckets;
 use crate::config::Config;
 use crate::host::{sleep, timeout};
 use crate::http::{self, App};
 use crate::raft::{Identity, Node, NodeError, NodeSetup, PeerBook, ReplicaStatus};
 use crate::transport::{self, Live, MutualTls, Tcp, TlsListener, Transport};
 use crate::wal::{Dir, Flusher, RealDir, Record, Wal, WalError, WalOptions};
+use crate::{buckets, format, mover};
 
 /// Why a node did not start or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -188,6 +188,7 @@ pub async fn serve(config: Config) -> Result<Handle, ServeError> {
     let app = App::new(config, &node, Arc::clone(&book));
     let mut tending = JoinSet::new();
     tending.spawn(http::keep_map(Arc::clone(&app)));
+    tending.spawn(mover::run(Arc::clone(&app)));
     tending.spawn(write_down(Arc::clone(&book)));
     let answering = answer_all(listener, certificate.clone(), &app).map_err(listen_error)?;
     let handle = Handle {
@@ -224,6 +225,7 @@ impl Disk {
     fn open(config: &Config, failing: Failing) -> Result<Self, ServeError> {
         let data = data_error(config);
         let dir: Arc<dyn Dir> = Arc::new(RealDir::open(&config.data).map_err(&data)?);
+        format::of_directory(&*dir).map_err(&data)?;
         let beginning = backup::beginning(&*dir).map_err(&data)?;
         if let Some((backup, _)) = &beginning {
             backup.check_groups(config.groups).map_err(&data)?;

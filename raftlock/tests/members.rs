@@ -8,11 +8,14 @@ use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use common::load::Load;
 use common::replicas::get;
 use common::{Server, eventually, free_addr};
 use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode};
 use serde_json::Value;
-use tokio::task::JoinSet;
+
+/// The shortest lease that nodes should bear.
+const TTL: Duration = Duration::from_secs(3);
 
 /// Replicas by their numbers, each with a directory and addresses of its own.
 struct Cluster {
@@ -144,68 +147,6 @@ impl Cluster {
     }
 }
 
-/// Clients that take and give back locks, and one that holds one throughout: with the shortest lease that nodes should bear.
-struct Load {
-    tasks: JoinSet<u64>,
-    over: tokio::sync::watch::Sender<bool>,
-    held: Vec<(Client, raftlock_client::Guard)>,
-}
-
-impl Load {
-    async fn begin(endpoints: &[String]) -> Self {
-        let client = || {
-            let options = ClientOptions {
-                ttl: Duration::from_secs(3),
-                ..ClientOptions::default()
-            };
-            Client::new(endpoints, options).unwrap()
-        };
-        let (over, _) = tokio::sync::watch::channel(false);
-        let mut held = Vec::new();
-        for number in 0..12 {
-            let client = client();
-            let name = format!("held/{number}");
-            let guard = client.lock(&name, Mode::Exclusive, Duration::from_secs(10));
-            held.push((client.clone(), guard.await.unwrap()));
-        }
-        let mut tasks = JoinSet::new();
-        for number in 0..4 {
-            let (client, over) = (client(), over.subscribe());
-            tasks.spawn(async move {
-                let (mut last, mut rounds) = (0, 0);
-                while !*over.borrow() {
-                    let name = format!("job/{}", number / 2);
-                    let wait = Duration::from_secs(10);
-                    let guard = client.lock(&name, Mode::Exclusive, wait).await.unwrap();
-                    assert!(guard.fence() > last, "{} after {last}", guard.fence());
-                    last = guard.fence();
-                    guard.release().await.unwrap();
-                    rounds += 1;
-                }
-                rounds
-            });
-        }
-        Load { tasks, over, held }
-    }
-
-    /// No lease ended early: whatever was held is, by the client's own view and by the service's.
-    async fn ends_whole(mut self, endpoints: &[String]) {
-        self.over.send_replace(true);
-        while let Some(rounds) = self.tasks.join_next().await {
-            assert!(rounds.unwrap() > 10);
-        }
-        let api = Api::new(endpoints, Duration::from_secs(2)).unwrap();
-        for (number, (_client, guard)) in self.held.into_iter().enumerate() {
-            assert!(guard.is_valid(), "the lease of {number} ended");
-            let name = format!("held/{number}");
-            let token = guard.fence();
-            let current = eventually("a look", async || api.check(&name, token).await.ok()).await;
-            assert!(current, "{name} is lost");
-            assert!(guard.release().await.unwrap());
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_becomes_three_and_five_and_one_again_under_load() {
     let mut cluster = Cluster::start(92, 1);
@@ -213,7 +154,7 @@ async fn one_becomes_three_and_five_and_one_again_under_load() {
     for _ in 2..=5 {
         cluster.place();
     }
-    let load = Load::begin(&cluster.endpoints(&[1, 2, 3, 4, 5])).await;
+    let load = Load::begin(&cluster.endpoints(&[1, 2, 3, 4, 5]), TTL).await;
     let (two, three) = (cluster.waiting(2), cluster.waiting(3));
     cluster.is_refused(
         &[1],
@@ -250,7 +191,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     for id in 1..=3 {
         cluster.is_ready(id).await;
     }
-    let load = Load::begin(&cluster.endpoints(&[1, 2, 3])).await;
+    let load = Load::begin(&cluster.endpoints(&[1, 2, 3]), TTL).await;
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
     cluster.run(2);

@@ -274,6 +274,7 @@ async fn a_node_does_what_is_described() {
     for path in [
         "/v1/status",
         "/v1/map",
+        "/v1/buckets",
         "/v1/members",
         "/healthz",
         "/readyz",
@@ -283,7 +284,13 @@ async fn a_node_does_what_is_described() {
         node.ask(&format!("get {path}"), &[], Value::Null, 200)
             .await;
     }
-    for path in ["/v1/admin/transfer-leader", "/v1/admin/snapshot"] {
+    let spread = json!({ "buckets": [7], "to": [0] });
+    node.ask("post /v1/admin/buckets", &[], spread, 200).await;
+    for path in [
+        "/v1/admin/transfer-leader",
+        "/v1/admin/upgrade",
+        "/v1/admin/snapshot",
+    ] {
         node.ask(&format!("post {path}"), &[], json!({}), 200).await;
     }
     let url = format!("ws://{}/v1/stream", server.addr);

@@ -1,7 +1,6 @@
 //! Single calls to the HTTP API. No retries but one: a node that answers "not the leader" did nothing, so the same
 //! request goes to the leader that it names.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use crate::error::{CallError, Outcome, Retry, WireError};
 use crate::routes::{BucketMap, Routes, group_of_session};
 use crate::secure::Security;
 use crate::trouble::{explain, tls_hint};
-use crate::types::{AcquireOptions, Alive, Grant, LockInfo, Members, Mode, SessionInfo, Undone};
+use crate::types::{AcquireOptions, Alive, Grant, LockInfo, Mode, SessionInfo, Undone};
 
 pub(crate) const REDIRECTS: usize = 3;
 
@@ -120,27 +119,14 @@ impl Api {
         }
     }
 
-    /// `POST /v1/admin/members`: other replicas, by their numbers and peer addresses; those of `remove` go. The groups follow by
-    /// and by, see [`Api::members`]. It takes an administrator's token.
-    pub async fn change_members(
-        &self,
-        add: &BTreeMap<u64, String>,
-        remove: &[u64],
-    ) -> Outcome<Members> {
-        let body = json!({ "add": add, "remove": remove });
-        // Each new replica is asked who it is.
-        let path = "/v1/admin/members";
-        self.call(Method::POST, path, Some(body), 5000, None).await
-    }
-
-    /// `GET /v1/members`: the replicas as some node knows them.
-    pub async fn members(&self) -> Outcome<Members> {
-        self.call(Method::GET, "/v1/members", None, 0, None).await
-    }
-
     /// The group of a lock, if the map is known.
     pub(crate) fn group_of(&self, name: &str) -> Option<u32> {
         self.routes().map.as_ref()?.group_of(name)
+    }
+
+    /// Who answers for a session's lock: a grant may have moved away from the session's own group.
+    fn group_for(&self, name: &str, session: &str) -> Option<u32> {
+        self.group_of(name).or_else(|| group_of_session(session))
     }
 
     /// `POST /v1/sessions`. `lock` names a lock that the session is for (it chooses the group).
@@ -202,7 +188,7 @@ impl Api {
         options: &AcquireOptions,
     ) -> Outcome<Grant> {
         let body = Some(acquire_body(session, options));
-        let group = group_of_session(session);
+        let group = self.group_for(name, session);
         self.on_lock(Method::POST, name, ":acquire", body, options.wait_ms, group)
             .await
     }
@@ -220,7 +206,7 @@ impl Api {
         if let Some(id) = request_id {
             body["request_id"] = json!(id);
         }
-        let group = group_of_session(session);
+        let group = self.group_for(name, session);
         let done: Outcome<Value> = self
             .on_lock(Method::POST, name, ":release", Some(body), 0, group)
             .await;
@@ -231,7 +217,7 @@ impl Api {
     /// its way still, it is refused (`withdrawn`).
     pub async fn withdraw(&self, name: &str, session: &str, request_id: u64) -> Outcome<Undone> {
         let body = json!({ "session": session, "request_id": request_id });
-        let group = group_of_session(session);
+        let group = self.group_for(name, session);
         let done: Outcome<Withdrawn> = self
             .on_lock(Method::POST, name, ":withdraw", Some(body), 0, group)
             .await;
@@ -292,7 +278,7 @@ impl Api {
         }
     }
 
-    async fn call<T: DeserializeOwned>(
+    pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,

@@ -77,10 +77,16 @@ impl Client {
         wait: Duration,
     ) -> Result<Guard, CallError> {
         let until = clock::now().after(wait.min(FOREVER));
-        let mut sessions = 0;
+        let give_up = until.after(2 * self.inner.options.timeout);
+        let (mut sessions, mut pause) = (0, Pause::default());
+        // An owner enters again by the session that it holds the lock with.
+        let mut guests =
+            owner.map_or_else(Vec::new, |_| self.inner.sessions.guests(self.api(), name));
         loop {
-            sessions += 1;
-            let session = self.session_until(name, until).await?;
+            let session = match guests.pop() {
+                Some(guest) => guest,
+                None => self.session_until(name, until).await?,
+            };
             let mut asked = Asked {
                 client: self.clone(),
                 session: Arc::clone(&session),
@@ -92,7 +98,7 @@ impl Client {
                 decided: false,
             };
             let attachment = session.grants.attachment();
-            let failed = match asked.run(until.after(2 * self.inner.options.timeout)).await {
+            let failed = match asked.run(give_up).await {
                 Ok(token) => {
                     asked.decided = true;
                     session.grants.hold(token, name, attachment);
@@ -108,6 +114,15 @@ impl Client {
                 Err(failed) => failed,
             };
             asked.decided = failed.decided;
+            // The lock has moved. The session is as good as it was for its other ones.
+            if failed.error.code == "wrong_group" {
+                if give_up.left().is_zero() {
+                    return Err(failed.error);
+                }
+                pause.after(&failed.error, Some(give_up)).await;
+                continue;
+            }
+            sessions += 1;
             if failed.error.retry != Retry::NewSession || sessions == SESSIONS {
                 return Err(failed.error);
             }
@@ -240,7 +255,7 @@ struct Failed {
 }
 
 impl Asked {
-    /// Asks until the lock is had, `until` has passed or, where an answer was lost, `give_up` has.
+    /// Asks until the lock is had, `until` has passed or, where an answer was lost or the lock moves, `give_up` has.
     async fn run(&self, give_up: Moment) -> Result<u64, Failed> {
         let mut pause = Pause::default();
         // Nothing that a node refuses later says that the request of a lost answer did nothing.
@@ -277,7 +292,11 @@ impl Asked {
                 }
             };
             let decided = !unknown || is_verdict(&error);
-            let last = if unknown { give_up } else { self.until };
+            let last = if unknown || error.code == "moving" {
+                give_up
+            } else {
+                self.until
+            };
             if !worth_waiting(&error) || last.left().is_zero() || !session.is_valid() {
                 return Err(Failed { error, decided });
             }
@@ -321,7 +340,10 @@ impl Pause {
 /// Was it no refusal of the request itself?
 fn elsewhere(error: &CallError) -> bool {
     matches!(error.retry, Retry::OtherNode | Retry::SameRequest)
-        || matches!(error.code.as_str(), "no_leader" | "no_map" | "overloaded")
+        || matches!(
+            error.code.as_str(),
+            "no_leader" | "no_map" | "overloaded" | "moving"
+        )
 }
 
 /// May the same be done a little later?
@@ -366,7 +388,9 @@ async fn release(
         let error = match asked.await {
             Outcome::Ok(_) => return Ok(true),
             // Nobody else gives this grant back: the answer was lost, and is not remembered any more.
-            Outcome::DefiniteFail(error) if error.code == "not_held" => return Ok(unknown),
+            Outcome::DefiniteFail(error) if matches!(&*error.code, "not_held" | "wrong_group") => {
+                return Ok(unknown);
+            }
             Outcome::DefiniteFail(error) if error.retry == Retry::NewSession => return Ok(false),
             Outcome::DefiniteFail(error) => error,
             Outcome::Unknown(error) => {

@@ -33,6 +33,7 @@
 //! on, as docs/raftlock-api.md has them. A lease cannot stop a holder that stands still or whose machine sleeps; only the fence
 //! protects the resource then.
 
+mod admin;
 mod api;
 mod client;
 mod clock;
@@ -63,5 +64,5 @@ pub use secure::Security;
 pub use stream::{Event, Stream};
 pub use trouble::explain;
 pub use types::{
-    AcquireOptions, Alive, Grant, LockInfo, Member, Members, Mode, SessionInfo, Undone,
+    AcquireOptions, Alive, Buckets, Grant, LockInfo, Member, Members, Mode, SessionInfo, Undone,
 };

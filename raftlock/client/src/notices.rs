@@ -1,6 +1,6 @@
 //! What the leader tells of a session without being asked: its end, and grants that an administrator took.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,6 +22,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 struct Known {
     /// Token → lock, and how many guards have it.
     held: HashMap<u64, (String, u32)>,
+    /// The same by lock.
+    names: BTreeSet<(String, u64)>,
     /// Taken by an administrator. The news may be faster than the grant's own answer.
     broken: HashSet<u64>,
 }
@@ -64,6 +66,7 @@ impl Grants {
             .entry(token)
             .or_insert_with(|| (name.to_owned(), 0));
         *guards += 1;
+        known.names.insert((name.to_owned(), token));
         drop(known);
         if attachment == 0 || attachment != self.attachment() {
             self.look.notify_one();
@@ -73,13 +76,21 @@ impl Grants {
     /// One guard less has it.
     pub(crate) fn forget(&self, token: u64) {
         let mut known = self.known();
-        if let Some((_, guards)) = known.held.get_mut(&token) {
+        if let Some((name, guards)) = known.held.get_mut(&token) {
             *guards -= 1;
             if *guards == 0 {
+                let named = (std::mem::take(name), token);
+                known.names.remove(&named);
                 known.held.remove(&token);
                 known.broken.remove(&token);
             }
         }
+    }
+
+    pub(crate) fn holds(&self, name: &str) -> bool {
+        let known = self.known();
+        let next = known.names.range((name.to_owned(), 0)..).next();
+        next.is_some_and(|(held, _)| held == name)
     }
 
     pub(crate) fn is_broken(&self, token: u64) -> bool {

@@ -68,6 +68,19 @@ impl Sessions {
         opened
     }
 
+    /// Those that hold a lock though they are not of its group: it has moved since.
+    pub(crate) fn guests(&self, api: &Api, name: &str) -> Vec<Arc<LiveSession>> {
+        let (group, known) = (api.group_of(name), self.known());
+        let others = known
+            .live
+            .values()
+            .filter(|one| Some(one.info.group) != group);
+        others
+            .filter(|one| one.is_valid() && one.grants.holds(name))
+            .cloned()
+            .collect()
+    }
+
     pub(crate) fn forget(&self, session: &Arc<LiveSession>) {
         let same = |known: &Arc<LiveSession>| Arc::ptr_eq(known, session);
         self.known().live.retain(|_, known| !same(known));

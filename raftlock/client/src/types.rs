@@ -120,3 +120,14 @@ pub struct Member {
     /// `voter`, `joining` (it gets the log, or votes in some groups) or `leaving`.
     pub state: String,
 }
+
+/// How the buckets are dealt out, as `GET /v1/buckets` shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, serde::Serialize)]
+pub struct Buckets {
+    /// Version of the bucket map.
+    pub version: u64,
+    /// How many each group keeps, by its number.
+    pub kept: Vec<u32>,
+    /// How many are on their way or wait for it.
+    pub moving: u32,
+}

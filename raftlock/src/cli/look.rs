@@ -114,12 +114,17 @@ async fn all_nodes(
 fn print_status(endpoint: &str, status: &Value) {
     let mb = status["log"]["bytes"].as_u64().unwrap_or(0) >> 20;
     println!(
-        "node {} at {endpoint}, {} replicas, log {mb} MB in {} segments",
-        status["node"], status["replicas"], status["log"]["segments"]
+        "node {} at {endpoint}, {} replicas, log {mb} MB in {} segments, format {} (knows {}), {} buckets to move",
+        status["node"],
+        status["replicas"],
+        status["log"]["segments"],
+        status["format"]["in_force"],
+        status["format"]["newest"],
+        status["map"]["moving"]
     );
     for group in status["groups"].as_array().into_iter().flatten() {
         println!(
-            "  group {:>2}  {:<9} term {:>4}  leader {:>4}  log {:>8}  sessions {:>6}  held {:>7}  waiting {:>5}",
+            "  group {:>2}  {:<9} term {:>4}  leader {:>4}  log {:>8}  sessions {:>6}  held {:>7}  waiting {:>5}  buckets {:>4}",
             group["group"],
             group["state"].as_str().unwrap_or("?"),
             group["term"],
@@ -128,6 +133,7 @@ fn print_status(endpoint: &str, status: &Value) {
             group["sessions"],
             group["held"],
             group["waiting"],
+            group["buckets"],
         );
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use raftlock::args::parse_peer;
-use raftlock_client::{CallError, Members};
+use raftlock_client::Members;
 
-use super::{Endpoints, NODE_DOWN, nobody};
+use super::{Endpoints, LOOK, told};
 
 /// Show or change which replicas the cluster has, while it serves
 #[derive(Debug, clap::Args)]
@@ -68,9 +68,6 @@ struct Rest {
     wait: u64,
 }
 
-/// How often it is looked how far the groups are.
-const LOOK: Duration = Duration::from_millis(200);
-
 /// Shows or changes the members.
 pub async fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
     let (new, old, rest) = match args.verb {
@@ -92,7 +89,7 @@ pub async fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
         .await;
     let agreed = match changed {
         Ok(agreed) => agreed,
-        Err(error) => return told(Err(error), |_| ()),
+        Err(error) => return told(Err(error), print),
     };
     // Those that were named may be among those that go.
     let stay = agreed
@@ -120,20 +117,6 @@ pub async fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
             return Ok(code);
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-fn told(said: Result<Members, CallError>, show: impl FnOnce(&Members)) -> anyhow::Result<ExitCode> {
-    match said {
-        Ok(members) => {
-            show(&members);
-            Ok(ExitCode::SUCCESS)
-        }
-        Err(error) if nobody(&error) => {
-            eprintln!("raftlock: {error}");
-            Ok(ExitCode::from(NODE_DOWN))
-        }
-        Err(error) => Err(anyhow!("{error}")),
     }
 }
 

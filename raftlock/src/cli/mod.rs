@@ -2,14 +2,18 @@
 
 pub mod backup;
 pub mod bench;
+pub mod bucket;
 mod family;
 pub mod lock;
 pub mod look;
 pub mod member;
+pub mod upgrade;
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use raftlock_client::{Api, CallError, Outcome, Security};
 
 /// Exit code where a node did not answer.
@@ -17,16 +21,35 @@ pub const NODE_DOWN: u8 = 69;
 
 /// Was nobody reached who could have done it? Then another node may.
 fn nobody(error: &CallError) -> bool {
-    const WORDS: [&str; 6] = [
+    const WORDS: [&str; 7] = [
         "connect",
         "tls",
         "timeout",
         "transport",
         "no_leader",
         "no_map",
+        "moving",
     ];
     WORDS.contains(&error.code.as_str())
 }
+
+/// Shows an answer, or why there is none.
+fn told<T>(said: Result<T, CallError>, show: impl FnOnce(&T)) -> anyhow::Result<ExitCode> {
+    match said {
+        Ok(value) => {
+            show(&value);
+            Ok(ExitCode::SUCCESS)
+        }
+        Err(error) if nobody(&error) => {
+            eprintln!("raftlock: {error}");
+            Ok(ExitCode::from(NODE_DOWN))
+        }
+        Err(error) => Err(anyhow!("{error}")),
+    }
+}
+
+/// How often it is looked how far the groups are.
+const LOOK: Duration = Duration::from_millis(200);
 
 /// How long a command waits for a new leader.
 const ELECTION: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::reply::{Answer, ReplyTo};
 use crate::host;
-use crate::machine::{Effect, Ended, Lost, Name, Op, RequestId, SessionId, Token};
+use crate::machine::{Effect, Ended, Lost, Name, Op, Refusal, Reply, RequestId, SessionId, Token};
 
 /// What a session's stream is told without asking.
 #[derive(Debug, Clone)]
@@ -34,6 +34,7 @@ pub struct Hub {
     pending: BTreeMap<u64, (Instant, Vec<ReplyTo>)>,
     pub(super) wakes: BTreeMap<(SessionId, RequestId), Vec<ReplyTo>>,
     sessions: BTreeMap<SessionId, Vec<mpsc::UnboundedSender<Notice>>>,
+    unheard: Vec<(SessionId, Notice)>,
 }
 
 impl Hub {
@@ -104,6 +105,18 @@ impl Hub {
         }
     }
 
+    /// Tells those who watch a session.
+    pub fn tell(&self, session: SessionId, notice: &Notice) {
+        for tx in self.sessions.get(&session).into_iter().flatten() {
+            let _ = tx.send(notice.clone());
+        }
+    }
+
+    /// Takes the notices of broken grants whose sessions nobody watches here.
+    pub fn unheard(&mut self) -> Vec<(SessionId, Notice)> {
+        std::mem::take(&mut self.unheard)
+    }
+
     /// The leadership is gone: all that wait learn that their outcome is unknown.
     pub fn deposed(&mut self) {
         let pending = std::mem::take(&mut self.pending).into_values();
@@ -155,13 +168,22 @@ impl Hub {
                 token,
                 ..
             } => {
-                for tx in self.sessions.get(session).into_iter().flatten() {
-                    let _ = tx.send(Notice::Broken {
-                        session: *session,
-                        name: Name::clone(name),
-                        token: *token,
-                    });
+                let notice = Notice::Broken {
+                    session: *session,
+                    name: Name::clone(name),
+                    token: *token,
+                };
+                self.tell(*session, &notice);
+                if !self.sessions.contains_key(session) {
+                    self.unheard.push((*session, notice));
                 }
+            }
+            Effect::WaitMoved { session, request } => {
+                self.wake(
+                    *session,
+                    *request,
+                    &Answer::Reply(Reply::Refused(Refusal::Moving)),
+                );
             }
             Effect::SessionOpened { .. } | Effect::Waiting { .. } | Effect::Delayed { .. } => {}
         }

@@ -77,7 +77,10 @@ impl Timers {
                 Effect::Delayed { token, delay_ms } => {
                     self.push(now, *delay_ms, Due::Delay(*token))
                 }
-                Effect::Woken { .. } | Effect::WaitEnded { .. } | Effect::Broken { .. } => {}
+                Effect::Woken { .. }
+                | Effect::WaitEnded { .. }
+                | Effect::WaitMoved { .. }
+                | Effect::Broken { .. } => {}
             }
         }
     }

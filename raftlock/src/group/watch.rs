@@ -251,6 +251,9 @@ fn events_of(at_ms: u64, effect: &Effect, tell: impl Fn(Happened)) {
                 tell(event(None));
             }
         }
-        Effect::SessionOpened { .. } | Effect::Waiting { .. } | Effect::Delayed { .. } => {}
+        Effect::SessionOpened { .. }
+        | Effect::WaitMoved { .. }
+        | Effect::Waiting { .. }
+        | Effect::Delayed { .. } => {}
     }
 }

@@ -12,7 +12,6 @@ use super::sessions::says_nothing;
 use super::shown::ShownLock;
 use super::{ApiError, App, Caller};
 use crate::backup::Backup;
-use crate::machine::Machine;
 use crate::raft::transfer_all;
 
 /// Locks listed at most.
@@ -57,15 +56,8 @@ pub(super) async fn backup(
     caller: Caller,
 ) -> Result<Vec<u8>, ApiError> {
     caller.may_tend()?;
-    let groups = app.groups.iter().chain([&app.map_group]);
-    let machines: Vec<Machine> = groups.map(|group| group.shared.machine().clone()).collect();
-    let written = tokio::task::spawn_blocking(move || {
-        let mut backup = Backup::default();
-        for machine in machines {
-            backup.push(&machine)?;
-        }
-        backup.to_bytes()
-    });
+    let machines = app.machines();
+    let written = tokio::task::spawn_blocking(move || Backup::of(&machines)?.to_bytes());
     let written = written.await.map_err(std::io::Error::other).flatten();
     written.map_err(|error| ApiError::stopped(&error))
 }
@@ -95,7 +87,11 @@ pub(super) async fn list(
             .take(LIST_LIMIT)
             .map(|(name, _)| name.to_string())
             .collect();
-        found.extend(names.into_iter().map(|name| ShownLock::of(group, name)));
+        found.extend(
+            names
+                .into_iter()
+                .filter_map(|name| ShownLock::of(group, name)),
+        );
     }
     found.sort_by(|one, other| one.name.cmp(&other.name));
     found.truncate(LIST_LIMIT);

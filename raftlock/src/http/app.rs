@@ -18,9 +18,9 @@ use super::tally::{self, Tally};
 use crate::Config;
 use crate::buckets::{BucketMap, StoredMap};
 use crate::group::{Answer, Cmd, Group};
-use crate::host;
-use crate::machine::{Op, SessionId, namespace_of};
+use crate::machine::{Machine, Op, Reply, SessionId, namespace_of};
 use crate::raft::{Node, PeerBook, Replica, Tender};
+use crate::{format, host};
 
 /// What the handlers share.
 pub struct App {
@@ -167,6 +167,12 @@ impl App {
         known.ok_or_else(ApiError::no_map)
     }
 
+    /// Copies of all machines, that of the map last.
+    pub(crate) fn machines(&self) -> Vec<Machine> {
+        let groups = self.groups.iter().chain([&self.map_group]);
+        groups.map(|group| group.shared.machine().clone()).collect()
+    }
+
     /// The groups have stopped: who waits for them learns that the outcome is not known, and streams end.
     pub(crate) fn stopped(&self) {
         for group in self.groups.iter().chain([&self.map_group]) {
@@ -187,6 +193,14 @@ impl App {
     pub(super) async fn confirm(&self, group: &Group) -> Result<(), ApiError> {
         match group.call(|to| Cmd::Confirm { to }).await {
             Answer::Confirmed => Ok(()),
+            other => Err(ApiError::of(&other, self)),
+        }
+    }
+
+    /// Has the map's group apply an operation that it only acknowledges.
+    pub(super) async fn agree(&self, op: Op) -> Result<(), ApiError> {
+        match self.map_group.call(|to| Cmd::Propose { op, to }).await {
+            Answer::Reply(Reply::Done) => Ok(()),
             other => Err(ApiError::of(&other, self)),
         }
     }
@@ -237,15 +251,15 @@ impl App {
     }
 }
 
-/// Makes the first bucket map, at the node that leads its group.
+/// Gives a new cluster its format and its first bucket map, at the node that leads the map's group.
 pub(crate) async fn keep_map(app: Arc<App>) {
     while app.map().is_err() {
-        let first = StoredMap::V1(Arc::new(BucketMap::even(app.config.groups)));
-        let op = Op::SetMap {
-            expected: 0,
-            map: first,
-        };
-        let _ = app.map_group.call(|to| Cmd::Propose { op, to }).await;
+        // A node that has not read its log yet knows no map either, and must not raise the format.
+        let is_new = app.confirm(&app.map_group).await.is_ok() && app.map().is_err();
+        if is_new && app.agree(Op::Format(format::newest())).await.is_ok() {
+            let map = StoredMap::V1(Arc::new(BucketMap::even(app.config.groups)));
+            let _ = app.agree(Op::SetMap { expected: 0, map }).await;
+        }
         host::sleep(Duration::from_millis(10)).await;
     }
 }

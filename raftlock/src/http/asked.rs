@@ -8,8 +8,9 @@ use axum::http::{StatusCode, header, request::Parts};
 use super::access::Caller;
 use super::app::App;
 use super::error::{ApiError, Retry};
+use super::ids::group_of;
 use crate::group::Answer;
-use crate::machine::Reply;
+use crate::machine::{Refusal, Reply, SessionId};
 
 impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = ApiError;
@@ -24,6 +25,21 @@ impl FromRequestParts<Arc<App>> for Caller {
 }
 
 impl ApiError {
+    /// [`ApiError::of`] what a session asked of a lock of `group`. Only the group's log can say that the session has no business
+    /// there: this node's map may be old, and a grant may have come with its bucket.
+    pub(super) fn of_lock(answer: &Answer, app: &App, group: u32, session: SessionId) -> Self {
+        match answer {
+            Answer::Reply(Reply::Refused(Refusal::SessionUnknown | Refusal::Guest))
+                if group_of(session) != group =>
+            {
+                let mut error = Self::refused(Refusal::Guest);
+                error.map = app.map().ok().map(|map| map.version);
+                error
+            }
+            other => Self::of(other, app),
+        }
+    }
+
     /// An answer that is no success.
     pub fn of(answer: &Answer, app: &App) -> Self {
         match answer {

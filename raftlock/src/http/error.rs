@@ -156,15 +156,21 @@ impl ApiError {
         .later(50)
     }
 
-    /// The session is of another group than the lock, by the bucket map of this version.
-    pub fn wrong_group(lock: u32, session: u32, version: u64) -> Self {
-        let message = format!(
-            "this lock is kept by group {lock}, the session by group {session}; open one for this lock"
-        );
-        ApiError {
-            map: Some(version),
-            ..Self::new(StatusCode::CONFLICT, "wrong_group", message).advise(Retry::NewSession)
-        }
+    /// The session is of another group than the lock.
+    fn wrong_group() -> Self {
+        let message = "this lock is kept by another group than the session; open one for this lock";
+        Self::new(StatusCode::CONFLICT, "wrong_group", message).advise(Retry::NewSession)
+    }
+
+    /// The lock's bucket is between two groups.
+    pub(super) fn moving() -> Self {
+        let message = "the lock is on its way to another group; ask again";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "moving", message).later(20)
+    }
+
+    /// The cluster, or one of its replicas, is not upgraded yet.
+    pub(super) fn old_format(message: String) -> Self {
+        Self::new(StatusCode::CONFLICT, "old_format", message)
     }
 
     /// This replica has stopped.
@@ -239,6 +245,8 @@ impl ApiError {
         let conflict = |code, message: &str| Self::new(StatusCode::CONFLICT, code, message);
         match refusal {
             Refusal::SessionUnknown => Self::no_session(),
+            Refusal::Moving => Self::moving(),
+            Refusal::Guest => Self::wrong_group(),
             Refusal::SessionTaken => {
                 conflict("session_taken", "drew a session id that exists; ask again").later(0)
             }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::ids::{group_of, parse_session};
+use super::ids::parse_session;
 use super::names::check_label;
 use super::sessions::parse;
 use super::shown::ShownLock;
@@ -154,7 +154,7 @@ async fn acquire(
     body: AcquireBody,
 ) -> Result<Json<Value>, ApiError> {
     let op = acquire_op(app, name, body)?;
-    same_group(app, group.id, op.session)?;
+    let session = op.session;
     let (tx, mut rx) = mpsc::unbounded_channel();
     group.send(Cmd::Propose {
         op: Op::Acquire(op),
@@ -169,7 +169,11 @@ async fn acquire(
             Some(Answer::Woken { token }) => {
                 return Ok(Json(json!({ "token": token, "count": 1 })));
             }
-            Some(other) => return Err(ApiError::of(&other, app).with_holder(group, name)),
+            Some(other) => {
+                return Err(
+                    ApiError::of_lock(&other, app, group.id, session).with_holder(group, name)
+                );
+            }
             None => return Err(ApiError::of(&Answer::Unknown("the node is stopping"), app)),
         }
     }
@@ -182,7 +186,6 @@ async fn release(
     body: ReleaseBody,
 ) -> Result<Json<Value>, ApiError> {
     let session = parse_session(&body.session)?;
-    same_group(app, group.id, session)?;
     let op = Op::Release(Release {
         session,
         request: request_id(body.request_id)?,
@@ -194,7 +197,7 @@ async fn release(
         Answer::Reply(Reply::Released { remaining }) => {
             Ok(Json(json!({ "released": true, "remaining": remaining })))
         }
-        other => Err(ApiError::of(&other, app)),
+        other => Err(ApiError::of_lock(&other, app, group.id, session)),
     }
 }
 
@@ -205,11 +208,11 @@ async fn withdraw(
     body: WithdrawBody,
 ) -> Result<Json<Value>, ApiError> {
     let op = withdrawal(name, parse_session(&body.session)?, body.request_id)?;
-    same_group(app, group.id, op.session)?;
+    let session = op.session;
     let op = Op::Withdraw(op);
     match group.call(|to| Cmd::Propose { op, to }).await {
         Answer::Reply(Reply::Withdrawn(undone)) => Ok(Json(undone_json(undone))),
-        other => Err(ApiError::of(&other, app)),
+        other => Err(ApiError::of_lock(&other, app, group.id, session)),
     }
 }
 
@@ -230,12 +233,13 @@ pub(super) fn undone_json(undone: Undone) -> Value {
     }
 }
 
-pub(super) fn same_group(app: &App, group: u32, session: u64) -> Result<(), ApiError> {
-    if group_of(session) == group {
-        return Ok(());
-    }
-    let version = app.map()?.version;
-    Err(ApiError::wrong_group(group, group_of(session), version))
+/// Is this a current grant? To be asked once the leadership is confirmed.
+pub(super) fn is_current(group: &Group, name: &str, token: u64) -> Result<bool, ApiError> {
+    let machine = group.shared.machine();
+    let current = machine
+        .serves(name)
+        .then(|| machine.token_is_current(name, token));
+    current.ok_or_else(ApiError::moving)
 }
 
 async fn check(
@@ -246,7 +250,7 @@ async fn check(
 ) -> Result<Json<Value>, ApiError> {
     app.confirm(group).await?;
     Ok(Json(
-        json!({ "current": group.shared.machine().token_is_current(name, body.token) }),
+        json!({ "current": is_current(group, name, body.token)? }),
     ))
 }
 
@@ -259,7 +263,9 @@ pub(super) async fn show(
     let shown = async {
         let group = app.enter(&caller, &name)?;
         app.confirm(group).await?;
-        Ok(Json(ShownLock::of(group, name.clone())))
+        ShownLock::of(group, name.clone())
+            .map(Json)
+            .ok_or_else(ApiError::moving)
     };
     shown
         .await

@@ -5,6 +5,7 @@ mod admin;
 mod app;
 mod asked;
 mod breaking;
+mod buckets;
 mod error;
 mod guarded;
 mod ids;
@@ -23,6 +24,7 @@ mod status;
 mod stream;
 mod tally;
 mod typed;
+mod upgrade;
 mod uri;
 mod watching;
 
@@ -37,4 +39,8 @@ pub(crate) use members::{Change, change};
 pub use routes::router;
 
 #[cfg(test)]
-pub(crate) use stream::Lines;
+pub(crate) use {
+    buckets::{Spread, spread},
+    stream::Lines,
+    upgrade::upgrade,
+};

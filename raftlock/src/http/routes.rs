@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 
 use super::app::App;
 use super::error::ApiError;
-use super::{admin, breaking, locks, members, metrics, sessions, socket, status, typed, watching};
+use super::{
+    admin, breaking, buckets, locks, members, metrics, sessions, socket, status, typed, upgrade,
+    watching,
+};
 
 /// Largest request body, bytes.
 const BODY_LIMIT: usize = 64 << 10;
@@ -34,14 +37,31 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/admin/transfer-leader", post(admin::transfer_leader))
         .route("/v1/admin/break", post(breaking::break_it))
         .route("/v1/admin/members", post(members::ask_change))
+        .route("/v1/admin/buckets", post(buckets::ask_spread))
+        .route("/v1/admin/upgrade", post(upgrade::ask_upgrade))
         .route("/v1/admin/snapshot", post(admin::snapshot))
         .route("/v1/admin/backup", get(admin::backup))
         .route("/v1/stream", get(socket::upgrade))
         .route("/v1/status", get(status::status))
         .route("/v1/map", get(status::map))
+        .route("/v1/buckets", get(buckets::show))
         .route("/v1/members", get(members::show))
-        .fallback(|| async { ApiError::new(StatusCode::NOT_FOUND, "not_found", "no such path") })
+        .fallback(not_found)
         .layer(DefaultBodyLimit::max(BODY_LIMIT))
         .layer(from_fn_with_state(Arc::clone(&app), typed::around))
         .with_state(app)
+}
+
+async fn not_found(uri: Uri) -> ApiError {
+    let version = uri
+        .path()
+        .strip_prefix("/v")
+        .and_then(|rest| rest.split('/').next()?.parse::<u32>().ok());
+    let message = match version {
+        None | Some(1) => "no such path".to_owned(),
+        Some(other) => format!(
+            "this node has version 1 of the API, not {other}; upgrade the cluster before its clients"
+        ),
+    };
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
 }

@@ -28,14 +28,17 @@ pub(super) struct ShownLock<'a> {
 }
 
 impl<'a> ShownLock<'a> {
-    /// As it is now.
-    pub(super) fn of(group: &Group, name: impl Into<Cow<'a, str>>) -> Self {
+    /// As it is now; nothing if its bucket has left the group.
+    pub(super) fn of(group: &Group, name: impl Into<Cow<'a, str>>) -> Option<Self> {
         let name = name.into();
         let machine = group.shared.machine();
+        if !machine.serves(&name) {
+            return None;
+        }
         let lock = machine.lock(&name);
         let holders = lock.map_or(&[][..], |lock| &lock.holders[..]);
         let shown = holders.iter().take(HOLDERS_SHOWN);
-        ShownLock {
+        Some(ShownLock {
             id: None,
             group: group.id,
             held: !holders.is_empty(),
@@ -44,7 +47,7 @@ impl<'a> ShownLock<'a> {
             waiters: lock.map_or(0, |lock| lock.queue.len()),
             delayed: lock.is_some_and(|lock| lock.delay.is_some()),
             name,
-        }
+        })
     }
 }
 

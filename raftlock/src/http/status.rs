@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ApiError, App, Caller};
 use crate::buckets::BUCKETS;
+use crate::format;
 use crate::raft::status as replica_status;
 
 /// `GET /v1/status`: this node's groups, their leaders and sizes.
@@ -28,16 +29,19 @@ pub(super) async fn status(State(app): State<Arc<App>>, _: Caller) -> Json<Value
                 "last_log": replica.last_log,
                 "applied": replica.applied,
                 "snapshot": replica.snapshot,
+                "buckets": app.map().map_or(0, |map| map.kept_by(group.id)),
                 "sessions": counts.sessions,
                 "held": counts.held,
                 "waiting": counts.waiting,
             })
         })
         .collect();
+    let moving = app.map_group.shared.machine().buckets_to_move();
     Json(json!({
         "node": app.config.id,
         "replicas": app.tender.members().voters().len(),
         "version": env!("CARGO_PKG_VERSION"),
+        "format": { "in_force": app.book.formats.in_force(), "newest": format::newest() },
         "groups": groups,
         "log": {
             "segments": app.book.flushes().log.segments(),
@@ -45,6 +49,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, _: Caller) -> Json<Value
         },
         "map": keeper.map(|replica| json!({
             "version": app.map().map_or(0, |map| map.version),
+            "moving": moving,
             "state": replica.state,
             "term": replica.term,
             "leader": replica.leader,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::ids::{parse_session, session_text};
-use super::locks::{AcquireBody, acquire_op, request_id, same_group, undone_json, withdrawal};
+use super::locks::{AcquireBody, acquire_op, is_current, request_id, undone_json, withdrawal};
 use super::sessions::{Wanted, open_op, opened_json};
 use super::shown::ShownLock;
 use super::{ApiError, App, Caller};
@@ -52,7 +52,7 @@ struct Line<'a> {
 enum Asked {
     Plain,
     /// Of a lock of this group.
-    Lock(u32, Name),
+    Lock(u32, SessionId, Name),
     Renewal,
     /// Whether the session's end was not watched before.
     Attach(Group, SessionId, bool),
@@ -143,16 +143,14 @@ impl Lines {
                 let name = lock_of(line)?;
                 let group = app.enter(&self.caller, name)?;
                 let op = acquire_op(&app, name, acquire_body(line)?)?;
-                same_group(&app, group.id, op.session)?;
-                let asked = Asked::Lock(group.id, Name::clone(&op.name));
+                let asked = Asked::Lock(group.id, op.session, Name::clone(&op.name));
                 self.propose(id, asked, group, Op::Acquire(op));
             }
             "release" => {
                 let name = lock_of(line)?;
                 let group = app.enter_uncounted(&self.caller, name)?;
                 let op = release_op(name, line)?;
-                same_group(&app, group.id, op.session)?;
-                let asked = Asked::Lock(group.id, Name::clone(&op.name));
+                let asked = Asked::Lock(group.id, op.session, Name::clone(&op.name));
                 self.propose(id, asked, group, Op::Release(op));
             }
             "withdraw" => {
@@ -162,8 +160,7 @@ impl Lines {
                     .request_id
                     .ok_or_else(|| ApiError::bad_request("request_id is missing"))?;
                 let op = withdrawal(name, session_of(line)?, request)?;
-                same_group(&app, group.id, op.session)?;
-                let asked = Asked::Lock(group.id, Name::clone(&op.name));
+                let asked = Asked::Lock(group.id, op.session, Name::clone(&op.name));
                 self.propose(id, asked, group, Op::Withdraw(op));
             }
             "keepalive" => {
@@ -283,11 +280,18 @@ impl Lines {
                 self.value(id, value);
             }
             (Answer::Confirmed, Asked::Show(group, name)) => {
-                self.lock(id, ShownLock::of(&group, name.as_str()))
+                match ShownLock::of(&group, name.as_str()) {
+                    Some(lock) => self.lock(id, lock),
+                    None => self.error(id, ApiError::moving()),
+                }
             }
             (Answer::Confirmed, Asked::Check(group, name, token)) => {
-                let current = group.shared.machine().token_is_current(&name, token);
-                let _ = writeln!(self.out, r#"{{"id":{id},"current":{current}}}"#);
+                match is_current(&group, &name, token) {
+                    Ok(current) => {
+                        let _ = writeln!(self.out, r#"{{"id":{id},"current":{current}}}"#);
+                    }
+                    Err(error) => self.error(id, error),
+                }
             }
             (other, asked) => self.refuse(id, &other, &asked),
         }
@@ -302,14 +306,19 @@ impl Lines {
         if let Asked::Open(group, session, _) | Asked::Attach(group, session, true) = asked {
             group.shared.hub().unwatch(*session, &self.notices);
         }
-        let mut error = ApiError::of(answer, &self.app);
-        if let Asked::Lock(group, name) = asked
+        let mut error = match asked {
+            Asked::Lock(group, session, _) => {
+                ApiError::of_lock(answer, &self.app, *group, *session)
+            }
+            _ => ApiError::of(answer, &self.app),
+        };
+        if let Asked::Lock(group, _, name) = asked
             && let Some(group) = self.app.groups.get(*group as usize)
         {
             error = error.with_holder(group, name);
         }
         let error = match asked {
-            Asked::Lock(_, name) => self.app.refused(Some(namespace_of(name)), error),
+            Asked::Lock(_, _, name) => self.app.refused(Some(namespace_of(name)), error),
             Asked::Show(_, name) | Asked::Check(_, name, _) => {
                 self.app.refused(Some(namespace_of(name)), error)
             }

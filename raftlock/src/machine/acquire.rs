@@ -30,7 +30,7 @@ impl Machine {
         if *session.namespace != *namespace_of(&ask.name) {
             return Reply::Refused(Refusal::OtherNamespace);
         }
-        if ask.epoch.is_some_and(|epoch| epoch != self.epoch) {
+        if self.is_stale(ask.session, ask.epoch) {
             return Reply::Refused(Refusal::StaleEpoch {
                 current: self.epoch,
             });
@@ -38,6 +38,7 @@ impl Machine {
         let name = self.intern(&ask.name);
         let reply = match self.reenter(ask, &name) {
             Some(reply) => reply,
+            None if self.is_guest(ask.session) => Reply::Refused(Refusal::Guest),
             None => self.take_or_queue(ask, &name, effects),
         };
         self.forget_if_idle(&name);

@@ -82,6 +82,7 @@ impl Machine {
             touched.push(name.clone());
             lost.push(Lost { name, token, owner });
         }
+        self.moves.guests.remove(&id);
         effects.push(Effect::SessionEnded {
             session: id,
             why,

@@ -11,6 +11,10 @@ mod acquire;
 mod breaking;
 mod ending;
 mod lock;
+mod moves;
+mod moving;
+mod op;
+mod planning;
 mod release;
 mod session;
 mod shards;
@@ -25,6 +29,8 @@ mod tests_breaking;
 #[cfg(test)]
 mod tests_modes;
 #[cfg(test)]
+mod tests_moving;
+#[cfg(test)]
 mod tests_retries;
 #[cfg(test)]
 mod tests_withdraw;
@@ -35,8 +41,13 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use crate::buckets::{BucketMap, StoredMap};
+use crate::flaw::{self, Flaw};
+use crate::format::UNNAMED;
 
 pub use lock::{Holder, Lock, Waiter};
+use moves::Moves;
+pub use moves::{Move, Part, Step};
+pub use op::Op;
 pub use session::Session;
 use shards::Shards;
 pub use types::*;
@@ -68,6 +79,9 @@ pub struct Machine {
     waiting: u64,
     /// In the group that keeps it.
     map: Option<StoredMap>,
+    /// The last one that its log named.
+    format: Option<u32>,
+    moves: Moves,
     /// For the seeded flaw `TokenFromMemory`: not in snapshots.
     #[cfg(test)]
     unsaved: u64,
@@ -95,6 +109,9 @@ impl Machine {
     }
 
     fn apply_one(&mut self, op: &Op, effects: &mut Vec<Effect>) -> Reply {
+        if op.lock().is_some_and(|name| !self.serves(name)) {
+            return Reply::Refused(Refusal::Moving);
+        }
         match op {
             Op::Open {
                 session,
@@ -127,6 +144,11 @@ impl Machine {
             Op::BreakSession { session, by } => {
                 self.end_session(*session, Ended::Broken, Some(by), effects)
             }
+            Op::Format(format) => {
+                self.format = self.format.max(Some(*format));
+                Reply::Done
+            }
+            Op::Move(step) => self.step(step, effects),
         }
     }
 
@@ -146,6 +168,16 @@ impl Machine {
         self.map.as_ref().map(StoredMap::map)
     }
 
+    /// The format in force in this group.
+    pub fn format(&self) -> u32 {
+        self.format.unwrap_or(UNNAMED)
+    }
+
+    /// Did the leader change since a client learned this epoch? A guest knows that of its own group only.
+    fn is_stale(&self, session: SessionId, epoch: Option<u64>) -> bool {
+        epoch.is_some_and(|epoch| epoch != self.epoch && !self.is_guest(session))
+    }
+
     /// The map as it is stored.
     pub fn stored_map(&self) -> Option<&StoredMap> {
         self.map.as_ref()
@@ -154,7 +186,7 @@ impl Machine {
     /// The next fencing token: above every earlier one and not below the log position.
     fn next_token(&mut self) -> Token {
         #[cfg(test)]
-        if crate::flaw::active(crate::flaw::Flaw::TokenFromMemory) {
+        if flaw::active(Flaw::TokenFromMemory) {
             self.unsaved += 1;
             return self.unsaved;
         }
@@ -166,7 +198,9 @@ impl Machine {
     /// Makes it the beginning of a cluster restored from a backup: its tokens are above all of the lost history. Terms
     /// begin anew, so the epoch does. What is kept of sessions lives for a full TTL under the first leader.
     pub fn restore(&mut self, restore_epoch: u16, keep_sessions: bool) {
-        self.restore_epoch = restore_epoch;
+        if !flaw::active(Flaw::RestoreWithoutEpoch) {
+            self.restore_epoch = restore_epoch;
+        }
         self.epoch = 0;
         // The new cluster is formed of replicas of its own.
         self.map = self
@@ -176,6 +210,7 @@ impl Machine {
         if !keep_sessions {
             self.sessions.clear();
             self.counts.clear();
+            self.moves.guests.clear();
             self.locks.clear();
             self.delayed.clear();
             (self.held, self.waiting) = (0, 0);
@@ -238,9 +273,10 @@ impl Machine {
         }
     }
 
-    /// All live sessions, in no order.
+    /// All live sessions of this group, in no order: no guests.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, &Session)> {
-        self.sessions.iter().map(|(id, session)| (*id, session))
+        let all = self.sessions.iter().map(|(id, session)| (*id, session));
+        all.filter(|(id, _)| !self.is_guest(*id))
     }
 
     /// All locks that are held, awaited or delayed, in no order.
@@ -256,7 +292,7 @@ impl Machine {
     /// Counts for metrics.
     pub fn counts(&self) -> Counts {
         Counts {
-            sessions: self.sessions.len() as u64,
+            sessions: self.sessions.len().saturating_sub(self.moves.guests.len()) as u64,
             held: self.held,
             waiting: self.waiting,
         }

@@ -19,7 +19,7 @@ impl Machine {
         if session.waits.contains_key(&ask.request) {
             return Reply::Refused(Refusal::RequestReused);
         }
-        if ask.epoch.is_some_and(|epoch| epoch != self.epoch) {
+        if self.is_stale(ask.session, ask.epoch) {
             return Reply::Refused(Refusal::StaleEpoch {
                 current: self.epoch,
             });
@@ -100,16 +100,30 @@ impl Machine {
             self.held -= 1;
         }
         if failed && holder.delay_ms > 0 {
-            if let Some(earlier) = lock.delay.replace(token) {
-                self.delayed.remove(&earlier);
-            }
-            self.delayed.insert(token, (name.clone(), holder.delay_ms));
-            effects.push(Effect::Delayed {
-                token,
-                delay_ms: holder.delay_ms,
-            });
+            // A guest's token may be that of another grant here.
+            let token = if self.is_guest(holder.session) {
+                self.next_token()
+            } else {
+                token
+            };
+            self.keep_back(name, token, holder.delay_ms, effects);
         }
         holder.owner
+    }
+
+    /// Begins a lock-delay, known by a token of this group.
+    pub(super) fn keep_back(
+        &mut self,
+        name: &Name,
+        token: Token,
+        delay_ms: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let Some(earlier) = self.locks.or_default(name).delay.replace(token) {
+            self.delayed.remove(&earlier);
+        }
+        self.delayed.insert(token, (name.clone(), delay_ms));
+        effects.push(Effect::Delayed { token, delay_ms });
     }
 
     pub(super) fn end_delay(&mut self, token: Token, effects: &mut Vec<Effect>) -> Reply {

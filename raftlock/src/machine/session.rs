@@ -120,6 +120,46 @@ impl Session {
         }
     }
 
+    /// Takes out a grant that goes to another group, with the answers that concern it.
+    pub(super) fn split_off(&mut self, name: &Name, token: Token, request: RequestId) -> Session {
+        let mut part = Session::new(self.ttl_ms, &self.label, &self.namespace);
+        part.held.extend(self.held.remove_entry(&token));
+        part.granted.extend(self.granted.remove_entry(&request));
+        let (acquire, release) = (Asked::acquire(name), Asked::release(name, token));
+        for one in &mut self.answered {
+            match one.reply {
+                Reply::Granted { token: other, .. } if other != token => {}
+                Reply::Granted { .. } => {
+                    part.answered.push_back(one.clone());
+                    // For when the bucket comes back without it.
+                    one.reply = Reply::Refused(Refusal::NotHeld);
+                }
+                Reply::Refused(Refusal::NotHeld) => {}
+                _ if [acquire, release].contains(&one.asked) => {
+                    part.answered.push_back(one.clone())
+                }
+                _ => {}
+            }
+        }
+        part
+    }
+
+    /// Takes in what [`Session::split_off`] took out elsewhere.
+    pub(super) fn join(&mut self, part: &Session) {
+        self.held.extend(part.held.clone());
+        self.granted.extend(&part.granted);
+        for one in &part.answered {
+            match self
+                .answered
+                .iter_mut()
+                .rfind(|known| known.request == one.request)
+            {
+                Some(known) => *known = one.clone(),
+                None => self.remember(one.request, one.asked, one.reply),
+            }
+        }
+    }
+
     pub(super) fn remember(&mut self, request: RequestId, asked: Asked, reply: Reply) {
         if request >= DRAWN {
             return;

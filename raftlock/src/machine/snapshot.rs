@@ -1,13 +1,19 @@
-//! The machine as bytes and back.
+//! The machine as bytes and back: [`NAMED`], the format, the moves, the image. Of format 3, the image alone.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use serde::{Deserialize, Serialize};
 
 use crate::buckets::StoredMap;
 use crate::flaw::{self, Flaw};
+use crate::format;
 
+use super::moves::Moves;
 use super::{Lock, Machine, Name, Session, SessionId, Token};
+
+/// No number begins so: a release that knows of no formats refuses what follows, and does not misread it.
+const NAMED: [u8; 10] = [0xFF; 10];
 
 /// Everything a replica needs to go on from here.
 #[derive(Serialize, Deserialize)]
@@ -40,9 +46,13 @@ impl Machine {
     pub fn to_bytes(&self) -> Result<Vec<u8>, postcard::Error> {
         let mut locks: Vec<_> = self.locks.iter().collect();
         locks.sort_unstable_by(|left, right| left.0.cmp(right.0));
-        let mut sessions: Vec<_> = self.sessions().collect();
+        let mut sessions: Vec<_> = self.sessions.iter().map(|(id, one)| (*id, one)).collect();
         sessions.sort_unstable_by_key(|(id, _)| *id);
-        postcard::to_stdvec(&ImageRef {
+        let head = match self.format {
+            Some(format) => postcard::to_stdvec(&(NAMED, format, &self.moves))?,
+            None => Vec::new(),
+        };
+        let image = ImageRef {
             epoch: self.epoch,
             high: self.high,
             restore_epoch: self.restore_epoch,
@@ -51,13 +61,25 @@ impl Machine {
             locks,
             sessions,
             map: &self.map,
-        })
+        };
+        postcard::to_extend(&image, head)
     }
 
-    /// Reads what [`Machine::to_bytes`] wrote.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        let image: Image = postcard::from_bytes(bytes)?;
+    /// Reads what [`Machine::to_bytes`] wrote; an error where it is damaged, or of a later release.
+    pub fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
+        let (format, moves, bytes) = match bytes.strip_prefix(&NAMED) {
+            Some(rest) => {
+                let (format, rest) = postcard::take_from_bytes(rest).map_err(io::Error::other)?;
+                format::check_known("the snapshot", format)?;
+                let (moves, rest) = postcard::take_from_bytes(rest).map_err(io::Error::other)?;
+                (Some(format), moves, rest)
+            }
+            None => (None, Moves::default(), bytes),
+        };
+        let image: Image = postcard::from_bytes(bytes).map_err(io::Error::other)?;
         let mut machine = Machine {
+            format,
+            moves,
             epoch: image.epoch,
             high: image.high,
             restore_epoch: image.restore_epoch,

@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::buckets::StoredMap;
-
 /// A lock's name, `namespace/path/…`. Up to 23 bytes of it need no memory of their own.
 pub type Name = smol_str::SmolStr;
 /// A session's id, drawn at random by the leader that opened it (its top byte is the group).
@@ -99,56 +97,6 @@ pub struct Break {
     pub by: Arc<str>,
 }
 
-/// One operation of a log entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Op {
-    /// Open a session under an id that the leader drew.
-    Open {
-        session: SessionId,
-        ttl_ms: u32,
-        label: Arc<str>,
-        /// Its locks are of this namespace.
-        namespace: Name,
-        /// Refuse when the namespace has so many in this group already.
-        max_sessions: u32,
-    },
-    /// Close a session and free its locks.
-    Close { session: SessionId },
-    /// End a session whose TTL passed, as the leader of `epoch` measured it.
-    Expire { session: SessionId, epoch: u64 },
-    /// Take a lock or queue for it.
-    Acquire(Acquire),
-    /// Stop waiting (the wait's deadline passed).
-    Cancel {
-        session: SessionId,
-        request: RequestId,
-    },
-    /// Give a lock back.
-    Release(Release),
-    /// The lock-delay after the failed grant `token` is over.
-    EndDelay { token: Token },
-    /// A new leader announces itself; its term becomes the epoch.
-    Lead { term: u64 },
-    /// The bucket map after the one of version `expected`, 0 for the first.
-    SetMap { expected: u64, map: StoredMap },
-    /// Undo an acquire: leave its queue, or give back its grant.
-    Withdraw(Withdrawal),
-    /// Take a lock from its holders; their sessions live on.
-    BreakLock(Break),
-    /// End a session that is not the administrator's.
-    BreakSession { session: SessionId, by: Arc<str> },
-}
-
-impl Op {
-    /// Does the leader propose it by itself because a time has passed? All of these may be applied twice.
-    pub fn is_demanded_by_time(&self) -> bool {
-        matches!(
-            self,
-            Op::Expire { .. } | Op::Cancel { .. } | Op::EndDelay { .. }
-        )
-    }
-}
-
 /// Why an operation changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
@@ -180,6 +128,10 @@ pub enum Refusal {
     Withdrawn,
     /// An administrator took what this acquire had been granted.
     Broken,
+    /// The lock's bucket has left this group.
+    Moving,
+    /// The session is of another group, and may only use the grants that came here with their buckets.
+    Guest,
 }
 
 /// The answer to one operation.
@@ -265,6 +217,11 @@ pub enum Effect {
         name: Name,
         expired: bool,
         who: Who,
+    },
+    /// A waiter left the queue because the lock's bucket moves.
+    WaitMoved {
+        session: SessionId,
+        request: RequestId,
     },
     /// A session ended with these grants.
     SessionEnded {

@@ -5,6 +5,7 @@ use super::{Effect, Machine, Refusal, Reply, Undone, Withdrawal, session::Asked}
 impl Machine {
     /// Whatever became of the acquire is undone and remembered: an acquire that is still on its way, or sent again, is refused.
     pub(super) fn withdraw(&mut self, ask: &Withdrawal, effects: &mut Vec<Effect>) -> Reply {
+        let is_guest = self.is_guest(ask.session);
         let Some(session) = self.sessions.get_mut(&ask.session) else {
             return Reply::Refused(Refusal::SessionUnknown);
         };
@@ -21,6 +22,11 @@ impl Machine {
                 Undone::Grant(token)
             }
             (None, Some(known @ (Reply::Withdrawn(_) | Reply::Refused(_)))) => return known,
+            // Its own group would not know of it, should the bucket go back there.
+            (None, _) if is_guest => {
+                session.remember(ask.request, asked, Reply::Refused(Refusal::Guest));
+                return Reply::Refused(Refusal::Guest);
+            }
             (None, _) => Undone::Nothing,
         };
         session.granted.remove(&ask.request);

@@ -15,8 +15,9 @@ use tokio::sync::{oneshot, watch};
 
 use super::roster::{Roster, Standing};
 use super::runs::{Flushed, Run};
-use super::wire::{Hello, More, VERSION};
+use super::wire::{Hello, More};
 use crate::flaw::{self, Flaw};
+use crate::format::{self, Formats};
 use crate::members::Agreed;
 use crate::wal::{Dir, FlushStats, read_json};
 
@@ -181,6 +182,8 @@ pub struct PeerBook {
     pub id: u64,
     /// Who is a member.
     pub roster: Roster,
+    /// Who knows which format.
+    pub formats: Formats,
     run: u64,
     began: u64,
     cluster: u64,
@@ -204,6 +207,7 @@ impl PeerBook {
         if let Some(why) = read_json::<String>(&*dir, SET_BACK)? {
             return Err(io::Error::other(why));
         }
+        let formats = Formats::open(&dir, &failed)?;
         let mut saved = match read_json(&*dir, FILE)? {
             Some(saved) => saved,
             None => Saved {
@@ -232,6 +236,7 @@ impl PeerBook {
         Ok(PeerBook {
             id,
             roster,
+            formats,
             run: crate::chance::random(),
             began: stats.sequence(),
             cluster,
@@ -355,7 +360,7 @@ impl PeerBook {
     pub fn hello(&self, to: u64, refused: Option<String>) -> Hello {
         let known = self.known();
         Hello {
-            version: VERSION,
+            version: self.formats.in_force(),
             cluster: self.cluster,
             from: self.id,
             to,
@@ -367,6 +372,7 @@ impl PeerBook {
             more: More {
                 joined: known.saved.joined,
                 members: self.roster.agreed().map(|agreed| Agreed::clone(&agreed)),
+                newest: format::newest(),
             },
         }
     }
@@ -375,8 +381,8 @@ impl PeerBook {
     pub fn is_of_cluster(&self, hello: &Hello) -> Result<(), PeerError> {
         let from = hello.from;
         let stranger = |what| Err(PeerError::Stranger { from, what });
-        if hello.version != VERSION {
-            return stranger("it speaks another version of the protocol");
+        if let Some(why) = self.formats.objection(hello.version, hello.more.newest) {
+            return stranger(why);
         }
         if hello.cluster != self.cluster {
             return stranger("it is of another cluster or has another secret");
@@ -443,6 +449,7 @@ impl PeerBook {
         }
         known.runs.insert(from, run);
         known.urls.insert(from, hello.client_url.clone());
+        self.formats.met(from, hello.more.newest);
         Ok(())
     }
 

@@ -13,8 +13,6 @@ use super::runs::{Flushed, Run};
 use super::{SnapshotMeta, Types, Vote};
 use crate::members::Agreed;
 
-/// Version of this protocol.
-pub const VERSION: u32 = 3;
 /// Largest frame before the peer is known: nine members with long names have room.
 const HELLO_LIMIT: usize = 16 << 10;
 /// Largest frame between known peers.
@@ -25,7 +23,7 @@ pub const PART: usize = 256 << 10;
 /// The first frame of a connection, and its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// [`VERSION`].
+    /// The format in force at the sender (`format.rs`). Whatever it is, a greeting only ever grows at its end.
     pub version: u32,
     /// The cluster's name and shared secret, hashed.
     pub cluster: u64,
@@ -55,6 +53,8 @@ pub struct More {
     pub joined: bool,
     /// The members, if they were ever changed.
     pub members: Option<Agreed>,
+    /// The newest format that the sender knows; 0 if it does not say.
+    pub newest: u32,
 }
 
 /// A request of one group.
@@ -164,7 +164,8 @@ pub async fn read_greeting(from: &mut (impl AsyncRead + Unpin)) -> io::Result<He
     read_frame(from, &mut buffer, HELLO_LIMIT).await?;
     let (mut hello, rest): (Hello, _) = postcard::take_from_bytes(&buffer).map_err(invalid)?;
     if !rest.is_empty() {
-        hello.more = postcard::from_bytes(rest).map_err(invalid)?;
+        // One of format 3 ends before `newest`.
+        hello.more = postcard::from_bytes(&[rest, &[0]].concat()).map_err(invalid)?;
     }
     Ok(hello)
 }
@@ -199,7 +200,7 @@ mod tests {
     #[tokio::test]
     async fn greetings_of_earlier_versions_are_read_and_read_there() {
         let hello = Hello {
-            version: VERSION,
+            version: 3,
             cluster: 7,
             from: 1,
             to: 2,
@@ -216,6 +217,7 @@ mod tests {
             more: More {
                 joined: true,
                 members: None,
+                newest: 4,
             },
         };
         let new = greeting(&hello).unwrap();

@@ -153,6 +153,8 @@ impl Client {
                 self.not_granted(EventType::Fail, &lock, error);
                 if code == "session_unknown" {
                     self.session.unknown_session();
+                } else if code == "wrong_group" && self.session.held.is_empty() {
+                    self.session.drop_session("the locks have moved");
                 }
             }
             _ => {
@@ -189,6 +191,8 @@ impl Client {
             let told = self.session.ask_queued(ask.clone(), limit, queued).await;
             match &told {
                 Told::Unknown => unsure = true,
+                // It has lost its place in the queue: what it asks next is another acquire.
+                Told::No(code) if code == "moving" => return (told, unsure),
                 Told::No(code) if elsewhere(code) => self.session.idle(soon(20)).await,
                 _ => return (told, unsure),
             }
@@ -253,10 +257,19 @@ impl Client {
     async fn release(&mut self, held: &Held) {
         self.begin_release(held);
         self.session.held.retain(|other| other.token != held.token);
+        let mut unsure = false;
         let told = loop {
             let told = self.say_release(held).await;
             match &told {
-                Told::Unknown => {}
+                Told::Unknown => unsure = true,
+                // The answer to a release that freed the lock does not move with its bucket.
+                Told::No(code)
+                    if unsure
+                        && self.shape.groups > 1
+                        && matches!(&**code, "not_held" | "wrong_group") =>
+                {
+                    break Told::Unknown;
+                }
                 Told::No(code) if elsewhere(code) => self.session.idle(soon(20)).await,
                 _ => break told,
             }
@@ -268,7 +281,12 @@ impl Client {
         let outcome = match told {
             Told::Ok(_) => Some(true),
             Told::No(code) => {
-                if valid && matches!(code.as_str(), "not_held" | "session_unknown") {
+                if valid
+                    && matches!(
+                        code.as_str(),
+                        "not_held" | "session_unknown" | "wrong_group"
+                    )
+                {
                     record::broken(format!(
                         "worker {} gives back {} under token {} within its lease and is told {code}",
                         self.session.worker, held.lock, held.token
@@ -376,6 +394,12 @@ impl Client {
 fn elsewhere(code: &str) -> bool {
     matches!(
         code,
-        "not_leader" | "no_leader" | "no_map" | "no_connection" | "stopping" | "overloaded"
+        "not_leader"
+            | "no_leader"
+            | "no_map"
+            | "no_connection"
+            | "stopping"
+            | "overloaded"
+            | "moving"
     )
 }

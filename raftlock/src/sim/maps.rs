@@ -10,11 +10,10 @@ use tokio::sync::watch;
 
 use super::process::{self, Process};
 use super::record;
-use super::shape::REPLICAS;
 use crate::group::{Answer, Cmd};
 use crate::http::{App, keep_map};
 use crate::machine::{Op, Reply};
-use crate::{chance, host};
+use crate::{chance, host, mover};
 
 thread_local! {
     static MAPS: RefCell<Maps> = const { RefCell::new(Maps { apps: BTreeMap::new(), accepted: BTreeSet::new() }) };
@@ -40,6 +39,7 @@ pub fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
         let at = u64::from(process.machine);
         MAPS.with_borrow_mut(|maps| maps.apps.insert(at, (Arc::downgrade(app), process)));
     }
+    host::spawned(&tokio::spawn(host::scoped(mover::run(Arc::clone(app)))));
     let app = Arc::clone(app);
     let task = tokio::spawn(host::scoped(async move {
         keep_map(Arc::clone(&app)).await;
@@ -76,11 +76,30 @@ async fn change(app: &App) {
     }
 }
 
-/// At the end of a run: looks what each replica has.
-pub fn end() {
+/// At the end of a run: looks what the replicas of these machines have, which all know `format`.
+pub fn end(machines: &[u64], format: u32) {
+    for (app, _) in machines.iter().copied().filter_map(at) {
+        let (id, groups) = (app.config.id, app.machines());
+        if groups.iter().any(|group| group.format() != format) {
+            record::broken(format!(
+                "replica {id} ends with a group of another format than {format}"
+            ));
+        }
+        if groups.iter().any(|group| group.buckets_to_move() > 0) {
+            record::broken(format!("replica {id} ends with buckets on their way"));
+        }
+        if let Some(map) = groups
+            .last()
+            .filter(|_| app.replicas.last().is_some_and(|map| map.is_leader()))
+        {
+            (1..)
+                .take_while(|number| map.has_done(*number))
+                .for_each(|_| record::done("moves"));
+        }
+    }
     MAPS.with_borrow_mut(|maps| {
         let version = |at| Some(maps.apps.get(&at)?.0.upgrade()?.map().ok()?.version);
-        let versions: Vec<Option<u64>> = (1..=REPLICAS).map(version).collect();
+        let versions: Vec<Option<u64>> = machines.iter().copied().map(version).collect();
         let accepted = maps.accepted.last().copied();
         let same = versions.iter().all(|version| *version == versions[0]);
         if !same || versions[0].is_none() || versions[0] < accepted {

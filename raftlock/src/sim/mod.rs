@@ -1,9 +1,10 @@
 //! The whole service in one thread under a seed: Raft, log, machine, timers and client protocol are the real ones; time
 //! is tokio's paused clock, which jumps to whatever is due next; network, disks, clocks and randomness are simulated.
 //!
-//! A run has three replicas and a few clients. While the clients take and give back locks, replicas are killed, stopped
-//! and paused, lose unsynced writes or their disks, links are cut and slowed, clocks differ and jump. Then all is mended and the
-//! service must recover. The history is judged by the checks of the harness. The same seed gives the same history, byte for byte.
+//! A run begins with three replicas and a few clients. While the clients take and give back locks, replicas are killed, stopped
+//! and paused, lose unsynced writes or their disks, links are cut and slowed, clocks differ and jump; an operator changes
+//! the replicas, moves buckets, upgrades and restores. Then all is mended and the service must recover. The history is judged by
+//! the checks of the harness. The same seed gives the same history, byte for byte.
 //!
 //! docs/raftlock.md has the commands.
 
@@ -15,9 +16,9 @@ mod maps;
 mod nemesis;
 mod net;
 mod node;
+mod operator;
 pub mod process;
 mod record;
-mod replacement;
 mod session;
 mod shape;
 mod tests;
@@ -26,6 +27,7 @@ pub mod watch;
 mod wire;
 mod world;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fencepost_history::Event;
@@ -49,6 +51,7 @@ struct Run {
     shape: Shape,
     events: Vec<Event>,
     broken: Vec<String>,
+    done: BTreeMap<String, u64>,
 }
 
 impl Run {
@@ -70,16 +73,19 @@ impl Run {
         runtime.block_on(simulate(shape, &mut rng));
         drop(runtime);
         flaw::seed(None);
-        let (events, broken) = record::end();
+        let (events, broken, done) = record::end();
         Run {
             shape,
             events,
             broken,
+            done,
         }
     }
 
     fn judge(&self) -> Result<Summary, String> {
-        judge::judge(&self.shape, &self.events, &self.broken)
+        let mut summary = judge::judge(&self.shape, &self.events, &self.broken)?;
+        summary.exercised.extend(self.done.clone());
+        Ok(summary)
     }
 }
 
@@ -100,6 +106,5 @@ async fn simulate(shape: Shape, rng: &mut SmallRng) {
     nemesis.kill_client();
     sleep(CALM * 2 / 3).await;
     phase("end");
-    maps::end();
     world.end();
 }

@@ -5,22 +5,26 @@ use std::time::Duration;
 use fencepost_history::Value;
 use rand::RngExt;
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::net;
 use super::record::{self, map, word};
 use super::session::TTL_MS;
-use super::shape::{CLIENTS, REPLICAS};
+use super::shape::{CLIENTS, MACHINES};
 use super::world::{FIRST_CLIENT, World};
+use super::{net, operator};
 
 /// Faults in force at once.
 const AT_ONCE: usize = 3;
+/// From the end of a cluster to the start of the restored one, ms: all leases and lock-delays are over.
+const RESTORE_MS: u64 = TTL_MS + 400;
 
 /// A kind of fault, and what it needs to be undone.
 #[derive(Debug, Clone)]
 enum Fault {
     Kill(u64, bool),
-    KillAll,
+    KillAll(Vec<u64>),
     KillClient(u16),
     Stop(u64),
     Isolate(u64),
@@ -35,13 +39,23 @@ enum Fault {
     Replace(u64, bool),
     Wall(u64, i64),
     StepBack(u64, Duration),
+    /// The replicas of the first machines are removed, and the second ones get new replicas.
+    Resize(Vec<u64>, Vec<u64>),
+    /// The buckets of the locks are moved again and again.
+    Move,
+    /// A replica is stopped, and starts as the next release.
+    Upgrade(u64),
+    /// All replicas are lost, and a new cluster begins with a backup.
+    Restore,
 }
 
 impl Fault {
     fn kind(&self) -> &'static str {
         match self {
             Fault::Kill(..)
-            | Fault::KillAll
+            | Fault::KillAll(_)
+            | Fault::Upgrade(_)
+            | Fault::Restore
             | Fault::KillClient(_)
             | Fault::Stop(_)
             | Fault::Replace(..) => "kill",
@@ -50,15 +64,21 @@ impl Fault {
             Fault::Pause(_) => "pause",
             Fault::Stall(..) | Fault::BreakDisk(_) => "disk",
             Fault::Wall(..) | Fault::StepBack(..) => "clock",
+            Fault::Resize(..) | Fault::Move => "failover",
         }
     }
 
     fn replicas(&self) -> Vec<u64> {
         match self {
-            Fault::Kill(id, _) | Fault::Stop(id) | Fault::BreakDisk(id) | Fault::Replace(id, _) => {
+            Fault::Kill(id, _)
+            | Fault::Stop(id)
+            | Fault::BreakDisk(id)
+            | Fault::Upgrade(id)
+            | Fault::Replace(id, _) => {
                 vec![*id]
             }
-            Fault::KillAll => (1..=REPLICAS).collect(),
+            Fault::KillAll(_) | Fault::Restore => (1..=MACHINES).collect(),
+            Fault::Resize(_, new) => new.clone(),
             _ => Vec::new(),
         }
     }
@@ -75,6 +95,7 @@ impl Fault {
             | Fault::Stall(id, _)
             | Fault::BreakDisk(id)
             | Fault::Replace(id, _)
+            | Fault::Upgrade(id)
             | Fault::Wall(id, _)
             | Fault::StepBack(id, _) => vec![format!("node:{id}")],
             Fault::OneWay(from, to) => vec![worker(*from), worker(*to)],
@@ -84,7 +105,9 @@ impl Fault {
             Fault::Slow(_) => (FIRST_CLIENT..FIRST_CLIENT + CLIENTS as u16)
                 .map(worker)
                 .collect(),
-            Fault::KillAll => (1..=REPLICAS).map(|id| format!("node:{id}")).collect(),
+            Fault::KillAll(_) | Fault::Resize(..) | Fault::Move | Fault::Restore => {
+                (1..=MACHINES).map(|id| format!("node:{id}")).collect()
+            }
         }
     }
 }
@@ -104,9 +127,10 @@ pub struct Nemesis<'a> {
     running: Vec<Running>,
     count: u64,
     usual: net::Shape,
+    moving: Option<AbortHandle>,
 }
 
-const KINDS: u32 = 14;
+const KINDS: u32 = 20;
 
 impl<'a> Nemesis<'a> {
     /// Draws which kinds of fault the run has.
@@ -123,6 +147,7 @@ impl<'a> Nemesis<'a> {
             kinds,
             running: Vec::new(),
             count: 0,
+            moving: None,
             usual,
         }
     }
@@ -147,9 +172,10 @@ impl<'a> Nemesis<'a> {
                 return;
             }
             if now >= next {
-                next = now + Duration::from_millis(self.rng.random_range(100..1500));
+                next = now + Duration::from_millis(self.rng.random_range(100..1100));
+                self.roll_on();
                 if self.running.len() < AT_ONCE
-                    && let Some(fault) = self.draw()
+                    && let Some(fault) = self.draw(end)
                 {
                     self.inflict(fault);
                 }
@@ -163,17 +189,21 @@ impl<'a> Nemesis<'a> {
         self.inflict(Fault::KillClient(machine));
     }
 
-    fn draw(&mut self) -> Option<Fault> {
+    fn draw(&mut self, end: Instant) -> Option<Fault> {
         if self.kinds.is_empty() {
             return None;
         }
         let kind = self.kinds[self.rng.random_range(0..self.kinds.len())];
-        let one = self.rng.random_range(1..=REPLICAS);
-        let other = (one + self.rng.random_range(0..REPLICAS - 1)) % REPLICAS + 1;
+        let mut machines = self.world.machines();
+        machines.shuffle(self.rng);
+        let (one, other) = (machines[0], machines[machines.len() - 1]);
+        if !self.world.has_backup() || self.rng.random_range(0..4) == 0 {
+            self.world.back_up(one);
+        }
         let client = FIRST_CLIENT + self.rng.random_range(0..CLIENTS) as u16;
         let fault = match kind {
             0 => Fault::Kill(one, self.rng.random()),
-            1 => Fault::KillAll,
+            1 => Fault::KillAll(self.world.started()),
             2 => Fault::Stop(one),
             3 => Fault::Isolate(one),
             4 if self.rng.random() => Fault::OneWay(one as u16, other as u16),
@@ -193,20 +223,61 @@ impl<'a> Nemesis<'a> {
             9 => Fault::BreakDisk(one),
             10 => Fault::KillClient(client),
             11 => Fault::Wall(one, self.rng.random_range(-100_000..100_000)),
+            12 => Fault::StepBack(one, Duration::from_millis(self.rng.random_range(1..1500))),
+            13..=15 if self.world.shape.groups > 1 => Fault::Move,
+            16 if self.world.has_backup()
+                && Instant::now() + Duration::from_millis(RESTORE_MS) < end =>
+            {
+                Fault::Restore
+            }
             // A second disk lost before the first replica is replaced would be one too many.
-            12 if !self.world.is_whole() => return None,
+            _ if !self.is_whole() => return None,
             // Most are new by now: do they find each other from what is on their disks?
-            12 if self.world.replaced() > 1 => Fault::KillAll,
-            12 => Fault::Replace(one, self.rng.random()),
-            _ => Fault::StepBack(one, Duration::from_millis(self.rng.random_range(1..1500))),
+            17 if self.world.added() > 2 => Fault::KillAll(self.world.started()),
+            17 if machines.len() > 1 => Fault::Replace(one, self.rng.random()),
+            18 => self.resize(&machines),
+            19 if self.world.may_upgrade(one) => Fault::Upgrade(one),
+            _ => return None,
         };
+        self.fits(&fault).then_some(fault)
+    }
+
+    fn is_whole(&self) -> bool {
+        let lost = |running: &Running| matches!(running.fault, Fault::Replace(..) | Fault::Restore);
+        self.world.is_whole() && !self.running.iter().any(lost)
+    }
+
+    /// Two more than these, or two of them less.
+    fn resize(&mut self, machines: &[u64]) -> Fault {
+        let free: Vec<u64> = (1..=MACHINES)
+            .filter(|at| !machines.contains(at))
+            .take(2)
+            .collect();
+        if machines.len() == 1 || (!free.is_empty() && self.rng.random()) {
+            Fault::Resize(Vec::new(), free)
+        } else {
+            Fault::Resize(machines[..2].to_vec(), Vec::new())
+        }
+    }
+
+    /// An upgrade that was begun goes on with the next replica, beside the other faults.
+    fn roll_on(&mut self) {
+        if let Some(next) = self.world.outdated()
+            && self.world.may_upgrade(next)
+            && self.fits(&Fault::Upgrade(next))
+        {
+            self.inflict(Fault::Upgrade(next));
+        }
+    }
+
+    fn fits(&self, fault: &Fault) -> bool {
         let taken = fault.replicas();
         let collides = |running: &Running| {
-            std::mem::discriminant(&running.fault) == std::mem::discriminant(&fault)
+            std::mem::discriminant(&running.fault) == std::mem::discriminant(fault)
                 || running.fault.replicas().iter().any(|id| taken.contains(id))
                 || matches!(running.fault, Fault::Pause(machine) if taken.contains(&u64::from(machine)))
         };
-        (!self.running.iter().any(collides)).then_some(fault)
+        !self.running.iter().any(collides)
     }
 
     fn inflict(&mut self, fault: Fault) {
@@ -214,6 +285,10 @@ impl<'a> Nemesis<'a> {
         let length = match self.rng.random_range(0..4) {
             // Until its session surely has run out.
             _ if matches!(fault, Fault::KillClient(_)) => 4 * TTL_MS,
+            _ if matches!(fault, Fault::Restore) => RESTORE_MS,
+            _ if matches!(fault, Fault::Resize(..) | Fault::Upgrade(_)) => {
+                self.rng.random_range(20..300)
+            }
             0 => self.rng.random_range(20..300),
             3 => self.rng.random_range(2000..4500),
             _ => self.rng.random_range(300..2500),
@@ -234,8 +309,17 @@ impl<'a> Nemesis<'a> {
     fn begin(&mut self, fault: &Fault) {
         match *fault {
             Fault::Kill(id, dark) => self.world.kill_replica(id, dark, self.rng),
-            Fault::KillAll => {
-                (1..=REPLICAS).for_each(|id| self.world.kill_replica(id, true, self.rng))
+            Fault::KillAll(ref all) => all
+                .iter()
+                .for_each(|id| self.world.kill_replica(*id, true, self.rng)),
+            Fault::Restore => {
+                (1..=MACHINES).for_each(|id| self.world.kill_replica(id, false, self.rng))
+            }
+            Fault::Resize(ref old, ref new) => self.world.change_replicas(old, new, self.rng),
+            Fault::Move => self.moving = Some(operator::move_buckets()),
+            Fault::Upgrade(id) => {
+                self.world.stop_replica(id);
+                self.world.install_next(id);
             }
             Fault::KillClient(machine) => self.world.replace_client(machine, self.rng),
             Fault::Stop(id) => self.world.stop_replica(id),
@@ -265,16 +349,16 @@ impl<'a> Nemesis<'a> {
         tell(&running, "heal", "started");
         match running.fault {
             Fault::Kill(id, _) => self.world.start_replica(id),
-            Fault::KillAll => (1..=REPLICAS).for_each(|id| self.world.start_replica(id)),
-            Fault::Stop(id) | Fault::BreakDisk(id) => {
+            Fault::KillAll(ref all) => all.iter().for_each(|id| self.world.start_replica(*id)),
+            Fault::Restore => self.world.restore(),
+            Fault::Move => self.moving.iter().for_each(AbortHandle::abort),
+            Fault::Resize(..) => {}
+            Fault::Upgrade(id) | Fault::Stop(id) | Fault::BreakDisk(id) => {
                 let dark = self.rng.random();
                 self.world.kill_replica(id, dark, self.rng);
                 self.world.start_replica(id);
             }
-            Fault::Replace(id, _) => {
-                self.world.kill_replica(id, false, self.rng);
-                self.world.replace_replica(id);
-            }
+            Fault::Replace(id, _) => self.world.change_replicas(&[id], &[id], self.rng),
             Fault::Isolate(id) => links(id).into_iter().for_each(|(a, b)| net::mend(a, b)),
             Fault::OneWay(from, to) => net::mend(from, to),
             Fault::Client(machine, id) => {
@@ -293,7 +377,7 @@ impl<'a> Nemesis<'a> {
 
 /// Both directions of a replica's links to the others.
 fn links(id: u64) -> Vec<(u16, u16)> {
-    let others = (1..=REPLICAS).filter(|other| *other != id);
+    let others = (1..=MACHINES).filter(|other| *other != id);
     others
         .flat_map(|other| [(id as u16, other as u16), (other as u16, id as u16)])
         .collect()

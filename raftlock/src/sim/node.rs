@@ -13,13 +13,13 @@ use super::disk::SimDisk;
 use super::net::{self, SimNet, SimStream};
 use super::shape::{CLIENT_PORT, PEER_PORT, REPLICAS};
 use super::{leads, maps, record};
-use crate::chance;
 use crate::config::Config;
 use crate::flaw::{self, Flaw};
 use crate::host;
 use crate::http::{App, Caller, Lines};
 use crate::raft::{Identity, Node, NodeSetup, PeerBook};
 use crate::wal::{Dir, FlushStats, Flusher, Job, Wal, WalOptions};
+use crate::{backup, chance};
 
 /// How a replica is set up.
 #[derive(Clone)]
@@ -30,6 +30,8 @@ pub struct Setup {
     pub join: bool,
     pub disk: SimDisk,
     pub lock_delay: Duration,
+    /// Groups of locks.
+    pub groups: u32,
     /// A sync takes this long beside its usual time; the nemesis changes it.
     pub stall: watch::Receiver<Duration>,
     /// Set when there are no more faults.
@@ -67,7 +69,7 @@ pub async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault>
     let node = NodeSetup {
         peers: peers.clone(),
         // The last one keeps the bucket map, as in the service.
-        groups: 2,
+        groups: setup.groups + 1,
         heartbeat: Duration::from_millis(80),
         // Small, so that snapshots are taken, installed and recovered from.
         snapshot_bytes: 2 << 10,
@@ -75,7 +77,7 @@ pub async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault>
         dir,
         flusher,
         records,
-        beginning: None,
+        beginning: backup::beginning(&setup.disk)?.map(|(backup, _)| backup),
         book: Arc::clone(&book),
         transport: Arc::new(SimNet),
     };

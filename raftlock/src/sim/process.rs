@@ -35,6 +35,8 @@ struct State {
     parked: Vec<Waker>,
     tasks: Vec<AbortHandle>,
     clock: Clock,
+    /// The newest format of the release that it runs.
+    format: Option<u32>,
 }
 
 /// One run of a program on a machine.
@@ -57,6 +59,7 @@ impl Process {
             parked: Vec::new(),
             tasks: Vec::new(),
             clock,
+            format: None,
         };
         Arc::new(Process {
             machine,
@@ -105,6 +108,19 @@ impl Process {
             }
         };
         parked.into_iter().for_each(Waker::wake);
+    }
+
+    /// Makes it the release of that format, before it has tasks.
+    pub fn set_format(&self, format: u32) {
+        self.state().format = Some(format);
+    }
+
+    /// Does something at once, as this process.
+    pub fn enter<T>(self: Arc<Self>, work: impl FnOnce() -> T) -> T {
+        let before = CURRENT.replace(Some(self));
+        let done = work();
+        CURRENT.set(before);
+        done
     }
 
     /// Was it killed?
@@ -157,6 +173,11 @@ pub fn machine() -> u16 {
 /// Is the process that is being polled, or whose parts are being dropped, gone? False outside of processes.
 pub fn owner() -> Option<Arc<Process>> {
     current()
+}
+
+/// The newest format that the current process knows.
+pub fn format() -> Option<u32> {
+    current()?.state().format
 }
 
 /// The monotonic clock of the current process.
@@ -222,9 +243,6 @@ impl<F: Future> Future for Scoped<F> {
                 return Poll::Pending;
             }
         }
-        let before = CURRENT.replace(Some(process));
-        let polled = self.inner.as_mut().poll(cx);
-        CURRENT.set(before);
-        polled
+        process.enter(|| self.inner.as_mut().poll(cx))
     }
 }

@@ -1,6 +1,7 @@
 //! The run's history, in the harness's own format: one recorder, stamps of true time.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_history::{Event, EventType, Process, Value, Writer};
@@ -16,6 +17,7 @@ struct Record {
     start: Instant,
     events: Vec<Event>,
     broken: Vec<String>,
+    done: BTreeMap<String, u64>,
     process: u64,
     faulted: bool,
 }
@@ -26,17 +28,18 @@ pub fn begin(start: Instant) {
         start,
         events: Vec::new(),
         broken: Vec::new(),
+        done: BTreeMap::new(),
         process: 0,
         faulted: false,
     };
     RECORD.set(Some(record));
 }
 
-/// Ends it: the events, and the promises that clients saw broken by themselves.
-pub fn end() -> (Vec<Event>, Vec<String>) {
-    RECORD
-        .take()
-        .map_or_else(Default::default, |record| (record.events, record.broken))
+/// Ends it: the events, the promises that clients saw broken by themselves, and what was [`done`].
+pub fn end() -> (Vec<Event>, Vec<String>, BTreeMap<String, u64>) {
+    RECORD.take().map_or_else(Default::default, |record| {
+        (record.events, record.broken, record.done)
+    })
 }
 
 fn with<T: Default>(act: impl FnOnce(&mut Record) -> T) -> T {
@@ -104,6 +107,11 @@ pub fn note(who: &str, f: &str, key: Option<&str>, value: Value) {
 /// Was there a fault already?
 pub fn faulted() -> bool {
     with(|record| record.faulted)
+}
+
+/// Counts something that runs should come to, so that it is noticed if they do not.
+pub fn done(what: &str) {
+    with(|record| *record.done.entry(what.to_owned()).or_default() += 1);
 }
 
 /// A client saw a promise broken.

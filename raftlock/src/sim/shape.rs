@@ -5,7 +5,10 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+/// Replicas that a cluster begins with.
 pub(super) const REPLICAS: u64 = 3;
+/// Machines that it may grow to.
+pub(super) const MACHINES: u64 = 5;
 pub(super) const CLIENTS: u64 = 4;
 pub(super) const LOCKS: u64 = 2;
 pub(super) const CLIENT_PORT: u16 = 70;
@@ -17,6 +20,8 @@ pub(super) struct Shape {
     pub mode: &'static str,
     pub permits: u64,
     pub lock_delay: Duration,
+    /// Groups of locks; all buckets begin in the first.
+    pub groups: u32,
 }
 
 impl Shape {
@@ -32,6 +37,7 @@ impl Shape {
             ][rng.random_range(0..6)],
             permits: 2,
             lock_delay: Duration::from_millis([0, 0, 0, 300][rng.random_range(0..4)]),
+            groups: [1, 2, 2, 3][rng.random_range(0..4)],
         }
     }
 }

@@ -53,6 +53,14 @@ fn seeds_hold() {
             "{check} had little to look at: {exercised} in {count} seeds"
         );
     }
+    for what in [
+        "moves", "replaced", "grown", "shrunk", "upgraded", "restored",
+    ] {
+        assert!(
+            count < 100 || total.exercised.contains_key(what),
+            "nothing of {what} in {count} seeds"
+        );
+    }
 }
 
 #[test]
@@ -102,6 +110,13 @@ found! {
     flaw_no_dedup: NoDedup,
     flaw_snapshot_without_sessions: SnapshotWithoutSessions,
     flaw_keep_old_segments: KeepOldSegments,
+    flaw_leave_at_once: LeaveAtOnce,
+    flaw_move_without_freeze: MoveWithoutFreeze,
+    flaw_move_without_tokens: MoveWithoutTokens,
+    flaw_move_without_grants: MoveWithoutGrants,
+    flaw_guests_stay: GuestsStay,
+    flaw_upgrade_without_all: UpgradeWithoutAll,
+    flaw_restore_without_epoch: RestoreWithoutEpoch,
 }
 
 /// By the votes themselves; that openraft stops over its log is another matter.

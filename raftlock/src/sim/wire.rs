@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines, ReadHalf, Writ
 use tokio::time::timeout;
 
 use super::net::{self, SimStream};
-use super::shape::{CLIENT_PORT, REPLICAS};
+use super::shape::{CLIENT_PORT, MACHINES};
 
 const CONNECT: Duration = Duration::from_millis(300);
 
@@ -47,7 +47,7 @@ impl Wire {
 
     /// Leaves this replica for the next.
     pub fn turn(&mut self) {
-        self.turn_to(self.node % REPLICAS + 1);
+        self.turn_to(self.node % MACHINES + 1);
     }
 
     /// Sends a line; false if that did not work and surely did nothing, in which case another replica is next.

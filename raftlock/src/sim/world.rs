@@ -7,14 +7,17 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::{oneshot, watch};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::disk::SimDisk;
 use super::process::{Clock, Process};
 use super::record::{self, map, word};
-use super::replacement::Replacement;
-use super::shape::{CLIENTS, REPLICAS, Shape};
-use super::{client, net, node};
+use super::shape::{CLIENTS, MACHINES, PEER_PORT, REPLICAS, Shape};
+use super::{client, leads, maps, net, node, operator, votes};
+use crate::backup::{Backup, begin_with};
+use crate::format::{self, FORMAT};
+use crate::http::Change;
 
 /// Number of the first client's machine.
 pub const FIRST_CLIENT: u16 = 11;
@@ -22,19 +25,23 @@ pub const FIRST_CLIENT: u16 = 11;
 struct Replica {
     /// Its number: at first that of its machine, and another after each replacement.
     id: u64,
+    /// It is a member, or is to become one.
+    wanted: bool,
+    /// The newest format of the release that it runs.
+    format: u32,
     disk: SimDisk,
     clock: Clock,
     stall: watch::Sender<Duration>,
     process: Option<Arc<Process>>,
     stop: Option<oneshot::Sender<()>>,
-    /// It was told to fail, or its disk was.
+    /// It was removed, or its disk was told to fail.
     doomed: Arc<Mutex<bool>>,
 }
 
 /// All machines.
 pub struct World {
     pub start: Instant,
-    shape: Shape,
+    pub shape: Shape,
     replicas: Vec<Replica>,
     clients: Vec<Arc<Process>>,
     /// The worker that each client's machine runs.
@@ -42,8 +49,14 @@ pub struct World {
     pub calm: watch::Sender<bool>,
     next_worker: u32,
     next_replica: u64,
-    /// The last replacement, until all groups have the new replica.
-    replacement: Option<Replacement>,
+    /// The last change of the replicas, and who asks for it.
+    change: Option<(Change, AbortHandle)>,
+    /// The format of the release that is being rolled out.
+    release: u32,
+    backup: Option<Backup>,
+    restores: u16,
+    /// What new directories begin with after a restore.
+    beginning: Option<Backup>,
 }
 
 impl World {
@@ -55,9 +68,11 @@ impl World {
             wall_ms: rng.random_range(0..1 << 40),
             behind: Duration::ZERO,
         };
-        let replicas = (1..=REPLICAS)
+        let replicas = (1..=MACHINES)
             .map(|id| Replica {
                 id,
+                wanted: id <= REPLICAS,
+                format: FORMAT,
                 disk: SimDisk::default(),
                 clock: clock(),
                 stall: watch::channel(Duration::ZERO).0,
@@ -76,7 +91,11 @@ impl World {
             calm: watch::channel(false).0,
             next_worker: 0,
             next_replica: REPLICAS + 1,
-            replacement: None,
+            change: None,
+            release: FORMAT,
+            backup: None,
+            restores: 0,
+            beginning: None,
         };
         (1..=REPLICAS).for_each(|id| world.start_replica(id));
         for clock in clocks {
@@ -104,23 +123,25 @@ impl World {
     /// Starts a machine's replica on what its disk has.
     pub fn start_replica(&mut self, machine: u64) {
         let (start, lock_delay) = (self.start, self.shape.lock_delay);
-        let calm = self.calm.subscribe();
+        let (calm, groups) = (self.calm.subscribe(), self.shape.groups);
         net::dark(machine as u16, false);
         let replica = self.replica(machine);
         let id = replica.id;
         let process = Process::new(machine as u16, id, start, replica.clock);
+        process.set_format(replica.format);
         let (stop, stopped) = oneshot::channel();
         let setup = node::Setup {
             id,
             machine,
             join: id > REPLICAS,
             disk: replica.disk.clone(),
+            groups,
             lock_delay,
             stall: replica.stall.subscribe(),
             calm,
         };
-        *replica.doomed.lock() = false;
-        let doomed = Arc::clone(&replica.doomed);
+        *replica.doomed.lock() = !replica.wanted;
+        let (doomed, own) = (Arc::clone(&replica.doomed), Arc::clone(&process));
         process.spawn(async move {
             let ended = node::run(setup, stopped).await;
             if let Err(error) = ended
@@ -128,6 +149,7 @@ impl World {
             {
                 record::broken(format!("replica {id} stopped by itself: {error}"));
             }
+            own.kill();
         });
         replica.process = Some(process);
         replica.stop = Some(stop);
@@ -147,29 +169,145 @@ impl World {
         replica.disk.fail(false);
     }
 
-    /// Does every group have all replicas, after the last replacement?
-    pub fn is_whole(&self) -> bool {
-        self.replacement.as_ref().is_none_or(Replacement::is_over)
+    /// The machines whose replicas are members, or are to become some.
+    pub fn machines(&self) -> Vec<u64> {
+        let all = (1..).zip(&self.replicas);
+        all.filter(|(_, replica)| replica.wanted)
+            .map(|(at, _)| at)
+            .collect()
     }
 
-    /// How many replicas were replaced.
-    pub fn replaced(&self) -> u64 {
+    /// The machines that have a replica, also one that is on its way out.
+    pub fn started(&self) -> Vec<u64> {
+        let all = (1..).zip(&self.replicas);
+        all.filter(|(_, replica)| replica.wanted || replica.process.is_some())
+            .map(|(at, _)| at)
+            .collect()
+    }
+
+    /// Does every group have all replicas, after the last change?
+    pub fn is_whole(&self) -> bool {
+        self.change
+            .as_ref()
+            .is_none_or(|(change, _)| operator::is_over(change))
+    }
+
+    /// How many replicas were added.
+    pub fn added(&self) -> u64 {
         self.next_replica - REPLICAS - 1
     }
 
-    /// Its disk is another one, and empty.
+    /// Its disk is another one, with the latest release and nothing of the cluster's history.
     pub fn wipe_disk(&mut self, machine: u64) {
-        self.replica(machine).disk = SimDisk::default();
+        let (disk, format) = (SimDisk::default(), self.release);
+        if let Some(backup) = &self.beginning {
+            begin_with(&disk, backup).expect("invariant: a new disk is sound and empty");
+        }
+        let replica = self.replica(machine);
+        (replica.disk, replica.format) = (disk, format);
     }
 
-    /// A machine gets another replica, with a disk of its own, in the place of the one that it had.
-    pub fn replace_replica(&mut self, machine: u64) {
-        let new = self.next_replica;
+    /// The replicas of some machines are to go; others, or the same, get new ones with disks of their own.
+    pub fn change_replicas(&mut self, old: &[u64], new: &[u64], rng: &mut SmallRng) {
+        let mut change = Change::default();
+        for machine in old {
+            let replica = self.replica(*machine);
+            replica.wanted = false;
+            *replica.doomed.lock() = true;
+            change.remove.insert(replica.id);
+        }
+        for machine in new {
+            change
+                .add
+                .insert(self.next_replica, format!("{machine}:{PEER_PORT}"));
+            self.kill_replica(*machine, false, rng);
+            self.start_new(*machine);
+        }
+        record::done(match (old, new) {
+            ([], _) => "grown",
+            (_, []) => "shrunk",
+            _ => "replaced",
+        });
+        self.end_change();
+        let asking = operator::change(&change);
+        self.change = Some((change, asking));
+    }
+
+    fn end_change(&mut self) {
+        if let Some((_, asking)) = self.change.take() {
+            asking.abort();
+        }
+    }
+
+    fn start_new(&mut self, machine: u64) {
+        let id = self.next_replica;
         self.next_replica += 1;
         self.wipe_disk(machine);
-        let old = std::mem::replace(&mut self.replica(machine).id, new);
+        let replica = self.replica(machine);
+        (replica.id, replica.wanted) = (id, true);
         self.start_replica(machine);
-        self.replacement = Some(Replacement::begin(machine, old, new));
+    }
+
+    /// A machine that does not run the release that is being rolled out.
+    pub fn outdated(&self) -> Option<u64> {
+        self.machines()
+            .into_iter()
+            .find(|at| self.replicas[*at as usize - 1].format < self.release)
+    }
+
+    /// Has its directory come to the format that the next release goes on with?
+    pub fn may_upgrade(&mut self, machine: u64) -> bool {
+        matches!(
+            format::marked(&self.replica(machine).disk),
+            Ok(Some(FORMAT..))
+        )
+    }
+
+    /// The machine runs the next release from its next start on, and so does every new one.
+    pub fn install_next(&mut self, machine: u64) {
+        if self.release == FORMAT {
+            self.release += 1;
+            operator::upgrade();
+        }
+        self.replica(machine).format = self.release;
+    }
+
+    /// Fetches a backup from a machine, if it has one to give.
+    pub fn back_up(&mut self, machine: u64) {
+        self.backup = operator::backup(machine).or(self.backup.take());
+    }
+
+    /// Is there anything to restore?
+    pub fn has_backup(&self) -> bool {
+        self.backup.is_some()
+    }
+
+    /// All replicas are dead; a new cluster begins with the last backup. Without its sessions: the checks would rightly object to
+    /// a lock that is held again after it was given back.
+    pub fn restore(&mut self) {
+        self.restores += 1;
+        let tool = Process::new(0, 0, self.start, self.replicas[0].clock);
+        tool.set_format(self.release);
+        let restored = tool.enter(|| {
+            self.backup
+                .as_ref()
+                .map(|backup| backup.restored(self.restores, false))
+        });
+        match restored.transpose() {
+            Ok(beginning) => self.beginning = beginning,
+            Err(error) => record::broken(format!("the backup cannot be restored: {error}")),
+        }
+        self.end_change();
+        // Terms and versions begin anew.
+        leads::reset();
+        votes::reset();
+        maps::reset();
+        self.replicas
+            .iter_mut()
+            .for_each(|replica| replica.wanted = false);
+        self.next_replica = 1;
+        (1..=REPLICAS).for_each(|machine| self.start_new(machine));
+        record::done("restored");
     }
 
     /// Asks a replica to hand over its leaderships and stop.
@@ -245,7 +383,16 @@ impl World {
     /// Ends everything.
     pub fn end(self) {
         if !self.is_whole() {
-            record::broken("a replica that was to be replaced was not".to_owned());
+            record::broken("a change of the replicas did not come to an end".to_owned());
+        }
+        let format = if self.outdated().is_none() {
+            self.release
+        } else {
+            FORMAT
+        };
+        maps::end(&self.machines(), format);
+        if format > FORMAT {
+            record::done("upgraded");
         }
         for replica in &self.replicas {
             if let Some(process) = &replica.process {

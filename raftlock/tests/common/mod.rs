@@ -1,6 +1,7 @@
 //! What several tests share. Each test binary uses a part of it.
 #![allow(dead_code, clippy::unwrap_used)]
 
+pub mod load;
 pub mod replicas;
 
 use std::collections::BTreeMap;
@@ -174,7 +175,8 @@ impl Server {
         Self::start(&["--config", file.to_str().unwrap()])
     }
 
-    fn run(command: &mut Command) -> Self {
+    /// Starts a command that serves, and waits until it does.
+    pub fn run(command: &mut Command) -> Self {
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -1,13 +1,14 @@
 //! How large the replicas' logs and memory are while a load goes on.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use raftlock_client::{RequestBuilder, Security};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::load::round;
 
 /// A run is shown as so many equal parts, the largest of each.
 const PARTS: usize = 20;
@@ -17,16 +18,21 @@ const PARTS: usize = 20;
 pub struct Size {
     /// Segments of its log.
     pub segments: u64,
+    /// Bytes of its log.
+    pub log: u64,
+    /// Since the watch began.
+    pub at: Duration,
     /// Resident memory, bytes.
     pub resident: u64,
 }
 
 /// Notes the sizes twice a second for as long as it is polled: seldom enough to take nothing from the load.
 pub async fn watch(cluster: &Cluster, sizes: &mut Vec<Size>) -> anyhow::Result<Infallible> {
-    let asks = asks(cluster)?;
+    let (asks, began) = (asks(cluster)?, Instant::now());
     loop {
         if let Ok(size) = look_by(&asks, cluster).await {
-            sizes.push(size);
+            let at = began.elapsed();
+            sizes.push(Size { at, ..size });
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
@@ -45,7 +51,7 @@ fn asks(cluster: &Cluster) -> anyhow::Result<Vec<RequestBuilder>> {
 }
 
 async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<Size> {
-    let mut segments = 0;
+    let (mut segments, mut log) = (0, 0);
     for ask in asks {
         let ask = ask.try_clone().context("a request that goes only once")?;
         let status: Value = ask.send().await?.json().await?;
@@ -53,12 +59,31 @@ async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<S
             .as_u64()
             .unwrap_or(0)
             .max(segments);
+        log = status["log"]["bytes"].as_u64().unwrap_or(0).max(log);
     }
     let resident = cluster.usage().1;
-    Ok(Size { segments, resident })
+    Ok(Size {
+        segments,
+        log,
+        resident,
+        ..Size::default()
+    })
 }
 
-/// The largest of each part of the run.
+/// MiB an hour by least squares, over the second half of a run: the first is for the log to reach its size.
+fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
+    let half = &sizes[sizes.len() / 2..];
+    let hours = |size: &Size| size.at.as_secs_f64() / 3600.0;
+    let middle = half.iter().map(hours).sum::<f64>() / half.len() as f64;
+    let spread: f64 = half.iter().map(|size| (hours(size) - middle).powi(2)).sum();
+    let rise: f64 = half
+        .iter()
+        .map(|size| (hours(size) - middle) * bytes(size) as f64)
+        .sum();
+    (spread > 0.0).then(|| round(rise / spread / f64::from(1 << 20)))
+}
+
+/// The largest of each part of the run, and the slopes.
 pub fn figures(sizes: &[Size]) -> Value {
     let parts = sizes.chunks(sizes.len().div_ceil(PARTS).max(1));
     let most = |of: fn(&Size) -> u64| -> Vec<u64> {
@@ -68,6 +93,8 @@ pub fn figures(sizes: &[Size]) -> Value {
     json!({
         "log_segments": most(|size| size.segments),
         "rss_mb": most(|size| size.resident >> 20),
+        "log_mb_per_hour": slope(sizes, |size| size.log),
+        "rss_mb_per_hour": slope(sizes, |size| size.resident),
     })
 }
 
@@ -80,6 +107,8 @@ mod tests {
         let size = |segments| Size {
             segments,
             resident: segments << 20,
+            log: segments.min(30) << 20,
+            at: Duration::from_secs(60 * segments),
         };
         let sizes: Vec<Size> = (0..60).map(size).collect();
         let shown = figures(&sizes);
@@ -87,6 +116,11 @@ mod tests {
         assert_eq!(
             (&shown["log_segments"][0], &shown["rss_mb"][19]),
             (&json!(2), &json!(59))
+        );
+        assert_eq!(shown["rss_mb_per_hour"], 60.0);
+        assert_eq!(
+            shown["log_mb_per_hour"], 0.0,
+            "it grew in the first half only"
         );
         assert_eq!(figures(&[])["rss_mb"], json!([]));
     }

@@ -46,6 +46,9 @@ pub struct BenchArgs {
     /// Cycles a second in all, instead of as fast as answers come
     #[arg(long)]
     rate: Option<f64>,
+    /// As of `serve`; with less, a modest load comes to many snapshots
+    #[arg(long)]
+    snapshot_kb: Option<u32>,
     /// Something else than a load's speed
     #[arg(long, value_enum)]
     scenario: Option<scenario::Scenario>,
@@ -99,6 +102,9 @@ async fn measure(args: BenchArgs) -> anyhow::Result<()> {
     if let Some(scenario) = args.scenario {
         setup.args = scenario.arguments();
     }
+    setup
+        .args
+        .extend(args.snapshot_kb.map(|kb| format!("--snapshot-kb={kb}")));
     let mut cluster = Cluster::start(&setup, data.path()).await?;
     let plan = Plan {
         work: args.work,

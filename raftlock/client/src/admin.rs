@@ -1,0 +1,59 @@
+//! Single calls about the cluster itself: its replicas, its buckets, its format.
+
+use std::collections::BTreeMap;
+
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::api::Api;
+use crate::error::Outcome;
+use crate::types::{Buckets, Members};
+
+#[derive(Deserialize)]
+struct Upgraded {
+    format: u32,
+}
+
+impl Api {
+    /// `POST /v1/admin/members`: other replicas, by their numbers and peer addresses; those of `remove` go. The groups follow by
+    /// and by, see [`Api::members`]. It takes an administrator's token.
+    pub async fn change_members(
+        &self,
+        add: &BTreeMap<u64, String>,
+        remove: &[u64],
+    ) -> Outcome<Members> {
+        let body = json!({ "add": add, "remove": remove });
+        // Each new replica is asked who it is.
+        let path = "/v1/admin/members";
+        self.call(Method::POST, path, Some(body), 5000, None).await
+    }
+
+    /// `GET /v1/members`: the replicas as some node knows them.
+    pub async fn members(&self) -> Outcome<Members> {
+        self.call(Method::GET, "/v1/members", None, 0, None).await
+    }
+
+    /// `POST /v1/admin/buckets`: deals these buckets, or all, out evenly over the groups `to`. They arrive by and by, see
+    /// [`Api::buckets`]. It takes an administrator's token.
+    pub async fn move_buckets(&self, buckets: Option<&[u16]>, to: &[u32]) -> Outcome<Buckets> {
+        let mut body = json!({ "to": to });
+        if let Some(buckets) = buckets {
+            body["buckets"] = json!(buckets);
+        }
+        self.call(Method::POST, "/v1/admin/buckets", Some(body), 0, None)
+            .await
+    }
+
+    /// `GET /v1/buckets`: a linearizable read.
+    pub async fn buckets(&self) -> Outcome<Buckets> {
+        self.call(Method::GET, "/v1/buckets", None, 0, None).await
+    }
+
+    /// `POST /v1/admin/upgrade`: puts the replicas' newest format in force, which is the value; `old_format` while one of them does
+    /// not know it. It takes an administrator's token.
+    pub async fn upgrade(&self) -> Outcome<u32> {
+        let done = self.call(Method::POST, "/v1/admin/upgrade", None, 0, None);
+        done.await.map(|done: Upgraded| done.format)
+    }
+}

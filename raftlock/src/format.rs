@@ -1,0 +1,138 @@
+//! One number for all that replicas write: the log, snapshots, backups, and what they send each other.
+//!
+//! A release knows its own format and the one before. A cluster goes on in the format *in force* until every replica knows the
+//! next and an administrator raises it; that is an entry in each group's log, and only what follows it may be of the new format.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, LazyLock};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::wal::{Dir, read_json};
+
+/// The newest format of this release. Whoever adds an operation, a message or a field raises it, and writes the new thing only
+/// once it is in force.
+pub const FORMAT: u32 = 4;
+/// From this format on buckets move.
+pub const MOVES: u32 = 4;
+/// The format of directories and machines that name none.
+pub const UNNAMED: u32 = 3;
+/// The oldest format that this code can go on with.
+const FIRST: u32 = 3;
+
+const FILE: &str = "format.json";
+
+/// The newest format that this process knows: [`FORMAT`], unless `RAFTLOCK_TEST_FORMAT` makes it play another release.
+pub fn newest() -> u32 {
+    static PLAYED: LazyLock<Option<u32>> = LazyLock::new(|| {
+        let played = std::env::var("RAFTLOCK_TEST_FORMAT").ok()?.parse().ok();
+        tracing::warn!(?played, "RAFTLOCK_TEST_FORMAT is set: for tests only");
+        played
+    });
+    #[cfg(test)]
+    if let Some(format) = crate::sim::process::format() {
+        return format;
+    }
+    PLAYED.unwrap_or(FORMAT)
+}
+
+fn oldest() -> u32 {
+    newest().saturating_sub(1).max(FIRST)
+}
+
+/// Refuses what a later release wrote; `what` it is begins the sentence.
+pub fn check_known(what: &str, format: u32) -> io::Result<()> {
+    match newest() {
+        newest if format > newest => Err(io::Error::other(format!(
+            "{what} is of format {format}, and this release knows none above {newest}; use a later release"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The format of a directory. A new one is marked with the oldest, until its cluster says more. To be asked before the log is
+/// opened, which would take frames that it does not know for a torn tail.
+///
+/// # Errors
+/// Where this release cannot go on with it, or the directory cannot be used.
+pub fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
+    let format = match marked(dir)? {
+        Some(format) => format,
+        None if dir.list()?.iter().any(|name| name == "peers.json") => UNNAMED,
+        None => {
+            dir.replace(FILE, &serde_json::to_vec(&oldest())?)?;
+            oldest()
+        }
+    };
+    check_known("it", format)?;
+    match oldest() {
+        oldest if format < oldest => Err(io::Error::other(format!(
+            "it is of format {format}, and this release knows none below {oldest}; see \"Upgrading\" in docs/raftlock.md"
+        ))),
+        _ => Ok(format),
+    }
+}
+
+/// The format that a directory names.
+pub(crate) fn marked(dir: &dyn Dir) -> io::Result<Option<u32>> {
+    read_json(dir, FILE)
+}
+
+/// The format in force at a node, and which ones its peers know.
+pub struct Formats {
+    dir: Arc<dyn Dir>,
+    in_force: Mutex<u32>,
+    peers: Mutex<BTreeMap<u64, u32>>,
+    failed: watch::Sender<Option<String>>,
+}
+
+impl Formats {
+    /// As the directory has it, see [`of_directory`]. `failed` is told if the cluster leaves this node behind.
+    pub fn open(dir: &Arc<dyn Dir>, failed: &watch::Sender<Option<String>>) -> io::Result<Self> {
+        Ok(Formats {
+            in_force: Mutex::new(of_directory(&**dir)?),
+            dir: Arc::clone(dir),
+            peers: Mutex::default(),
+            failed: failed.clone(),
+        })
+    }
+
+    /// What this node writes and speaks.
+    pub fn in_force(&self) -> u32 {
+        *self.in_force.lock()
+    }
+
+    /// A group's log has come to this format. The node stops if it does not know it.
+    pub fn follow(&self, format: u32) {
+        let mut in_force = self.in_force.lock();
+        if format <= *in_force {
+            return;
+        }
+        let mark = |()| self.dir.replace(FILE, &serde_json::to_vec(&format)?);
+        match check_known("the cluster", format).and_then(mark) {
+            Ok(()) => *in_force = format,
+            Err(error) => drop(self.failed.send_replace(Some(error.to_string()))),
+        }
+    }
+
+    /// Why there is no talking to a peer that speaks one format and knows those up to another.
+    pub fn objection(&self, speaks: u32, knows: u32) -> Option<&'static str> {
+        if speaks > newest() {
+            return Some("its format is too new for this release; upgrade one release at a time");
+        }
+        (knows.max(speaks) < self.in_force())
+            .then_some("its release is too old for the format in force; start a later one there")
+    }
+
+    /// A peer was admitted that knows formats up to this one.
+    pub fn met(&self, peer: u64, knows: u32) {
+        self.peers.lock().insert(peer, knows);
+    }
+
+    /// The newest format of a peer, if it was met since this node started.
+    pub fn known_by(&self, peer: u64) -> Option<u32> {
+        self.peers.lock().get(&peer).copied()
+    }
+}

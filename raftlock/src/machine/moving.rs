@@ -1,0 +1,196 @@
+//! The part of a group of locks in moving buckets.
+//!
+//! Grants go along, but a lease stays where it is kept alive: at the taker the holder's session is a *guest*, which has no timer
+//! and is dismissed once the session has ended in its own group. A guest gets no new grant, so all tokens of a session are of one
+//! group and tell its grants apart. That is why waiters do not go along; they are told to ask again.
+
+use std::sync::Arc;
+
+use super::moves::{Carried, Move, Moves, Part, Step};
+use super::{Effect, Ended, Machine, Name, Reply, SessionId};
+use crate::buckets::{Bucket, BucketMap, bucket_of};
+use crate::flaw::{self, Flaw};
+
+/// Items in one entry: some tens of kB, and below 2 MB with the longest names and memories.
+pub(super) const PART: usize = 256;
+
+impl Machine {
+    /// False for a name whose bucket this group has given away.
+    pub fn serves(&self, name: &str) -> bool {
+        let away = &self.moves.away;
+        away.is_empty() || !away.contains(&(bucket_of(name) as Bucket))
+    }
+
+    /// Has this group done its part of that move?
+    pub fn has_done(&self, number: u64) -> bool {
+        self.moves.done >= number
+    }
+
+    /// How many items this group has unpacked of the move under way.
+    pub fn unpacked(&self) -> usize {
+        self.moves.unpacked
+    }
+
+    /// What the taker needs after `offset` items, if this group has packed for that move.
+    pub fn part(&self, of: &Move, offset: usize) -> Option<Part> {
+        let packed = self
+            .moves
+            .packed
+            .as_ref()
+            .filter(|_| self.moves.done == of.number)?;
+        let rest = packed.get(offset..)?;
+        Some(Part {
+            of: of.clone(),
+            high: self.high,
+            offset,
+            items: rest.iter().take(PART).cloned().collect(),
+            last: rest.len() <= PART,
+        })
+    }
+
+    /// Its guests, each with the move to ask [`Machine::has_ended`] of its own group with.
+    pub fn guests(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
+        self.moves.guests.iter().map(|(id, left)| (*id, *left))
+    }
+
+    /// Has a session of this group ended that lived at move `left`? A replica that is behind may not know it yet.
+    pub fn has_ended(&self, id: SessionId, left: u64) -> bool {
+        // A grant that comes home after its session's end makes a guest, too.
+        self.has_done(left) && (!self.sessions.contains_key(&id) || self.is_guest(id))
+    }
+
+    pub(super) fn is_guest(&self, id: SessionId) -> bool {
+        self.moves.guests.contains_key(&id)
+    }
+
+    pub(super) fn step(&mut self, step: &Step, effects: &mut Vec<Effect>) -> Reply {
+        match step {
+            Step::Plan(wanted) => self.plan(wanted),
+            Step::Freeze(of) => self.freeze(of, effects),
+            Step::Copy(part) => self.copy(part, effects),
+            Step::HandOver(number) => self.hand_over(*number),
+            Step::Dismiss(guests) => guests.iter().for_each(|id| self.dismiss(*id, effects)),
+        }
+        Reply::Done
+    }
+
+    fn freeze(&mut self, of: &Move, effects: &mut Vec<Effect>) {
+        if self.has_done(of.number) {
+            return;
+        }
+        self.moves.done = of.number;
+        if !flaw::active(Flaw::MoveWithoutFreeze) {
+            self.moves.away.extend(&of.buckets);
+        }
+        let goes = |name: &str| of.buckets.contains(&(bucket_of(name) as Bucket));
+        self.moves.packed = Some(Arc::new(self.pack(goes, effects)));
+    }
+
+    /// Takes these locks out, in the same order on every replica.
+    fn pack(
+        &mut self,
+        goes: impl Fn(&str) -> bool,
+        effects: &mut Vec<Effect>,
+    ) -> Vec<(Name, Carried)> {
+        let names = self.locks.iter().map(|(name, _)| name);
+        let mut names: Vec<Name> = names.filter(|name| goes(name)).cloned().collect();
+        names.sort_unstable();
+        let mut items = Vec::new();
+        for name in names {
+            let lock = self.locks.remove(&name).unwrap_or_default();
+            self.held -= u64::from(!lock.holders.is_empty());
+            self.waiting -= lock.queue.len() as u64;
+            for waiter in lock.queue.into_values() {
+                let (session, request) = (waiter.session, waiter.request);
+                if let Some(session) = self.sessions.get_mut(&session) {
+                    session.waits.remove(&request);
+                }
+                effects.push(Effect::WaitMoved { session, request });
+            }
+            for holder in lock.holders {
+                let left = *self
+                    .moves
+                    .guests
+                    .get(&holder.session)
+                    .unwrap_or(&self.moves.done);
+                if let Some(session) = self.sessions.get_mut(&holder.session) {
+                    let part = Box::new(session.split_off(&name, holder.token, holder.request));
+                    items.push((name.clone(), Carried::Grant(holder, part, left)));
+                }
+            }
+            if let Some((_, ms)) = lock.delay.and_then(|token| self.delayed.remove(&token)) {
+                items.push((name, Carried::Delay(ms)));
+            }
+        }
+        items
+    }
+
+    fn copy(&mut self, part: &Part, effects: &mut Vec<Effect>) {
+        if self.has_done(part.of.number) || part.offset != self.moves.unpacked {
+            return;
+        }
+        // That was of an earlier move, which is over.
+        self.moves.packed = None;
+        if !flaw::active(Flaw::MoveWithoutTokens) {
+            self.high = self.high.max(part.high);
+        }
+        for (name, item) in &part.items {
+            self.unpack(name, item, effects);
+        }
+        self.moves.unpacked += part.items.len();
+        if part.last {
+            (self.moves.done, self.moves.unpacked) = (part.of.number, 0);
+            self.moves
+                .away
+                .retain(|bucket| !part.of.buckets.contains(bucket));
+        }
+    }
+
+    fn unpack(&mut self, name: &Name, item: &Carried, effects: &mut Vec<Effect>) {
+        match item {
+            Carried::Grant(..) if flaw::active(Flaw::MoveWithoutGrants) => {}
+            Carried::Grant(holder, part, left) => {
+                if let Some(session) = self.sessions.get_mut(&holder.session) {
+                    session.join(part);
+                } else {
+                    self.insert_session(holder.session, (**part).clone());
+                    self.moves.guests.insert(holder.session, *left);
+                }
+                let lock = self.locks.or_default(name);
+                self.held += u64::from(lock.holders.is_empty());
+                lock.holders.push(holder.clone());
+            }
+            Carried::Delay(ms) => {
+                let token = self.next_token();
+                self.keep_back(name, token, *ms, effects);
+            }
+        }
+    }
+
+    /// How its session ended is not known here, so what it holds waits out the lock-delay.
+    fn dismiss(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
+        if let Some(guest) = self.sessions.get(&id).filter(|_| self.is_guest(id)) {
+            let why = if guest.held.is_empty() {
+                Ended::Closed
+            } else {
+                Ended::Expired
+            };
+            self.end_session(id, why, None, effects);
+        }
+    }
+
+    /// For a restore, as the machine of `group`. A backup has each group at a moment of its own, so that they may disagree about a
+    /// move: the map decides, and what it does not have yet is called off.
+    pub fn settle_moves(&mut self, map: &BucketMap, group: u32) {
+        let (foreign, unheard) = (|name: &str| map.group_of(name) != group, &mut Vec::new());
+        self.pack(foreign, unheard);
+        let packed = self.moves.packed.take().unwrap_or_default();
+        for (name, item) in packed.iter().filter(|(name, _)| !foreign(name)) {
+            self.unpack(name, item, unheard);
+        }
+        self.moves = Moves {
+            guests: self.guests().map(|(id, _)| (id, 0)).collect(),
+            ..Moves::default()
+        };
+    }
+}

@@ -1,0 +1,103 @@
+//! What one group must do because of another: move buckets, dismiss guests, follow the map's format.
+//!
+//! Every node has a replica of every group. Whoever leads one reads the others here and proposes its next step. What it reads is
+//! committed, though perhaps old, and a step that comes late changes nothing: so there is no coordinator whose crash could matter.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use crate::flaw::{self, Flaw};
+use crate::group::{Cmd, Group, ReplyTo};
+use crate::host;
+use crate::http::{App, group_of};
+use crate::machine::{Op, SessionId, Step};
+
+/// How often it is looked what is to do; a dead guest's locks are free so much later than its others.
+const IDLE: Duration = Duration::from_millis(50);
+/// The same while buckets move: clients wait for them.
+const MOVING: Duration = Duration::from_millis(5);
+/// Guests dismissed by one entry at most.
+const DISMISSED: usize = 1024;
+
+/// Does this node's part, for as long as it is polled.
+pub async fn run(app: Arc<App>) {
+    let groups: Vec<&Group> = app.groups.iter().chain([&app.map_group]).collect();
+    // One step of a group is on its way at a time; one that cannot commit holds up no other.
+    let mut answers: Vec<_> = groups.iter().map(|_| oneshot::channel().1).collect();
+    let mut next_look = host::now();
+    loop {
+        let look = host::now() >= next_look;
+        if look {
+            next_look = host::now() + IDLE;
+        }
+        for ((group, replica), answer) in groups.iter().zip(&*app.replicas).zip(&mut answers) {
+            let format = group.shared.machine().format();
+            app.book.formats.follow(format);
+            tell_guests(&app, group);
+            if !replica.is_leader() || matches!(answer.try_recv(), Err(TryRecvError::Empty)) {
+                continue;
+            }
+            let in_force = app.map_group.shared.machine().format();
+            let op = if format < in_force {
+                Some(Op::Format(in_force))
+            } else {
+                let step =
+                    next_step(&app, group).or_else(|| look.then(|| dismissal(&app, group))?);
+                step.map(|step| Op::Move(Box::new(step)))
+            };
+            if let Some(op) = op {
+                let (tx, rx) = oneshot::channel();
+                *answer = rx;
+                group.send(Cmd::Propose {
+                    op,
+                    to: ReplyTo::One(tx),
+                });
+            }
+        }
+        let moving = app.map_group.shared.machine().current_move().is_some();
+        host::sleep(if moving { MOVING } else { IDLE }).await;
+    }
+}
+
+/// What the move under way needs of this group now. No two machines are locked at once.
+fn next_step(app: &App, group: &Group) -> Option<Step> {
+    let now = app.map_group.shared.machine().current_move()?.clone();
+    let giver = app.groups.get(now.from as usize)?;
+    let taker = app.groups.get(now.to as usize)?;
+    let has_done = |group: &Group| group.shared.machine().has_done(now.number);
+    if has_done(group) {
+        None
+    } else if group.id == giver.id {
+        Some(Step::Freeze(now))
+    } else if group.id == taker.id {
+        let offset = taker.shared.machine().unpacked();
+        giver.shared.machine().part(&now, offset).map(Step::Copy)
+    } else {
+        (group.id == app.map_group.id && has_done(taker)).then_some(Step::HandOver(now.number))
+    }
+}
+
+fn home(app: &App, session: SessionId) -> Option<&Group> {
+    app.groups.get(group_of(session) as usize)
+}
+
+fn dismissal(app: &App, group: &Group) -> Option<Step> {
+    let guests: Vec<_> = group.shared.machine().guests().collect();
+    let ended = guests.into_iter().filter(|(id, left)| {
+        home(app, *id).is_some_and(|home| home.shared.machine().has_ended(*id, *left))
+    });
+    let ended: Vec<SessionId> = ended.map(|(id, _)| id).take(DISMISSED).collect();
+    (!ended.is_empty() && !flaw::active(Flaw::GuestsStay)).then_some(Step::Dismiss(ended))
+}
+
+/// A guest's client listens at its session's own group.
+fn tell_guests(app: &App, group: &Group) {
+    let unheard = group.shared.hub().unheard();
+    for (session, notice) in unheard {
+        if let Some(home) = home(app, session).filter(|home| home.id != group.id) {
+            home.shared.hub().tell(session, &notice);
+        }
+    }
+}

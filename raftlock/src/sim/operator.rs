@@ -1,0 +1,88 @@
+//! An operator, who changes replicas, moves buckets, raises the format and fetches backups; by the handlers of the admin API, at
+//! whichever node takes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::AbortHandle;
+use tokio::time::sleep;
+
+use super::maps;
+use super::shape::{LOCKS, MACHINES};
+use crate::backup::Backup;
+use crate::buckets::{Bucket, bucket_of};
+use crate::chance;
+use crate::http::{self, App, Change, Spread};
+
+fn apps() -> impl Iterator<Item = Arc<App>> {
+    (1..=MACHINES).filter_map(maps::at).map(|(app, _)| app)
+}
+
+/// Asks all nodes that run, again and again, until it is `done`.
+fn insist<F: Future<Output = ()> + Send + 'static>(
+    done: impl Fn(&App) -> bool + Send + 'static,
+    ask: impl Fn(Arc<App>) -> F + Send + 'static,
+) -> AbortHandle {
+    let task = tokio::spawn(async move {
+        while !apps().any(|app| done(&app)) {
+            for (app, process) in (1..=MACHINES).filter_map(maps::at) {
+                process.spawn(ask(app));
+            }
+            sleep(Duration::from_millis(150 + chance::random() % 500)).await;
+        }
+    });
+    task.abort_handle()
+}
+
+fn is_agreed(app: &App, change: &Change) -> bool {
+    let members = app.tender.members();
+    let is_out = |id: &u64| *id <= members.highest && !members.voters().contains(id);
+    app.book.roster.agreed().is_some()
+        && change.add.keys().all(|id| members.list.contains_key(id))
+        && change.remove.iter().all(is_out)
+}
+
+/// Asks for other replicas until the cluster has agreed.
+pub fn change(change: &Change) -> AbortHandle {
+    let (wanted, ask) = (change.clone(), change.clone());
+    insist(
+        move |app| is_agreed(app, &wanted),
+        move |app| {
+            let ask = ask.clone();
+            async move { drop(http::change(&app, ask).await) }
+        },
+    )
+}
+
+/// Has every group the new replicas, and none the old ones? As a replica sees it.
+pub fn is_over(change: &Change) -> bool {
+    apps().any(|app| is_agreed(&app, change) && app.tender.is_settled(&app.tender.members()))
+}
+
+/// Sends the buckets of all locks to one group after another.
+pub fn move_buckets() -> AbortHandle {
+    insist(
+        |_| false,
+        |app| async move {
+            let buckets = (0..LOCKS).map(|lock| bucket_of(&format!("lock-{lock}")) as Bucket);
+            let to = [(chance::random() % app.groups.len() as u64) as u32].into();
+            let buckets = Some(buckets.collect());
+            drop(http::spread(&app, Spread { buckets, to }).await);
+        },
+    )
+}
+
+/// Asks for the next format from now on, whether or not it is time.
+pub fn upgrade() {
+    insist(
+        |_| false,
+        |app| async move { drop(http::upgrade(&app).await) },
+    );
+}
+
+/// A backup from a machine, if a replica runs there that knows the map.
+pub fn backup(machine: u64) -> Option<Backup> {
+    let (app, _) = maps::at(machine)?;
+    app.map().ok()?;
+    Backup::of(&app.machines()).ok()
+}
