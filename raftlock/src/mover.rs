@@ -39,12 +39,12 @@ pub async fn run(app: Arc<App>) {
             if !replica.is_leader() || matches!(answer.try_recv(), Err(TryRecvError::Empty)) {
                 continue;
             }
+            let step = next_step(&app, group).or_else(|| look.then(|| dismissal(&app, group))?);
+            // Read after the step, so that it is no older than the format that the step needs.
             let in_force = app.map_group.shared.machine().format();
             let op = if format < in_force {
                 Some(Op::Format(in_force))
             } else {
-                let step =
-                    next_step(&app, group).or_else(|| look.then(|| dismissal(&app, group))?);
                 step.map(|step| Op::Move(Box::new(step)))
             };
             if let Some(op) = op {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use common::load::Load;
 use common::replicas::get;
 use common::{Server, eventually, free_addr};
-use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode};
+use raftlock_client::{AcquireOptions, Api};
 use serde_json::Value;
 
 /// The shortest lease that nodes should bear.

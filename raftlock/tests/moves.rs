@@ -133,6 +133,7 @@ async fn buckets_are_gathered_and_spread_under_load_and_through_a_kill_of_all() 
     cluster
         .says("bucket spread", "group  2  1366 buckets")
         .await;
+    load.goes_on().await;
     load.ends_whole(&cluster.endpoints).await;
 }
 
@@ -203,6 +204,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
     for (at, format) in [(0, next), (1, next), (0, FORMAT), (2, next)] {
         cluster.restart(at, format);
         cluster.is_at(FORMAT).await;
+        load.goes_on().await;
     }
     cluster
         .says("upgrade", "replica 1 has not said that it knows")
@@ -212,6 +214,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
         .says("upgrade", &format!("format {next} is in force"))
         .await;
     cluster.is_at(next).await;
+    load.goes_on().await;
     load.ends_whole(&cluster.endpoints).await;
 
     let (file, data) = (

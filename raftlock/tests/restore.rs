@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use common::{Server, free_addr, hold, peers};
 use raftlock::backup::{Backup, begin_with};
+use raftlock::machine::Machine;
 use raftlock::wal::RealDir;
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Outcome, Security, Stream};
@@ -158,11 +159,8 @@ async fn a_drill_shows_what_a_backup_has_and_leaves_the_cluster_alone() {
 
 #[test]
 fn a_backup_without_sessions_and_a_damaged_one() {
-    let mut backup = Backup::default();
     // One group of locks, and the bucket map's.
-    for _ in 0..2 {
-        backup.push(&raftlock::machine::Machine::new()).unwrap();
-    }
+    let backup = Backup::of(&[Machine::new(), Machine::new()]).unwrap();
     let mut bytes = backup.to_bytes().unwrap();
     let (same, _) = Backup::from_bytes(&bytes).unwrap();
     assert_eq!(same.groups(), 1);

@@ -286,6 +286,7 @@ impl<'a> Nemesis<'a> {
             // Until its session surely has run out.
             _ if matches!(fault, Fault::KillClient(_)) => 4 * TTL_MS,
             _ if matches!(fault, Fault::Restore) => RESTORE_MS,
+            _ if matches!(fault, Fault::Move) => self.rng.random_range(1000..6000),
             _ if matches!(fault, Fault::Resize(..) | Fault::Upgrade(_)) => {
                 self.rng.random_range(20..300)
             }

@@ -59,13 +59,16 @@ pub fn is_over(change: &Change) -> bool {
     apps().any(|app| is_agreed(&app, change) && app.tender.is_settled(&app.tender.members()))
 }
 
-/// Sends the buckets of all locks to one group after another.
+/// Sends the buckets of all locks to one group after another; there must be several.
 pub fn move_buckets() -> AbortHandle {
     insist(
         |_| false,
         |app| async move {
             let buckets = (0..LOCKS).map(|lock| bucket_of(&format!("lock-{lock}")) as Bucket);
-            let to = [(chance::random() % app.groups.len() as u64) as u32].into();
+            let Ok(map) = app.map() else { return };
+            let groups = app.groups.len() as u32;
+            let further = 1 + chance::random() as u32 % (groups - 1);
+            let to = [(map.group_of("lock-0") + further) % groups].into();
             let buckets = Some(buckets.collect());
             drop(http::spread(&app, Spread { buckets, to }).await);
         },

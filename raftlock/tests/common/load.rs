@@ -1,5 +1,7 @@
 //! A load that notices a grant that is lost and a token that goes back.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use raftlock_client::{Api, Client, ClientOptions, Mode};
@@ -9,7 +11,8 @@ use super::eventually;
 
 /// Clients that take and give back locks, and some that hold one throughout.
 pub struct Load {
-    tasks: JoinSet<u64>,
+    tasks: JoinSet<()>,
+    rounds: Vec<Arc<AtomicU64>>,
     over: tokio::sync::watch::Sender<bool>,
     held: Vec<(Client, raftlock_client::Guard)>,
 }
@@ -32,10 +35,11 @@ impl Load {
             held.push((client.clone(), guard.await.unwrap()));
         }
         let mut tasks = JoinSet::new();
-        for number in 0..4 {
+        let rounds: Vec<Arc<AtomicU64>> = (0..4).map(|_| Arc::default()).collect();
+        for (number, rounds) in rounds.iter().cloned().enumerate() {
             let (client, over) = (client(), over.subscribe());
             tasks.spawn(async move {
-                let (mut last, mut rounds) = (0, 0);
+                let mut last = 0;
                 while !*over.borrow() {
                     let name = format!("job/{}", number / 2);
                     let wait = ttl.max(Duration::from_secs(10));
@@ -43,20 +47,36 @@ impl Load {
                     assert!(guard.fence() > last, "{} after {last}", guard.fence());
                     last = guard.fence();
                     guard.release().await.unwrap();
-                    rounds += 1;
+                    rounds.fetch_add(1, Relaxed);
                 }
-                rounds
             });
         }
-        Load { tasks, over, held }
+        Load {
+            tasks,
+            rounds,
+            over,
+            held,
+        }
+    }
+
+    /// Waits until every client has had its lock a dozen times more.
+    pub async fn goes_on(&self) {
+        for rounds in &self.rounds {
+            let enough = rounds.load(Relaxed) + 12;
+            eventually("the load goes on", async || {
+                (rounds.load(Relaxed) >= enough).then_some(())
+            })
+            .await;
+        }
     }
 
     /// No lease ended early: whatever was held is, by the client's own view and by the service's.
     pub async fn ends_whole(mut self, endpoints: &[String]) {
         self.over.send_replace(true);
-        while let Some(rounds) = self.tasks.join_next().await {
-            assert!(rounds.unwrap() > 10);
+        while let Some(ended) = self.tasks.join_next().await {
+            ended.unwrap();
         }
+        assert!(self.rounds.iter().all(|rounds| rounds.load(Relaxed) > 10));
         let api = Api::new(endpoints, Duration::from_secs(2)).unwrap();
         for (number, (_client, guard)) in self.held.into_iter().enumerate() {
             assert!(guard.is_valid(), "the lease of {number} ended");
