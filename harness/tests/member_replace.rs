@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-//! Members of real clusters are replaced under load.
+//! Members of real clusters are replaced under load; and raftlock is grown, has its buckets moved, and is upgraded.
 
 mod common;
 
@@ -15,8 +15,12 @@ expect = { available = "any", freed-in-time = "any", fair = "any", double-holder
 "#;
 
 fn run(system: &str) -> (tempfile::TempDir, std::process::Output) {
+    run_of(SCENARIO, system)
+}
+
+fn run_of(scenario: &str, system: &str) -> (tempfile::TempDir, std::process::Output) {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("own.toml"), SCENARIO).unwrap();
+    std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
     let line = format!("run own.toml --system {system} --seed 1 --out run");
     let out = fencepost(dir.path(), &line);
     (dir, out)
@@ -38,6 +42,29 @@ fn is_replaced(system: &str) {
 #[test]
 fn a_replica_of_raftlock() {
     is_replaced("raftlock --param nodes=3");
+}
+
+#[test]
+fn raftlock_grows_moves_its_buckets_and_is_upgraded() {
+    let faults = r#""member-add", target = ["node:1", "node:2"], at = "500ms" },
+        { fault = "bucket-move", target = "all", at = "750ms" },
+        { fault = "format-upgrade", target = "all""#;
+    let scenario = SCENARIO.replace(r#""member-replace", target = "node:0""#, faults);
+    let (dir, out) = run_of(
+        &scenario,
+        "raftlock --param nodes=3 --param founders=1 --param groups=2",
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let run = dir.path().join("run");
+    assert_eq!(receipts(&run, "member-add", "installed")[0]["is"], 3);
+    let kept = &receipts(&run, "bucket-move", "installed")[0]["is"];
+    assert!(kept[0] == 4096 || kept[1] == 4096, "{kept}");
+    let next = raftlock::format::FORMAT + 1;
+    assert_eq!(
+        receipts(&run, "format-upgrade", "healed")[0]["node:0"],
+        format!("format {next}, knows {next}")
+    );
+    nothing_left(&run);
 }
 
 #[test]

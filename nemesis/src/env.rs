@@ -58,6 +58,10 @@ pub trait Env: Send + Sync {
         None
     }
 
+    fn admin(&self) -> Option<&dyn Admin> {
+        None
+    }
+
     fn server_version(&self) -> Option<&dyn ServerVersion> {
         None
     }
@@ -114,6 +118,7 @@ pub struct Abilities {
     pub transfer_leader: bool,
     pub promote: bool,
     pub membership: bool,
+    pub admin: bool,
 }
 
 impl Abilities {
@@ -123,6 +128,7 @@ impl Abilities {
             transfer_leader: env.transfer_leader().is_some(),
             promote: env.promote().is_some(),
             membership: env.membership().is_some(),
+            admin: env.admin().is_some(),
         }
     }
 }
@@ -197,6 +203,43 @@ pub trait Membership: Send + Sync {
 
     /// Gives the successor of `old`, which runs, its vote.
     async fn admit(&self, via: ProcId, old: Member) -> Result<(), String>;
+}
+
+/// The versions of what a server writes and sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct Format {
+    /// What its cluster uses.
+    pub in_force: u32,
+    /// The last one that its program knows.
+    pub newest: u32,
+}
+
+impl std::fmt::Display for Format {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "format {}, knows {}", self.in_force, self.newest)
+    }
+}
+
+/// Can grow, share its names out anew and change its format while it serves. Calls are repeated as those of [`Membership`] are.
+#[async_trait]
+pub trait Admin: Send + Sync {
+    /// Makes members of nodes that run and wait for it.
+    async fn add(&self, via: ProcId, nodes: &[ProcId]) -> Result<(), String>;
+
+    /// How many buckets of names each group keeps; an error while any that was asked to move has not arrived.
+    async fn buckets(&self, via: ProcId) -> Result<Vec<u64>, String>;
+
+    /// Begins to deal all buckets out over these groups.
+    async fn spread(&self, via: ProcId, groups: &[usize]) -> Result<(), String>;
+
+    /// An error unless the server serves.
+    async fn format(&self, node: ProcId) -> Result<Format, String>;
+
+    /// From its next start on the node is a release whose newest format is this.
+    async fn choose_format(&self, node: ProcId, newest: u32) -> Result<(), String>;
+
+    /// Puts the servers' newest format in force.
+    async fn raise_format(&self, via: ProcId) -> Result<(), String>;
 }
 
 /// Can read a server's own clock through the service.

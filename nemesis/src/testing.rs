@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::env::{
-    Data, Deed, Elsewhere, Env, LeaderHint, Membership, Releases, Restart, ServerVersion,
+    Admin, Data, Deed, Elsewhere, Env, Format, LeaderHint, Member, Membership, Releases, Restart,
+    ServerVersion,
 };
 use crate::order::Order;
 use crate::process::{Members, Proc, ProcId};
@@ -119,6 +120,13 @@ impl TestEnv {
         (running, env)
     }
 
+    /// With two nodes of a service that is [`Unmoved`].
+    pub fn unmoved() -> (Vec<Started>, Self) {
+        let (running, mut env) = Self::with_nodes(2);
+        env.membership = Some(Box::new(Unmoved));
+        (running, env)
+    }
+
     /// The data of each start so far.
     pub fn started_with(&self) -> Vec<Data> {
         let started = self.started.lock().unwrap();
@@ -127,6 +135,58 @@ impl TestEnv {
 
     pub fn shared(self) -> Arc<Self> {
         Arc::new(self)
+    }
+}
+
+/// A service that says yes to everything and changes nothing.
+struct Unmoved;
+
+#[async_trait]
+impl Admin for Unmoved {
+    async fn add(&self, _: ProcId, _: &[ProcId]) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn buckets(&self, _: ProcId) -> Result<Vec<u64>, String> {
+        Ok(vec![2, 2])
+    }
+
+    async fn spread(&self, _: ProcId, _: &[usize]) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn format(&self, _: ProcId) -> Result<Format, String> {
+        Ok(Format {
+            in_force: 1,
+            newest: 2,
+        })
+    }
+
+    async fn choose_format(&self, _: ProcId, _: u32) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn raise_format(&self, _: ProcId) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Membership for Unmoved {
+    async fn members(&self, _: ProcId) -> Result<Vec<Member>, String> {
+        Ok(vec![Member {
+            id: 1,
+            node: ProcId::Node(0),
+            votes: true,
+        }])
+    }
+
+    async fn make_room(&self, _: ProcId, _: Member) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn admit(&self, _: ProcId, _: Member) -> Result<(), String> {
+        Ok(())
     }
 }
 
@@ -157,6 +217,10 @@ impl Env for TestEnv {
 
     fn membership(&self) -> Option<&dyn Membership> {
         self.membership.as_deref()
+    }
+
+    fn admin(&self) -> Option<&dyn Admin> {
+        Some(&Unmoved)
     }
 
     fn server_version(&self) -> Option<&dyn ServerVersion> {

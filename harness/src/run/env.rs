@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use fencepost_nemesis::env::{Admin, LeaderHint, Membership, Promote, ServerClock, TransferLeader};
 use fencepost_nemesis::env::{Data, DataDir, Elsewhere, Releases, Restart, ServerVersion};
-use fencepost_nemesis::env::{LeaderHint, Membership, Promote, ServerClock, TransferLeader};
 use fencepost_nemesis::release::Release;
 use fencepost_nemesis::{Env, Proc, ProcId};
 
@@ -98,6 +98,10 @@ impl Env for RunEnv {
 
     fn server_clock(&self) -> Option<&dyn ServerClock> {
         self.service.server_clock.as_deref()
+    }
+
+    fn admin(&self) -> Option<&dyn Admin> {
+        self.service.admin.as_deref()
     }
 
     fn membership(&self) -> Option<&dyn Membership> {

@@ -71,6 +71,7 @@ impl Cluster<'_> {
             transfer_leader: self.service.transfer_leader.is_some(),
             promote: self.service.promote.is_some(),
             membership: self.service.membership.is_some(),
+            admin: self.service.admin.is_some(),
         };
         // What its parameters lack was said when the scenario was read.
         let Ok(built) = build_fault(fault, params) else {

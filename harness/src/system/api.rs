@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use async_trait::async_trait;
 pub use fencepost_history::run::Facts;
 use fencepost_nemesis::env::{
-    Elsewhere, LeaderHint, Membership, Promote, ServerClock, ServerVersion, TransferLeader,
+    Admin, Elsewhere, LeaderHint, Membership, Promote, ServerClock, ServerVersion, TransferLeader,
 };
 use fencepost_workloads::locks;
 use serde::{Deserialize, Serialize};
@@ -96,6 +96,7 @@ pub struct Service {
     pub server_clock: Option<Arc<dyn ServerClock>>,
     pub server_version: Option<Arc<dyn ServerVersion>>,
     pub membership: Option<Arc<dyn Membership>>,
+    pub admin: Option<Arc<dyn Admin>>,
     /// Where its servers are no processes of this machine.
     pub elsewhere: Option<Arc<dyn Elsewhere>>,
 }

@@ -12,14 +12,14 @@ use std::{
 use async_trait::async_trait;
 use fencepost_nemesis::{
     ProcId,
-    env::{LeaderHint, Member, Membership, TransferLeader},
+    env::{Admin, Format, LeaderHint, Member, Membership, TransferLeader},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemError, addr, cluster::Cluster, http, servers,
-    until_ready, voting,
+    ClientInit, Facts, Params, Service, System, SystemError, addr, api::odd, cluster::Cluster,
+    http, servers, until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
 
@@ -31,6 +31,8 @@ const ASK: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields, default)]
 struct Raftlock {
     nodes: usize,
+    /// So many of them form the cluster, and are what clients are told of; the others wait to be added. All by default.
+    founders: Option<usize>,
     /// Raft groups that share the name space.
     groups: u32,
     lock_delay_ms: u64,
@@ -44,6 +46,7 @@ impl Default for Raftlock {
     fn default() -> Self {
         Self {
             nodes: 1,
+            founders: None,
             groups: 1,
             lock_delay_ms: 0,
             snapshot_kb: None,
@@ -54,7 +57,14 @@ impl Default for Raftlock {
 
 pub(super) fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("raftlock", params, |s: &Raftlock| s.nodes)?;
+    odd("raftlock", made.founders())?;
     Ok(Box::new(Raftlock { client, ..made }))
+}
+
+impl Raftlock {
+    fn founders(&self) -> usize {
+        self.founders.map_or(self.nodes, |n| n.min(self.nodes))
+    }
 }
 
 #[async_trait]
@@ -73,7 +83,7 @@ impl System for Raftlock {
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
         let peer = |i: usize| format!("{}={}:{PEER_PORT}", i + 1, site.node_addr(i));
-        let peers: Vec<String> = (0..self.nodes).map(peer).collect();
+        let peers: Vec<String> = (0..self.founders()).map(peer).collect();
         let node = |i: usize| {
             let spec = NodeSpec::new(format!("raftlock-{i}"), "raftlock", "fencepost").args([
                 "node".to_string(),
@@ -93,6 +103,9 @@ impl System for Raftlock {
             };
             match self.nodes {
                 1 => spec,
+                _ if i >= self.founders() => {
+                    spec.args(["--join".into(), format!("--peers={}", peer(i))])
+                }
                 _ => spec.args([format!("--peers={}", peers.join(","))]),
             }
         };
@@ -102,7 +115,7 @@ impl System for Raftlock {
     fn client(&self, site: &Site) -> ClientInit {
         ClientInit {
             name: "raftlock".into(),
-            endpoints: servers("raftlock", self.nodes, site, PORT),
+            endpoints: servers("raftlock", self.founders(), site, PORT),
             params: self.client.clone(),
         }
     }
@@ -117,13 +130,14 @@ impl System for Raftlock {
             replicas: (1..=self.nodes as u64).map(AtomicU64::new).collect(),
         });
         let mut version = String::new();
-        for node in &control.cluster.addrs {
+        for node in &control.cluster.addrs[..self.founders()] {
             version = until_ready("raftlock", within, || led(*node)).await?;
         }
         Ok(Service {
             version,
             leader_hint: Some(control.clone()),
             membership: host.owns_nodes().then(|| control.clone() as _),
+            admin: host.owns_nodes().then(|| control.clone() as _),
             transfer_leader: (self.nodes > 1).then(|| control as Arc<dyn TransferLeader>),
             ..Service::default()
         })
@@ -186,13 +200,21 @@ impl Control {
         self.replicas.iter().position(|r| r.load(Relaxed) == id)
     }
 
-    async fn listed(&self, via: ProcId) -> Result<Value, String> {
+    /// What a node that is ready says at `path`.
+    async fn read(&self, via: ProcId, path: &str) -> Result<Value, String> {
         let node = self.cluster.addr(via)?;
         bounded(node, async {
             http::get(node, "/readyz").await?;
-            http::json(node, "/v1/members", None).await
+            http::json(node, path, None).await
         })
         .await
+    }
+
+    async fn post(&self, via: ProcId, path: &str, body: Value) -> Result<(), String> {
+        let node = self.cluster.addr(via)?;
+        bounded(node, http::json(node, path, Some(&body)))
+            .await
+            .map(drop)
     }
 
     fn peer(&self, node: ProcId) -> Result<String, String> {
@@ -224,7 +246,7 @@ impl TransferLeader for Control {
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {
-        let listed = self.listed(via).await?;
+        let listed = self.read(via, "/v1/members").await?;
         let member = |m: &Value| {
             Some(Member {
                 id: m["node"].as_u64()?,
@@ -237,7 +259,7 @@ impl Membership for Control {
     }
 
     async fn make_room(&self, via: ProcId, old: Member) -> Result<(), String> {
-        let next = self.listed(via).await?["next"].as_u64();
+        let next = self.read(via, "/v1/members").await?["next"].as_u64();
         let next = next.ok_or("its members name no next number")?;
         let peer = self.peer(old.node)?;
         self.replicas[self.cluster.index(old.node)?].store(next, Relaxed);
@@ -254,10 +276,59 @@ impl Membership for Control {
         if self.members(via).await?.iter().any(|m| m.id == new) {
             return Ok(());
         }
-        let node = self.cluster.addr(via)?;
         let body = json!({ "add": { new.to_string(): self.peer(old.node)? }, "remove": [old.id] });
-        let ask = http::json(node, "/v1/admin/members", Some(&body));
-        bounded(node, ask).await.map(drop)
+        self.post(via, "/v1/admin/members", body).await
+    }
+}
+
+#[async_trait]
+impl Admin for Control {
+    async fn add(&self, via: ProcId, nodes: &[ProcId]) -> Result<(), String> {
+        if self
+            .members(via)
+            .await?
+            .iter()
+            .any(|m| nodes.contains(&m.node))
+        {
+            return Ok(());
+        }
+        let mut add = Params::new();
+        for node in nodes {
+            let id = self.replicas[self.cluster.index(*node)?].load(Relaxed);
+            add.insert(id.to_string(), self.peer(*node)?.into());
+        }
+        self.post(via, "/v1/admin/members", json!({ "add": add }))
+            .await
+    }
+
+    async fn buckets(&self, via: ProcId) -> Result<Vec<u64>, String> {
+        let told = self.read(via, "/v1/buckets").await?;
+        if told["moving"] != 0 {
+            return Err(format!("{} are still to move", told["moving"]));
+        }
+        Vec::deserialize(&told["kept"]).map_err(|e| e.to_string())
+    }
+
+    async fn spread(&self, via: ProcId, groups: &[usize]) -> Result<(), String> {
+        self.post(via, "/v1/admin/buckets", json!({ "to": groups }))
+            .await
+    }
+
+    async fn format(&self, node: ProcId) -> Result<Format, String> {
+        let told = self.read(node, "/v1/status").await?;
+        Format::deserialize(&told["format"]).map_err(|e| e.to_string())
+    }
+
+    async fn choose_format(&self, node: ProcId, newest: u32) -> Result<(), String> {
+        let plays = |spec: &mut NodeSpec| {
+            spec.env
+                .insert("RAFTLOCK_TEST_FORMAT".into(), newest.to_string());
+        };
+        self.cluster.amend(node, &plays).await
+    }
+
+    async fn raise_format(&self, via: ProcId) -> Result<(), String> {
+        self.post(via, "/v1/admin/upgrade", json!({})).await
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::kill::{How, Kill};
 use super::rolling::{self, Change, until};
-use crate::env::{Data, Env, Releases};
+use crate::env::{Env, Releases};
 use crate::fault::{Fault, Installed};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
@@ -117,12 +117,7 @@ impl<const NEWER: bool> Change for OtherRelease<NEWER> {
         let was = until(end, "does not serve", version).await?;
         let chosen = releases(env)?.choose(node.id, &self.wanted()).await;
         chosen.map_err(Reason)?;
-        // As a service manager does: who does not end in time is killed.
-        let asked = rolling::stop(env, node, self.signal.unwrap_or(How::Term)).await;
-        if asked.is_err() {
-            rolling::stop(env, node, How::Kill).await?;
-        }
-        rolling::start(env, node.id, Data::Kept).await?;
+        rolling::restart(env, node, self.signal.unwrap_or(How::Term)).await?;
         let is = until(end, "does not serve again", version).await?;
         match is_release(&is, &self.release) {
             true => Ok((was, is)),

@@ -29,6 +29,9 @@ pub const KIND: LockKind = LockKind {
     new,
 };
 
+/// Pause before a release is sent again whose lock is between two groups.
+const MOVING: Duration = Duration::from_millis(20);
+
 type Session = super::session::Session<Arc<str>>;
 
 /// A session's namespace and group: its locks are of both.
@@ -43,6 +46,7 @@ struct Sessions {
 struct Raftlock {
     api: Api,
     label: String,
+    timeout: Duration,
     sessions: Mutex<Sessions>,
     requests: AtomicU64,
     signals: Signals,
@@ -58,6 +62,7 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     Ok(Box::new(Raftlock {
         api,
         label: format!("w{}c{}", cx.worker, cx.client),
+        timeout: cx.timeout,
         sessions: Mutex::default(),
         requests: AtomicU64::new(1),
         signals: cx.signals,
@@ -81,6 +86,10 @@ fn word(e: &ApiError) -> String {
 
 fn session_is_gone<T>(outcome: &Outcome<T>) -> bool {
     matches!(outcome, Outcome::DefiniteFail(e) if e.retry == raftlock_client::Retry::NewSession)
+}
+
+fn is_refused<T>(outcome: &Outcome<T>, code: &str) -> bool {
+    matches!(outcome, Outcome::DefiniteFail(e) if e.code == code)
 }
 
 /// Session and token of a grant, as its owner names them.
@@ -235,7 +244,13 @@ impl LockClient for Raftlock {
             .ok_or_else(|| CallError::definite("raftlock needs a ttl_ms above 0"))?;
         let began = Instant::now();
         let mut session = self.session(&want.key, ttl).await?;
-        let outcome = self.wait(want, &mut session).await;
+        let mut outcome = self.wait(want, &mut session).await;
+        // The lock has moved. As with a node that names the leader, nothing was done.
+        if is_refused(&outcome, "wrong_group") {
+            self.sessions.lock().await.group_of.remove(&want.key);
+            session = self.session(&want.key, ttl).await?;
+            outcome = self.wait(want, &mut session).await;
+        }
         self.remember(&session).await;
         if session_is_gone(&outcome) || matches!(outcome, Outcome::Unknown(_)) {
             self.forget(&session.id).await;
@@ -275,10 +290,14 @@ impl LockClient for Raftlock {
 
     async fn release(&self, grant: &Grant) -> Result<bool, CallError> {
         let (id, token) = parts(&grant.owner)?;
-        let outcome = self
-            .api
-            .release(&grant.key, id, token, self.request())
-            .await;
+        let (request, end) = (self.request(), Instant::now() + self.timeout);
+        let outcome = loop {
+            let outcome = self.api.release(&grant.key, id, token, request).await;
+            if !is_refused(&outcome, "moving") || Instant::now() >= end {
+                break outcome;
+            }
+            tokio::time::sleep(MOVING).await;
+        };
         if session_is_gone(&outcome) {
             self.forget(id).await;
             return Ok(false);

@@ -267,6 +267,7 @@ impl System for Described {
         }
         // A new member is set up by arguments and files, and a file may give its servers others.
         service.membership = None;
+        service.admin = None;
         hooks::add(&self.known, host, &mut service);
         Ok(service)
     }

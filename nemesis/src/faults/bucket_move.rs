@@ -1,0 +1,93 @@
+//! Moves names between the groups of a service that shares them out in buckets: all to one group that is drawn, and where a group
+//! has none, evenly over all again.
+//!
+//! Proof: how many buckets each group keeps, before and once none is on its way.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
+use rand::RngExt;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::administered::{self, admin, via};
+use super::rolling::{self, until};
+use crate::env::{Abilities, Env};
+use crate::fault::{Fault, Installed};
+use crate::order::Order;
+use crate::process::{Proc, ProcId};
+use crate::receipt::Reason;
+
+pub const ABOUT: &str = "move all buckets of names to one group, or spread them again";
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BucketMove {}
+
+#[async_trait]
+impl Fault for BucketMove {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Failover
+    }
+
+    fn time_per_target(&self) -> Duration {
+        rolling::EACH
+    }
+
+    fn suits(&self, service: Abilities) -> Result<(), Reason> {
+        administered::suits(service)
+    }
+
+    fn reaches(&self, _all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
+        rolling::only_nodes(targets)
+    }
+
+    fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
+        admin(env).map(drop)
+    }
+
+    async fn install(&self, env: &dyn Env, order: &Order, _targets: &[Proc]) -> Installed {
+        let drawn = order.rng().random::<u32>() as usize;
+        administered::for_good(shift(env, drawn, Instant::now() + rolling::EACH).await)
+    }
+}
+
+async fn shift(env: &dyn Env, drawn: usize, end: Instant) -> Result<[Vec<u64>; 2], Reason> {
+    let admin = admin(env)?;
+    let kept = |n| admin.buckets(via(env, n));
+    let was = until(end, "nobody tells where the buckets are", kept).await?;
+    let to: Vec<usize> = match was.len() {
+        0 | 1 => {
+            return Err(Reason::new(
+                "there is one group only: start the service with more",
+            ));
+        }
+        groups if was.contains(&0) => (0..groups).collect(),
+        groups => vec![drawn % groups],
+    };
+    until(end, "the move was refused", |n| {
+        admin.spread(via(env, n), &to)
+    })
+    .await?;
+    let is = until(end, "the buckets did not arrive", kept).await?;
+    match (0..is.len()).filter(|group| is[*group] > 0).eq(to) {
+        true => Ok([was, is]),
+        false => Err(Reason(format!(
+            "the groups keep {is:?} buckets, which was not asked for"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestEnv, block_on};
+
+    #[test]
+    fn buckets_that_stay_are_not_called_moved() {
+        let (_running, env) = TestEnv::unmoved();
+        let seen = block_on(shift(&env, 0, Instant::now()));
+        assert!(seen.is_err_and(|r| r.0.contains("keep [2, 2]")));
+    }
+}

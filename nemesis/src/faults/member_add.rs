@@ -1,0 +1,103 @@
+//! Makes a cluster larger: servers that wait for it become members, all in one change.
+//!
+//! Proof: they had no vote before, and each lists itself as a voter afterwards.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::administered::{self, admin, via};
+use super::rolling::{self, until};
+use crate::env::{Abilities, Env, Member};
+use crate::fault::{Fault, Installed};
+use crate::order::Order;
+use crate::process::{Proc, ProcId};
+use crate::receipt::Reason;
+
+pub const ABOUT: &str = "add servers that wait for it to their cluster";
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MemberAdd {}
+
+#[async_trait]
+impl Fault for MemberAdd {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Failover
+    }
+
+    fn time_per_target(&self) -> Duration {
+        rolling::EACH
+    }
+
+    fn suits(&self, service: Abilities) -> Result<(), Reason> {
+        administered::suits(service)
+    }
+
+    fn reaches(&self, _all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
+        rolling::only_nodes(targets)
+    }
+
+    fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
+        admin(env).map(drop)
+    }
+
+    async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
+        administered::for_good(add(env, &Proc::ids(targets), Instant::now() + rolling::EACH).await)
+    }
+}
+
+async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {
+    let cluster = env.membership().ok_or("this system lists no members")?;
+    let members = cluster.members(via).await?.into_iter();
+    let voter = |m: Member| {
+        m.votes
+            .then_some(m.node)
+            .ok_or_else(|| format!("{via} lists {} without a vote", m.node))
+    };
+    members.map(voter).collect()
+}
+
+/// How many voted before, and how many do now.
+async fn add(env: &dyn Env, new: &[ProcId], end: Instant) -> Result<[usize; 2], Reason> {
+    let admin = admin(env)?;
+    let was = until(end, "nobody lists the members", |n| {
+        voters(env, via(env, n))
+    })
+    .await?;
+    if let Some(id) = new.iter().find(|id| was.contains(id)) {
+        return Err(Reason(format!(
+            "{id} is a member already: aim at servers that wait"
+        )));
+    }
+    until(end, "they were not added", |n| admin.add(via(env, n), new)).await?;
+    let mut is = 0;
+    for id in new {
+        let votes = |_| async move {
+            let all = voters(env, *id).await?;
+            all.contains(id)
+                .then_some(all.len())
+                .ok_or_else(|| "it does not list itself".to_owned())
+        };
+        is = until(end, &format!("{id} has no vote"), votes).await?;
+    }
+    Ok([was.len(), is])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestEnv, block_on};
+
+    #[test]
+    fn who_has_no_vote_afterwards_or_had_one_before_is_not_called_added() {
+        let (_running, env) = TestEnv::unmoved();
+        for (node, why) in [(1, "has no vote"), (0, "a member already")] {
+            let seen = block_on(add(&env, &[ProcId::Node(node)], Instant::now()));
+            assert!(seen.is_err_and(|r| r.0.contains(why)), "{why}");
+        }
+    }
+}
