@@ -9,12 +9,14 @@ mod chance;
 pub mod config;
 mod consensus;
 mod flaw;
+pub mod format;
 pub mod group;
 mod host;
 pub mod http;
 pub mod machine;
 pub mod members;
 pub mod meter;
+mod mover;
 pub mod raft;
 mod serve;
 #[cfg(test)]
