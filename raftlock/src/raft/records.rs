@@ -1,6 +1,6 @@
 //! Raft's writes as records of the node's log, in postcard.
 //!
-//! An entry is its term and index, a byte for its kind, and its content up to the record's end. A vote is the term, the candidate,
+//! An entry is its term and index, a byte for its kind, and its content up to the record's end. A vote is the term, the candidate as an option,
 //! and a byte that is no longer read.
 
 use std::io;
@@ -15,9 +15,9 @@ const MEMBERSHIP: u8 = 2;
 /// A write of replica `id` in a group.
 pub fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Record> {
     let (kind, index, payload) = match write {
-        // No vote is written as one for itself: after a restart it gives none in that term, which is always safe.
+        // The format wants a candidate, so no vote is written as one for itself: after a restart it gives none in that term, which is always safe.
         Write::Vote(vote) => {
-            let written = (vote.term, vote.voted_for.unwrap_or(id), false);
+            let written = (vote.term, vote.voted_for.or(Some(id)), false);
             (RecordKind::Vote, 0, postcard::to_stdvec(&written)?)
         }
         Write::Entry(entry) => (RecordKind::Entry, entry.id.index, entry_bytes(entry)?),
@@ -64,11 +64,8 @@ fn write_of(record: &Record) -> postcard::Result<Option<Write>> {
     let bytes = &record.payload[..];
     Ok(Some(match record.kind {
         RecordKind::Vote => {
-            let (term, candidate) = postcard::from_bytes(bytes)?;
-            Write::Vote(Vote {
-                term,
-                voted_for: Some(candidate),
-            })
+            let (term, voted_for, _): (_, _, bool) = postcard::from_bytes(bytes)?;
+            Write::Vote(Vote { term, voted_for })
         }
         RecordKind::Entry => {
             let ((id, kind), rest) = postcard::take_from_bytes::<(LogId, u8)>(bytes)?;
@@ -110,7 +107,7 @@ mod tests {
                     term: 3,
                     voted_for: Some(2),
                 }),
-                &[3, 2, 0],
+                &[3, 1, 2, 0],
             ),
             (entry(Payload::Blank), &[3, 172, 2, 0]),
             (
