@@ -9,7 +9,7 @@ pub enum Flaw {
     SkipSync,
     /// Votes are told before they are on disk.
     ForgetVote,
-    /// A deposed leader goes on answering keepalives.
+    /// A deposed leader goes on answering keepalives: it asks no majority, neither for them nor to stay the leader.
     KeepaliveWithoutQuorum,
     /// A new epoch is forgotten: its leader does not extend sessions, it lets them expire at once.
     NoExtension,

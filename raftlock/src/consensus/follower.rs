@@ -61,7 +61,7 @@ impl Raft {
         self.send(from, Body::Heard(round));
     }
 
-    /// The leader of `term` has sent a snapshot. True if it is to be saved, once all writes so far are durable.
+    /// The leader of `term` has sent a snapshot. True if it is to be saved; see [`Raft::may_save`].
     pub fn offer(&mut self, from: u64, term: u64, meta: &SnapshotMeta) -> bool {
         if !self.is_current(term) {
             return false;

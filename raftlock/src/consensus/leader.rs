@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::state::{AGAIN, Flow, Leading, Progress, Raft};
 use super::types::{Blob, Body, Entry, LogId, Membership, Message, Payload, length};
+use crate::flaw::{self, Flaw};
 
 /// Appends on the way to one follower at once.
 const WINDOW: usize = 16;
@@ -175,7 +176,10 @@ impl Raft {
         let Some(leading) = &mut self.leading else {
             return;
         };
-        if !is_followed && now >= leading.since + AWAY * self.heartbeat {
+        if !is_followed
+            && now >= leading.since + AWAY * self.heartbeat
+            && !flaw::active(Flaw::KeepaliveWithoutQuorum)
+        {
             return self.stand_down(AGAIN);
         }
         leading.transfer.take_if(|(_, until)| now >= *until);

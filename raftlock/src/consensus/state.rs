@@ -102,6 +102,8 @@ pub struct Raft {
     /// Counts of writes.
     pub(super) written: u64,
     pub(super) durable: u64,
+    /// The count at the last vote or truncation.
+    revised: u64,
     /// Messages and their receivers, each after the count of writes that it waits for.
     held: VecDeque<(u64, u64, Message)>,
     pub(super) output: Output,
@@ -128,6 +130,7 @@ impl Raft {
             rng: SmallRng::seed_from_u64(seed),
             written: 0,
             durable: 0,
+            revised: 0,
             held: VecDeque::new(),
             output: Output::default(),
             broken: None,
@@ -229,7 +232,13 @@ impl Raft {
         entries
     }
 
-    /// What a snapshot of the machine would cover now. It may be saved once all writes so far are durable.
+    /// May a snapshot be saved now? Otherwise once all writes so far are durable: after a crash, no term and no entry on disk may
+    /// contradict it.
+    pub fn may_save(&self) -> bool {
+        self.durable >= self.revised
+    }
+
+    /// What a snapshot of the machine would cover now.
     pub fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.log.end_of(self.applied),
@@ -343,6 +352,9 @@ impl Raft {
 
     pub(super) fn write(&mut self, write: Write) {
         self.written += 1;
+        if matches!(write, Write::Vote(_) | Write::Truncate(_)) {
+            self.revised = self.written;
+        }
         self.output.writes.push(write);
     }
 

@@ -175,8 +175,11 @@ fn what_contradicts_a_snapshot_does_not_follow_it_after_a_crash() {
         last_log_id,
         ..SnapshotMeta::default()
     };
-    assert!(raft.offer(1, 2, &meta));
-    let writes = sync(&mut raft);
+    raft.cast(2, None);
+    let mut writes = sync(&mut raft);
+    assert!(raft.offer(1, 2, &meta) && !raft.may_save());
+    writes.extend(sync(&mut raft));
+    assert!(raft.may_save());
     let last = |saved| Log::recover(writes.clone(), saved).unwrap().0.last();
     assert_eq!(last(meta), last_log_id);
     assert_eq!(

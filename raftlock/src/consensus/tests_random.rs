@@ -153,9 +153,12 @@ impl Cluster {
         let mut covered = self.committed[..length(meta.last_log_id) as usize].iter();
         let said = covered.rfind(|(entry, _)| matches!(entry.payload, Payload::Membership(_)));
         assert_eq!(meta.configuration.at, said.map(|(entry, _)| entry.id));
-        self.disks[id as usize]
-            .pending
-            .push_back(Pending::Save(meta));
+        let may_save = self.raft(id).may_save();
+        let pending = &mut self.disks[id as usize].pending;
+        pending.insert(
+            if may_save { 0 } else { pending.len() },
+            Pending::Save(meta),
+        );
     }
 
     /// One more write is durable; false if there is none.
@@ -171,7 +174,7 @@ impl Cluster {
                 if meta.last_log_id > disk.snapshot.last_log_id {
                     disk.snapshot = meta.clone();
                 }
-                disk.pending.push_back(Pending::Saved(meta));
+                disk.pending.push_front(Pending::Saved(meta));
             }
             Some(Pending::Saved(meta)) => {
                 let installed = raft.snapshot_saved(meta, self.rng.random_range(0..3));

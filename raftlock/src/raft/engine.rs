@@ -321,14 +321,18 @@ impl Engine {
         })
     }
 
-    /// Saves a snapshot once all writes so far are durable: after a crash, no entry that contradicts it may follow it.
+    /// Saves a snapshot as soon as Raft allows it.
     fn save(
         &mut self,
         save: impl FnOnce(&SnapshotFile) -> io::Result<Saved> + Send + 'static,
     ) -> io::Result<()> {
         self.carry_out()?;
         let (tx, durable) = oneshot::channel();
-        self.write(&[], move |done| drop(tx.send(done)))?;
+        let may_save = self.parts.replica.raft().may_save();
+        match may_save {
+            true => drop(tx.send(Ok(()))),
+            false => self.write(&[], move |done| drop(tx.send(done)))?,
+        }
         let file = self.parts.file.clone();
         self.saving.spawn(host::scoped(async move {
             durable

@@ -101,7 +101,6 @@ macro_rules! found {
 
 found! {
     flaw_skip_sync: SkipSync,
-    flaw_keepalive_without_quorum: KeepaliveWithoutQuorum,
     flaw_no_extension: NoExtension,
     flaw_token_from_memory: TokenFromMemory,
     flaw_release_by_anyone: ReleaseByAnyone,
@@ -117,6 +116,15 @@ found! {
     flaw_guests_stay: GuestsStay,
     flaw_upgrade_without_all: UpgradeWithoutAll,
     flaw_restore_without_epoch: RestoreWithoutEpoch,
+}
+
+/// By what it does to leases and reads, and not by whatever else goes wrong in a run.
+#[test]
+fn flaw_keepalive_without_quorum() {
+    is_found(Flaw::KeepaliveWithoutQuorum, |run| {
+        let fits = |why: &&String| why.contains("before its lease") || why.contains("a read after");
+        run.broken.iter().find(fits).cloned()
+    });
 }
 
 /// By the votes themselves; that a replica stops over its log is another matter.
