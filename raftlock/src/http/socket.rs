@@ -25,6 +25,8 @@ const MESSAGE_LIMIT: usize = 256 << 10;
 const READ_BUFFER: usize = 16 << 10;
 /// Answers are sent once they are so many bytes, before more lines are taken.
 const OUT_LIMIT: usize = 64 << 10;
+/// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives must pass a flood.
+const TURN: usize = 32 << 10;
 /// How often a client is looked for that sends nothing: it is asked twice whether it is there, and then it is gone.
 const QUIET: Duration = match cfg!(test) {
     false => Duration::from_secs(30),
@@ -132,12 +134,18 @@ struct Talk {
 impl Talk {
     async fn run(&mut self) -> End {
         let app = Arc::clone(&self.app);
-        let mut batch = Vec::new();
+        let (mut batch, mut handled) = (Vec::new(), 0);
         let mut next_look = pin!(sleep(QUIET));
         loop {
+            let from = self.unread.at;
             self.take_lines();
+            handled += self.unread.at - from + self.lines.out.len();
             if let Err(end) = self.flush().await {
                 return end;
+            }
+            if handled >= TURN {
+                handled = 0;
+                tokio::task::yield_now().await;
             }
             if !self.unread.is_empty() && self.lines.has_room() {
                 continue;
