@@ -39,6 +39,8 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
             &id,
             "--peers",
             &peers,
+            // By default the election ends about when the last keepalive of this short lease must find the new leader.
+            "--heartbeat-ms=40",
         ])
     };
     let nodes: Vec<Server> = (1..=3).map(start).collect();
