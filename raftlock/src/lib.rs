@@ -7,13 +7,16 @@ pub mod backup;
 pub mod buckets;
 mod chance;
 pub mod config;
+mod consensus;
 mod flaw;
+pub mod format;
 pub mod group;
 mod host;
 pub mod http;
 pub mod machine;
 pub mod members;
 pub mod meter;
+mod mover;
 pub mod raft;
 mod serve;
 #[cfg(test)]

@@ -53,6 +53,14 @@ fn seeds_hold() {
             "{check} had little to look at: {exercised} in {count} seeds"
         );
     }
+    for what in [
+        "moves", "replaced", "grown", "shrunk", "upgraded", "restored",
+    ] {
+        assert!(
+            count < 100 || total.exercised.contains_key(what),
+            "nothing of {what} in {count} seeds"
+        );
+    }
 }
 
 #[test]
@@ -93,7 +101,6 @@ macro_rules! found {
 
 found! {
     flaw_skip_sync: SkipSync,
-    flaw_keepalive_without_quorum: KeepaliveWithoutQuorum,
     flaw_no_extension: NoExtension,
     flaw_token_from_memory: TokenFromMemory,
     flaw_release_by_anyone: ReleaseByAnyone,
@@ -102,9 +109,25 @@ found! {
     flaw_no_dedup: NoDedup,
     flaw_snapshot_without_sessions: SnapshotWithoutSessions,
     flaw_keep_old_segments: KeepOldSegments,
+    flaw_leave_at_once: LeaveAtOnce,
+    flaw_move_without_freeze: MoveWithoutFreeze,
+    flaw_move_without_tokens: MoveWithoutTokens,
+    flaw_move_without_grants: MoveWithoutGrants,
+    flaw_guests_stay: GuestsStay,
+    flaw_upgrade_without_all: UpgradeWithoutAll,
+    flaw_restore_without_epoch: RestoreWithoutEpoch,
 }
 
-/// By the votes themselves; that openraft stops over its log is another matter.
+/// By what it does to leases and reads, and not by whatever else goes wrong in a run.
+#[test]
+fn flaw_keepalive_without_quorum() {
+    is_found(Flaw::KeepaliveWithoutQuorum, |run| {
+        let fits = |why: &&String| why.contains("before its lease") || why.contains("a read after");
+        run.broken.iter().find(fits).cloned()
+    });
+}
+
+/// By the votes themselves; that a replica stops over its log is another matter.
 fn forgotten_vote(run: &Run) -> Option<String> {
     let of_votes = |broken: &&String| broken.contains(votes::BROKEN);
     run.broken.iter().find(of_votes).cloned()
