@@ -1,162 +1,47 @@
-//! The code that goes into the target's vDSO, assembled into our own read-only data.
-//!
-//! Position-independent; uses only registers that the caller gives up (System V ABI) and less than
-//! 64 bytes of its stack. `Bends` lies in front of the code, so that one write changes both clocks.
+//! The code that goes into a vDSO on this machine.
 
-use std::arch::global_asm;
+use super::processor::Processor;
+use crate::receipt::Reason;
 
-use super::bend::Bends;
-
-global_asm!(
-    ".pushsection .rodata.fencepost_clock, \"a\"",
-    // Seen by whichever unit of code the compiler puts `assembled` into, and by no other library.
-    ".globl fencepost_clock_start, fencepost_clock_gettime, fencepost_clock_timeofday",
-    ".globl fencepost_clock_time, fencepost_clock_end",
-    ".hidden fencepost_clock_start, fencepost_clock_gettime, fencepost_clock_timeofday",
-    ".hidden fencepost_clock_time, fencepost_clock_end",
-    ".balign 16",
-    "fencepost_clock_start:",
-    ".ascii \"fencepost-clock1\"",
-    "20: .skip 32", // Bends::wall
-    "21: .skip 32", // Bends::monotonic
-    // clock_gettime(edi: clock, rsi: *timespec)
-    ".balign 16",
-    "fencepost_clock_gettime:",
-    "30: mov eax, 228",
-    "syscall",
-    "test eax, eax",
-    "jnz 39f",
-    "cmp edi, 11",
-    "ja 39f",
-    "mov ecx, 0x921", // clocks 0, 5, 8, 11: wall
-    "bt ecx, edi",
-    "jc 31f",
-    "mov ecx, 0x2d2", // clocks 1, 4, 6, 7, 9: monotonic
-    "bt ecx, edi",
-    "jnc 39f",
-    "lea r10, [rip + 21b]",
-    "jmp 32f",
-    "31: lea r10, [rip + 20b]",
-    // The true reading in nanoseconds: rax, kept in r8.
-    "32: imul rax, qword ptr [rsi], 1000000000",
-    "add rax, qword ptr [rsi + 8]",
-    "mov r8, rax",
-    "mov r9, rax",
-    "sub r9, qword ptr [r10 + 8]", // time gone since `since`
-    "mov rcx, qword ptr [r10 + 16]",
-    "test rcx, rcx",
-    "jz 33f",
-    "mov rax, r9",
-    "imul rcx",
-    "shrd rax, rdx, 32",
-    "add r8, rax",
-    "33: mov rcx, qword ptr [r10 + 24]",
-    "test rcx, rcx",
-    "jz 34f",
-    "mov rax, r9",
-    "cqo",
-    "idiv rcx",
-    "test al, 1",
-    "jnz 35f",
-    "34: add r8, qword ptr [r10]",
-    "35: xor eax, eax",
-    "test r8, r8",
-    "cmovns rax, r8",
-    "cqo",
-    "mov ecx, 1000000000",
-    "idiv rcx",
-    "mov qword ptr [rsi], rax",
-    "mov qword ptr [rsi + 8], rdx",
-    "xor eax, eax",
-    "39: ret",
-    // gettimeofday(rdi: *timeval, rsi: *timezone)
-    ".balign 16",
-    "fencepost_clock_timeofday:",
-    "test rsi, rsi",
-    "jz 41f",
-    "push rdi",
-    "xor edi, edi",
-    "mov eax, 96",
-    "syscall",
-    "pop rdi",
-    "41: test rdi, rdi",
-    "jz 42f",
-    "push rdi",
-    "sub rsp, 16",
-    "xor edi, edi",
-    "mov rsi, rsp",
-    "call 30b",
-    "mov rax, qword ptr [rsp + 8]",
-    "xor edx, edx",
-    "mov ecx, 1000",
-    "div rcx",
-    "mov rcx, qword ptr [rsp]",
-    "add rsp, 16",
-    "pop rdi",
-    "mov qword ptr [rdi], rcx",
-    "mov qword ptr [rdi + 8], rax",
-    "42: xor eax, eax",
-    "ret",
-    // time(rdi: *time_t)
-    ".balign 16",
-    "fencepost_clock_time:",
-    "push rdi",
-    "sub rsp, 16",
-    "xor edi, edi",
-    "mov rsi, rsp",
-    "call 30b",
-    "mov rax, qword ptr [rsp]",
-    "add rsp, 16",
-    "pop rdi",
-    "test rdi, rdi",
-    "jz 51f",
-    "mov qword ptr [rdi], rax",
-    "51: ret",
-    "fencepost_clock_end:",
-    ".popsection",
-);
-
-unsafe extern "C" {
-    static fencepost_clock_start: u8;
-    static fencepost_clock_gettime: u8;
-    static fencepost_clock_timeofday: u8;
-    static fencepost_clock_time: u8;
-    static fencepost_clock_end: u8;
-}
-
-/// Where the data begins, after the 16 bytes that mark the code as ours.
-pub const DATA: usize = 16;
-
-/// The code with these bends in it.
-pub fn assembled(bends: &Bends) -> Vec<u8> {
-    // SAFETY: the labels bound one read-only object of this binary.
-    let mut code = unsafe {
-        let start = &raw const fencepost_clock_start;
-        std::slice::from_raw_parts(start, offset(&raw const fencepost_clock_end)).to_vec()
-    };
-    code[DATA..DATA + Bends::SIZE].copy_from_slice(&bends.bytes());
-    code
-}
-
-/// Offset of the replacement of a vDSO function in the code.
-pub fn entry(symbol: &str) -> Option<usize> {
-    // Addresses only; nothing is read.
-    match symbol {
-        "__vdso_clock_gettime" => Some(offset(&raw const fencepost_clock_gettime)),
-        "__vdso_gettimeofday" => Some(offset(&raw const fencepost_clock_timeofday)),
-        "__vdso_time" => Some(offset(&raw const fencepost_clock_time)),
-        _ => None,
+/// That of the processor which we run on.
+///
+/// # Errors
+/// The line to show where we have none.
+pub fn native() -> Result<Processor, Reason> {
+    match std::env::consts::ARCH {
+        #[cfg(target_arch = "x86_64")]
+        "x86_64" => Ok(super::x86_64::processor()),
+        "aarch64" => Ok(super::aarch64::processor()),
+        arch => Err(Reason(format!(
+            "clock faults rewrite code of x86-64 or aarch64: not possible on {arch}"
+        ))),
     }
 }
 
-fn offset(label: *const u8) -> usize {
-    label as usize - (&raw const fencepost_clock_start) as usize
-}
-
-#[cfg(test)]
+#[cfg(all(test, any(target_arch = "x86_64", target_arch = "aarch64")))]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::vdso::bend::Bend;
+    use crate::vdso::bend::{Bend, Bends};
+    use crate::vdso::image::Image;
+    use crate::vdso::processor::HEAD;
+
+    fn assembled(bends: &Bends) -> Vec<u8> {
+        native().unwrap().assembled(bends)
+    }
+
+    #[test]
+    fn our_own_vdso_has_all_that_the_code_needs() {
+        let image = Image::of(std::process::id().cast_signed()).unwrap();
+        let ours = native().unwrap();
+        for (name, _) in &ours.functions {
+            assert!(image.symbol(name).is_some(), "{name}");
+        }
+        assert!(ours.syscall_in(&image.bytes).is_some());
+        let len = assembled(&Bends::default()).len();
+        let room = image.room(len).unwrap();
+        assert!(image.bytes[room..room + len].iter().all(|b| *b == 0));
+    }
 
     /// Runs the assembled code in this very process, from a page of its own.
     #[test]
@@ -213,7 +98,8 @@ mod tests {
             assert!(range.contains(&read), "{wall:?} {range:?} {read}");
             let slack = wall.apply(before) / 1000..=wall.apply(after) / 1000;
             assert!(slack.contains(&(sec * 1_000_000 + usec)), "{wall:?}");
-            assert!((range.start() / 1_000_000_000..=range.end() / 1_000_000_000).contains(&time));
+            let seconds = range.start() / 1_000_000_000..=range.end() / 1_000_000_000;
+            assert!(time.is_none_or(|t| seconds.contains(&t)));
             let mono = crate::vdso::bend::monotonic_now();
             assert!(
                 (code.gettime(1) - mono).abs() < 1_000_000_000,
@@ -259,16 +145,18 @@ mod tests {
             }
         }
 
-        fn at(&self, symbol: &str) -> *const u8 {
-            self.0.wrapping_add(entry(symbol).unwrap_or_default())
+        fn at(&self, suffix: &str) -> Option<*const u8> {
+            let functions = native().unwrap().functions;
+            let (_, entry) = functions.iter().find(|f| f.0.ends_with(suffix))?;
+            Some(self.0.wrapping_add(HEAD + entry).cast_const())
         }
 
         fn gettime_raw(&self, clock: i32) -> (i32, [i64; 2]) {
             let mut ts = [0i64; 2];
-            // SAFETY: the code follows the System V ABI and writes 16 bytes to `ts`.
+            // SAFETY: the code follows the C ABI and writes 16 bytes to `ts`.
             let rc = unsafe {
                 let f: extern "C" fn(i32, *mut i64) -> i32 =
-                    std::mem::transmute(self.at("__vdso_clock_gettime"));
+                    std::mem::transmute(self.at("_clock_gettime").unwrap());
                 f(clock, ts.as_mut_ptr())
             };
             (rc, ts)
@@ -285,22 +173,22 @@ mod tests {
             // SAFETY: as above; 16 bytes to `tv`, 8 to `tz`.
             unsafe {
                 let f: extern "C" fn(*mut i64, *mut i32) -> i32 =
-                    std::mem::transmute(self.at("__vdso_gettimeofday"));
+                    std::mem::transmute(self.at("_gettimeofday").unwrap());
                 assert_eq!(f(tv.as_mut_ptr(), tz.as_mut_ptr()), 0);
                 assert_eq!(f(std::ptr::null_mut(), tz.as_mut_ptr()), 0);
             }
             (tv[0], tv[1])
         }
 
-        fn time(&self) -> i64 {
+        fn time(&self) -> Option<i64> {
             let mut also = 0i64;
             // SAFETY: as above; 8 bytes to `also`.
             let t = unsafe {
-                let f: extern "C" fn(*mut i64) -> i64 = std::mem::transmute(self.at("__vdso_time"));
+                let f: extern "C" fn(*mut i64) -> i64 = std::mem::transmute(self.at("_time")?);
                 f(&raw mut also)
             };
             assert_eq!(t, also);
-            t
+            Some(t)
         }
     }
 

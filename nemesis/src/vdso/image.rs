@@ -7,9 +7,6 @@ use std::time::Duration;
 
 use crate::receipt::Reason;
 
-/// The functions that tell time.
-pub const FUNCTIONS: [&str; 3] = ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
-
 /// The vDSO of one process, as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
@@ -102,12 +99,6 @@ impl Image {
         (start + len <= self.bytes.len()).then_some(start)
     }
 
-    /// Address of a `syscall` instruction.
-    pub fn syscall(&self) -> Option<u64> {
-        let at = self.bytes.windows(2).position(|w| w == [0x0f, 0x05])?;
-        Some(self.base + at as u64)
-    }
-
     /// Writes `bytes` at an offset, in the process and here.
     ///
     /// # Errors
@@ -152,16 +143,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn our_own_vdso_is_understood() {
+    fn what_is_not_there_is_not_found() {
         let image = Image::of(std::process::id().cast_signed()).unwrap();
-        if cfg!(target_arch = "x86_64") {
-            for f in FUNCTIONS {
-                assert!(image.symbol(f).is_some(), "{f}");
-            }
-            assert!(image.syscall().is_some());
-            let room = image.room(400).unwrap();
-            assert!(image.bytes[room..room + 400].iter().all(|b| *b == 0));
-        }
         assert_eq!(image.symbol("nothing"), None);
         assert!(image.room(1 << 20).is_none());
     }

@@ -8,12 +8,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::bend::Bends;
+use super::code;
 use super::image::Image;
+use super::processor::{HEAD, MARK};
 use crate::process::{Stat, thread_states};
 use crate::receipt::Reason;
 
-/// A jump to a place within 2 GiB.
-const JUMP: usize = 5;
 const WAIT: Duration = Duration::from_secs(3);
 
 /// A process whose vDSO is ours now.
@@ -23,8 +23,8 @@ pub struct Patched {
     /// As it was.
     pub original: Image,
     code: Range<usize>,
-    /// Offsets of the functions that jump.
-    entries: Vec<usize>,
+    /// The jumps to it, each with its offset.
+    jumps: Vec<(usize, Vec<u8>)>,
 }
 
 /// A process stopped by SIGSTOP; dropping it continues it, unless it was stopped before.
@@ -106,48 +106,20 @@ fn instruction_pointers(pid: i32) -> Result<Vec<u64>, Reason> {
 /// # Errors
 /// When the processor is another, the process is gone or may not be written to, or its vDSO has no
 /// room or is ours already.
-#[cfg(target_arch = "x86_64")]
 pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
-    use super::{code, image::FUNCTIONS};
-
+    let bytes = code::native()?.assembled(bends);
     let original = Image::of(pid)?;
-    let bytes = code::assembled(bends);
-    if original
-        .bytes
-        .windows(code::DATA)
-        .any(|w| *w == bytes[..code::DATA])
-    {
+    if is_ours(&original) {
         return Err(Reason(format!(
             "the clock of process {pid} is bent already"
         )));
     }
-    let at = original.room(bytes.len()).ok_or_else(|| {
-        Reason(format!(
-            "the vDSO of process {pid} has no room for our code"
-        ))
-    })?;
-    let mut jumps = Vec::new();
-    for name in FUNCTIONS {
-        let (Some(from), Some(entry)) = (original.symbol(name), code::entry(name)) else {
-            return Err(Reason(format!("the vDSO of process {pid} has no {name}")));
-        };
-        let distance = i32::try_from((at + entry) as i64 - (from + JUMP) as i64);
-        let distance = distance.map_err(|_| Reason::new("the vDSO is larger than 2 GiB"))?;
-        let mut jump = vec![0xe9];
-        jump.extend(distance.to_le_bytes());
-        jumps.push((from, jump));
-    }
-    let patched = Patched {
-        pid,
-        code: at..at + bytes.len(),
-        entries: jumps.iter().map(|(from, _)| *from).collect(),
-        original,
-    };
+    let patched = Patched::planned(pid, original)?;
     let _frozen = Frozen::with_nobody_in(pid, &patched.hot_entries())?;
     let mut image = patched.original.clone();
-    image.write(pid, at, &bytes)?;
-    for (from, jump) in jumps {
-        if let Err(r) = image.write(pid, from, &jump) {
+    image.write(pid, patched.code.start, &bytes)?;
+    for (from, jump) in &patched.jumps {
+        if let Err(r) = image.write(pid, *from, jump) {
             // Half a patch is still a consistent one; take out what went in.
             let _ = patched.put_back_entries();
             return Err(r);
@@ -156,63 +128,29 @@ pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
     Ok(patched)
 }
 
+fn is_ours(image: &Image) -> bool {
+    image.bytes.windows(MARK.len()).any(|w| w == MARK)
+}
+
 /// A process whose clocks were bent by a controller that is gone. The kernel gives every process the same image: our own
 /// is the original.
 ///
 /// # Errors
 /// When its memory cannot be read.
-#[cfg(target_arch = "x86_64")]
 pub fn found(pid: i32) -> Result<Option<Patched>, Reason> {
-    use super::{code, image::FUNCTIONS};
-
     let Ok(now) = Image::of(pid) else {
         // A thread of the kernel, or gone.
         return Ok(None);
     };
     let own = Image::of(std::process::id().cast_signed())?;
-    let bytes = code::assembled(&Bends::default());
-    let ours = |image: &Image| {
-        image
-            .bytes
-            .windows(code::DATA)
-            .any(|w| *w == bytes[..code::DATA])
-    };
-    if now.bytes.len() != own.bytes.len() || !ours(&now) || ours(&own) {
+    if now.bytes.len() != own.bytes.len() || !is_ours(&now) || is_ours(&own) {
         return Ok(None);
     }
-    let at = own.room(bytes.len()).unwrap_or(own.bytes.len());
-    Ok(Some(Patched {
-        pid,
-        code: at..own.bytes.len().min(at + bytes.len()),
-        entries: FUNCTIONS
-            .iter()
-            .filter_map(|name| own.symbol(name))
-            .collect(),
-        original: Image {
-            base: now.base,
-            bytes: own.bytes,
-        },
-    }))
-}
-
-/// Elsewhere no clock is bent.
-///
-/// # Errors
-/// Never.
-#[cfg(not(target_arch = "x86_64"))]
-pub fn found(_pid: i32) -> Result<Option<Patched>, Reason> {
-    Ok(None)
-}
-
-/// Elsewhere there is no such code.
-///
-/// # Errors
-/// Always.
-#[cfg(not(target_arch = "x86_64"))]
-pub fn install(_pid: i32, _bends: &Bends) -> Result<Patched, Reason> {
-    Err(supported()
-        .err()
-        .unwrap_or_else(|| Reason::new("clock faults need x86-64")))
+    let original = Image {
+        base: now.base,
+        bytes: own.bytes,
+    };
+    Patched::planned(pid, original).map(Some)
 }
 
 /// Whether clocks can be bent on this processor.
@@ -220,21 +158,41 @@ pub fn install(_pid: i32, _bends: &Bends) -> Result<Patched, Reason> {
 /// # Errors
 /// The line to show where they cannot.
 pub fn supported() -> Result<(), Reason> {
-    if cfg!(target_arch = "x86_64") {
-        return Ok(());
-    }
-    let arch = std::env::consts::ARCH;
-    Err(Reason(format!(
-        "clock faults rewrite x86-64 code: not possible on {arch}"
-    )))
+    code::native().map(drop)
 }
 
 impl Patched {
+    /// Where code and jumps go in this image. Nothing is written.
+    fn planned(pid: i32, original: Image) -> Result<Patched, Reason> {
+        let lacks = |what: &str| Reason(format!("the vDSO of process {pid} has no {what}"));
+        let processor = code::native()?;
+        let len = HEAD + processor.instructions.len();
+        let at = original
+            .room(len)
+            .ok_or_else(|| lacks("room for our code"))?;
+        let mut jumps = Vec::new();
+        for (name, entry) in &processor.functions {
+            let from = original.symbol(name).ok_or_else(|| lacks(name))?;
+            let jump = processor.detour(&original.bytes, from, at + HEAD + entry);
+            jumps.push(jump.ok_or_else(|| lacks("room within reach of a jump"))?);
+        }
+        Ok(Patched {
+            pid,
+            original,
+            code: at..at + len,
+            jumps,
+        })
+    }
+
+    /// The bytes that the jumps replace.
+    fn entries(&self) -> impl Iterator<Item = Range<usize>> {
+        self.jumps.iter().map(|(at, jump)| *at..at + jump.len())
+    }
+
     fn hot_entries(&self) -> Vec<Range<u64>> {
         let base = self.original.base;
-        self.entries
-            .iter()
-            .map(|e| base + *e as u64..base + (e + JUMP) as u64)
+        self.entries()
+            .map(|e| base + e.start as u64..base + e.end as u64)
             .collect()
     }
 
@@ -259,16 +217,14 @@ impl Patched {
         now.base == self.original.base
             && now.bytes.len() == self.original.bytes.len()
             && self
-                .entries
-                .iter()
-                .any(|e| now.bytes[*e..e + JUMP] != self.original.bytes[*e..e + JUMP])
+                .entries()
+                .any(|e| now.bytes[e.clone()] != self.original.bytes[e])
     }
 
     fn put_back_entries(&self) -> Result<(), Reason> {
         let mut image = self.original.clone();
-        for e in &self.entries {
-            let was = self.original.bytes[*e..e + JUMP].to_vec();
-            image.write(self.pid, *e, &was)?;
+        for e in self.entries() {
+            image.write(self.pid, e.start, &self.original.bytes[e])?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::Read;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
+use super::code;
 use super::image::Image;
 use crate::receipt::Reason;
 
@@ -34,10 +35,11 @@ const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "l
 /// When the process is gone or stopped, or we may not trace it.
 pub fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
     let image = Image::of(pid)?;
-    let gettime = image
-        .symbol("__vdso_clock_gettime")
-        .map(|at| image.base + at as u64);
-    let (Some(gettime), Some(syscall)) = (gettime, image.syscall()) else {
+    let processor = code::native()?;
+    let address = |at: usize| image.base + at as u64;
+    let gettime = image.symbol(processor.functions[0].0).map(address);
+    let syscall = processor.syscall_in(&image.bytes).map(address);
+    let (Some(gettime), Some(syscall)) = (gettime, syscall) else {
         return Err(Reason(format!(
             "the vDSO of process {pid} has no clock_gettime"
         )));
@@ -91,7 +93,7 @@ fn in_child(work: impl FnOnce() -> Answer) -> Result<Answer, Reason> {
     Ok(unsafe { std::mem::transmute::<[u8; size_of::<Answer>()], Answer>(bytes) })
 }
 
-#[cfg(not(target_arch = "x86_64"))]
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 mod trace {
     pub fn read(_pid: i32, _gettime: u64, _syscall: u64) -> super::Answer {
         super::Answer {
@@ -103,20 +105,21 @@ mod trace {
 }
 
 /// Runs in the child: no allocation, no panic, bounded in time.
-#[cfg(target_arch = "x86_64")]
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 mod trace {
     use super::{Answer, MONOTONIC, REALTIME};
-    use libc::{c_int, c_long, c_void, user_regs_struct};
+    use crate::vdso::aarch64::SVC;
+    use crate::vdso::registers::{Registers, Vectors};
+    use libc::{c_int, c_long, c_void};
 
-    /// Where the called function "returns" to: never mapped, never run.
-    const RETURN: u64 = 0x10;
     const MAX_STEPS: u32 = 20_000;
     const MAX_WAITS: u32 = 20_000;
     const MAX_SIGNALS: usize = 16;
 
     struct Traced {
         pid: c_int,
-        saved: user_regs_struct,
+        saved: Registers,
+        vectors: Option<Vectors>,
         syscall: u64,
         /// Signals that came meanwhile, to be sent again.
         signals: [c_int; MAX_SIGNALS],
@@ -218,27 +221,48 @@ mod trace {
 
     impl Traced {
         fn at_stop(pid: c_int, syscall: u64) -> Result<Traced, c_int> {
-            // SAFETY: plain data.
-            let saved = unsafe { std::mem::zeroed() };
             let mut t = Traced {
                 pid,
-                saved,
+                saved: Registers::zeroed(),
+                vectors: None,
                 syscall,
                 signals: [0; MAX_SIGNALS],
                 n: 0,
             };
-            // A signal may be reported first: it is kept, and the stop that we asked for comes next.
-            loop {
-                match stopped(pid)? {
-                    0 => break,
-                    s => {
-                        t.keep(s);
-                        ptrace(libc::PTRACE_CONT, pid, 0, std::ptr::null_mut())?;
-                    }
-                }
+            t.until(0, libc::PTRACE_CONT)?;
+            if cfg!(target_arch = "aarch64") {
+                t.settle_restart()?;
+                t.vectors = Vectors::of(pid);
             }
-            ptrace(libc::PTRACE_GETREGS, pid, 0, (&raw mut t.saved).cast())?;
+            t.saved = Registers::of(pid)?;
             Ok(t)
+        }
+
+        /// Waits for a stop. A signal may be reported first: it is kept, and the thread goes on by the request `resume`.
+        fn until(&mut self, stop: c_int, resume: u32) -> Result<(), c_int> {
+            loop {
+                match stopped(self.pid)? {
+                    s if s == stop => return Ok(()),
+                    0 => {}
+                    s => self.keep(s),
+                }
+                ptrace(resume, self.pid, 0, std::ptr::null_mut())?;
+            }
+        }
+
+        /// On AArch64 an interrupted sleep becomes `restart_syscall` only as the thread leaves this stop where it was;
+        /// otherwise it begins anew, at its full length. So the thread enters its call once more, and is stopped again.
+        fn settle_restart(&mut self) -> Result<(), c_int> {
+            let (pid, none) = (self.pid, std::ptr::null_mut());
+            let next = ptrace(libc::PTRACE_PEEKDATA, pid, Registers::of(pid)?.pc(), none)?;
+            if !next.to_le_bytes().starts_with(&SVC) {
+                return Ok(());
+            }
+            ptrace(libc::PTRACE_SYSCALL, pid, 0, none)?;
+            self.until(libc::SIGTRAP, libc::PTRACE_SYSCALL)?;
+            ptrace(libc::PTRACE_INTERRUPT, pid, 0, none)?;
+            ptrace(libc::PTRACE_CONT, pid, 0, none)?;
+            self.until(0, libc::PTRACE_CONT)
         }
 
         fn keep(&mut self, signal: c_int) {
@@ -248,55 +272,36 @@ mod trace {
             }
         }
 
-        /// Runs single steps from `regs` until `done` says so; the registers then.
-        fn run(
-            &mut self,
-            mut regs: user_regs_struct,
-            done: impl Fn(&user_regs_struct) -> bool,
-        ) -> Result<user_regs_struct, c_int> {
-            // A system call that was interrupted must not be restarted from our registers.
-            regs.orig_rax = u64::MAX;
-            ptrace(libc::PTRACE_SETREGS, self.pid, 0, (&raw mut regs).cast())?;
+        /// Runs single steps from `regs` until `done` says so of the next instruction's address; the result then.
+        fn run(&mut self, regs: Registers, done: impl Fn(u64) -> bool) -> Result<u64, c_int> {
+            regs.put(self.pid)?;
             for _ in 0..MAX_STEPS {
                 ptrace(libc::PTRACE_SINGLESTEP, self.pid, 0, std::ptr::null_mut())?;
                 match stopped(self.pid)? {
                     libc::SIGTRAP | 0 => {}
                     other => self.keep(other),
                 }
-                ptrace(libc::PTRACE_GETREGS, self.pid, 0, (&raw mut regs).cast())?;
-                if done(&regs) {
-                    return Ok(regs);
+                let regs = Registers::of(self.pid)?;
+                if done(regs.pc()) {
+                    return Ok(regs.result());
                 }
             }
             Err(libc::ELOOP)
         }
 
         fn system(&mut self, number: u64, args: [u64; 6]) -> Result<u64, c_int> {
-            let mut regs = self.saved;
-            regs.rip = self.syscall;
-            regs.rax = number;
-            [regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9] = args;
-            let end = self.syscall + 2;
-            Ok(self.run(regs, |r| r.rip == end)?.rax)
+            let at = self.syscall;
+            self.run(self.saved.system_call(at, number, args), |pc| pc != at)
         }
 
         /// Calls `clock_gettime(clock, page)` with the rest of the page as stack.
         fn clock(&mut self, gettime: u64, clock: c_int, page: u64) -> Result<i64, c_int> {
-            let mut regs = self.saved;
-            // As after a call: the stack is 8 off a multiple of 16.
-            regs.rsp = page + 4096 - 64 - 8;
-            ptrace(
-                libc::PTRACE_POKEDATA,
-                self.pid,
-                regs.rsp,
-                RETURN as *mut c_void,
-            )?;
-            regs.rip = gettime;
-            regs.rdi = clock as u64;
-            regs.rsi = page;
-            let rax = self.run(regs, |r| r.rip == RETURN)?.rax as c_int;
-            if rax != 0 {
-                return Err(-rax);
+            let regs = self
+                .saved
+                .call(gettime, [clock as u64, page], page + 4096 - 64);
+            let result = self.run(regs, |pc| pc == 0)? as c_int;
+            if result != 0 {
+                return Err(-result);
             }
             let sec = ptrace(libc::PTRACE_PEEKDATA, self.pid, page, std::ptr::null_mut())?;
             let nsec = ptrace(
@@ -309,12 +314,10 @@ mod trace {
         }
 
         fn let_go(&mut self) -> Result<(), c_int> {
-            ptrace(
-                libc::PTRACE_SETREGS,
-                self.pid,
-                0,
-                (&raw mut self.saved).cast(),
-            )?;
+            self.saved.put(self.pid)?;
+            if let Some(vectors) = &mut self.vectors {
+                vectors.put(self.pid)?;
+            }
             ptrace(libc::PTRACE_DETACH, self.pid, 0, std::ptr::null_mut())?;
             for s in &self.signals[..self.n] {
                 // SAFETY: plain system calls.
@@ -334,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_sleeping_process_tells_the_true_time_and_sleeps_on() {
-        if !cfg!(target_arch = "x86_64") {
+        if code::native().is_err() {
             return;
         }
         let mut s = Started::shell("exec sleep 1");
@@ -352,6 +355,61 @@ mod tests {
         assert!(
             s.child.wait().unwrap().success(),
             "sleep ends as if nothing had been"
+        );
+    }
+
+    /// What `look` sees of a fork that does `work`, once its clocks were read.
+    #[cfg(target_arch = "aarch64")]
+    fn after_a_reading<T>(work: fn(), look: fn(i32) -> T) -> T {
+        let nap = || std::thread::sleep(std::time::Duration::from_millis(500));
+        // SAFETY: the child makes plain system calls only; it is ours, and waited for once.
+        unsafe {
+            let pid = libc::fork();
+            assert!(pid >= 0);
+            if pid == 0 {
+                work();
+                libc::_exit(0);
+            }
+            nap();
+            let read = clocks(pid);
+            nap();
+            let seen = look(pid);
+            libc::kill(pid, libc::SIGKILL);
+            libc::waitpid(pid, std::ptr::null_mut(), 0);
+            read.unwrap();
+            seen
+        }
+    }
+
+    #[cfg(target_arch = "aarch64")]
+    #[test]
+    fn a_timeout_goes_on_and_does_not_begin_anew() {
+        // SAFETY: a plain system call.
+        let sleep = || _ = unsafe { libc::usleep(600_000_000) };
+        let call = after_a_reading(sleep, |pid| {
+            std::fs::read_to_string(format!("/proc/{pid}/syscall"))
+        })
+        .unwrap();
+        assert!(
+            call.starts_with(&format!("{} ", libc::SYS_restart_syscall)),
+            "{call}"
+        );
+    }
+
+    #[cfg(target_arch = "aarch64")]
+    #[test]
+    fn scalable_vectors_are_as_they_were() {
+        if !std::arch::is_aarch64_feature_detected!("sve") {
+            return eprintln!("skipped: this processor has no SVE");
+        }
+        // SAFETY: spins for as long as a predicate register keeps its value, and touches nothing else.
+        let spin = || unsafe {
+            std::arch::asm!(".arch_extension sve", "ptrue p0.b", "2: ptest p0, p0.b", "b.ne 2b", out("p0") _);
+        };
+        assert!(
+            after_a_reading(spin, crate::process::Stat::of)
+                .unwrap()
+                .is_alive()
         );
     }
 
