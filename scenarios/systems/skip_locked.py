@@ -1,5 +1,7 @@
 """A queue of jobs in PostgreSQL (https://www.postgresql.org/docs/current/sql-select.html, FOR UPDATE SKIP LOCKED): who works on a
-job holds its row in an open transaction. The fence is a sequence, drawn under the row's lock."""
+job holds its row in an open transaction. The fence is a sequence, drawn under the row's lock.
+
+With the parameter `flag = true` it makes a common mistake: it marks the row as taken and commits, so that the mark outlives its worker."""
 
 import struct
 
@@ -7,10 +9,11 @@ from fencepost_worker import Held, Lock, run
 from wire import Wire
 
 # One transaction. Its lock lasts until others can see the tables: of two that make them at once one fails.
-TABLES = """SELECT pg_advisory_xact_lock(1); CREATE TABLE IF NOT EXISTS job (name text PRIMARY KEY);
+TABLES = """SELECT pg_advisory_xact_lock(1); CREATE TABLE IF NOT EXISTS job (name text PRIMARY KEY, taken bool DEFAULT false);
 CREATE SEQUENCE IF NOT EXISTS job_fence"""
-TAKE = """WITH mine AS MATERIALIZED (SELECT name FROM job WHERE name = '{}' FOR UPDATE SKIP LOCKED)
+TAKE = """WITH mine AS MATERIALIZED (SELECT name FROM job WHERE name = '{}' AND NOT taken FOR UPDATE SKIP LOCKED)
 SELECT nextval('job_fence') FROM mine"""
+MARK = "UPDATE job SET taken = {} WHERE name = '{}'"
 
 
 def answer(wire):
@@ -38,6 +41,7 @@ class Job(Lock):
     def __init__(self, setup):
         super().__init__(setup)
         self.spare = []
+        self.flag = setup.params.get("flag", False)
 
     def connect(self):
         wire = Wire(self.setup, answer, self.gone)
@@ -63,6 +67,8 @@ class Job(Lock):
                 query(wire, "ROLLBACK")
                 self.spare.append(wire)
                 return None
+            if self.flag:
+                query(wire, MARK.format(True, ask.key) + "; COMMIT")
         except Exception:
             wire.close()
             raise
@@ -72,7 +78,7 @@ class Job(Lock):
         if not held.handle or held.handle[0].ended:
             return False  # it was released before, or ended with its connection
         wire = held.handle.pop()
-        query(wire, "COMMIT")
+        query(wire, MARK.format(False, held.key) if self.flag else "COMMIT")
         self.spare.append(wire)
         return True
 

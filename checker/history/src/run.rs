@@ -146,6 +146,8 @@ words! {
         Register = "register",
         Set = "set",
         Mixed = "mixed",
+        /// Each lock is a job: read, and unless it has a result, work and write one.
+        Jobs = "jobs",
         /// Acquire and release only.
         Lock = "lock",
     }

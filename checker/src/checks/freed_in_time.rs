@@ -1,5 +1,6 @@
 //! After the faults end: a dead or silent holder's lock, asked for all the while, is granted within the
-//! granted TTL + lock-delay, × the allowed factor. Also between faults, as long as none is in force.
+//! granted TTL + lock-delay, × the allowed factor. Also between faults, as long as none is in force. A lock that has
+//! no lease and ends with its connection is granted within the allowed recovery.
 //!
 //! The clock of a key starts when the last thing happened that may have prolonged a hold: a release
 //! answered, a loss told, the holder's death, an acquire of unknown outcome, the heal marker. While a live
@@ -70,6 +71,8 @@ struct FreedInTime {
     dead: HashSet<GrantId>,
     ttl: i64,
     leases: bool,
+    /// Where locks end with their connection: how long the service may take to notice that, in nanoseconds.
+    notice: Option<i64>,
     patience: Patience,
     /// When liveness began to be demanded; `None` while faults are in force.
     calm: Option<Stamp>,
@@ -90,6 +93,10 @@ impl FreedInTime {
             dead: HashSet::new(),
             ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
             leases: false,
+            notice: run
+                .system
+                .ends_with_connection
+                .then(|| millis(run.allow.recovery_ms)),
             patience: Patience::new(run),
             calm: Some(Stamp::default()),
             unserved: Stamp::default(),
@@ -124,7 +131,10 @@ impl FreedInTime {
     /// Start and end of the time within which the lock must be granted.
     fn deadline(&self, key: KeyId) -> Option<(Stamp, i64)> {
         let base = self.begins(key, self.calm?);
-        let bound = self.patience.for_lease(self.ttl);
+        let bound = match self.ttl {
+            0 => self.keys.get(&key)?.orphaned.and(self.notice)?,
+            ttl => self.patience.for_lease(ttl),
+        };
         Some((base, base.time.saturating_add(bound)))
     }
 
@@ -151,8 +161,7 @@ impl FreedInTime {
                 .error
                 .as_deref()
                 .is_some_and(|e| e.starts_with("busy"));
-        if self.ttl > 0
-            && (granted.is_some() || busy)
+        if (granted.is_some() || busy)
             && !self.held_by_other(cx, op.key)
             && let Some(k) = self.keys.get(&op.key)
             && let Some((base, end)) = self.deadline(op.key)
@@ -372,7 +381,7 @@ impl Check for FreedInTime {
         for key in keys {
             self.settle(fold, key);
         }
-        let otherwise = match (self.leases, self.exercised) {
+        let otherwise = match (self.leases || self.notice.is_some(), self.exercised) {
             (false, _) => Otherwise::Unknown("the locks have no lease".into()),
             (true, 0) => Otherwise::Unknown(
                 "no lock of a dead or silent holder was granted to another in the calm part".into(),

@@ -3,6 +3,7 @@
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::EventType;
 
+use crate::asking::Asking;
 use crate::script::{Script, with};
 
 const SERVICE: &str = "double-holder.service";
@@ -39,4 +40,35 @@ fn a_grant_over_a_connection_that_may_be_closed_accuses_no_service() {
 fn anothers_fault_or_one_that_is_over_excuses_nothing() {
     twice(bent("worker:2")).violates(SERVICE);
     twice(bent("worker:0").fault_off("packets", "worker:0")).violates(SERVICE);
+}
+
+#[test]
+fn a_dead_holders_lock_is_due_within_the_allowed_recovery() {
+    const FREED: &str = "freed-in-time";
+    let take = |s: Script, p: u64| {
+        s.invoke(
+            p,
+            "acquire",
+            format!(r#"{{"worker":{p},"ttl_ms":null}}"#).as_str(),
+        )
+        .done(
+            p,
+            EventType::Ok,
+            format!(r#"{{"owner":"o{p}","fence":{p}}}"#).as_str(),
+            None,
+        )
+    };
+    let held = || {
+        take(
+            with(r#"{"system":{"ends_with_connection":true},"allow":{"recovery_ms":2000}}"#),
+            0,
+        )
+    };
+    let dead = || held().t(1000).exits(0);
+    take(dead().tries(1, 2900, "busy"), 1).holds(FREED);
+    dead().tries(1, 3100, "busy").violates(FREED);
+    held().tries(1, 9000, "busy").unknown(FREED);
+    let mut kept_for_good = dead().tries(1, 9000, "busy");
+    kept_for_good.facts.system.ends_with_connection = false;
+    kept_for_good.unknown(FREED);
 }

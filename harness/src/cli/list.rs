@@ -39,7 +39,7 @@ enum Kind {
 
 type Rows = Vec<(String, String)>;
 
-const WORKLOADS: [(&str, &str); 4] = [
+const WORKLOADS: [(&str, &str); 5] = [
     (
         "register",
         "read the whole value, work, write {value, prev} under one grant",
@@ -49,6 +49,10 @@ const WORKLOADS: [(&str, &str); 4] = [
         "read the set, work, write it back with one element more, under one grant",
     ),
     ("mixed", "register and set by turns"),
+    (
+        "jobs",
+        "each lock is a job, offered until it has a result: read, and if it has none, work and write one",
+    ),
     ("lock", "acquire, hold, release"),
 ];
 

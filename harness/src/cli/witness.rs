@@ -22,6 +22,9 @@ pub struct Args {
     /// Check and raise the fence on writes only
     #[arg(long)]
     no_raise_on_read: bool,
+    /// Ask this server of raftlock whether a fence is current, instead of comparing fences; once for each server
+    #[arg(long, value_name = "HOST:PORT")]
+    sequencer: Vec<String>,
 }
 
 pub fn main(args: Args) -> ExitCode {
@@ -30,6 +33,7 @@ pub fn main(args: Args) -> ExitCode {
         log: args.log,
         unfenced: args.unfenced,
         no_raise_on_read: args.no_raise_on_read,
+        sequencer: args.sequencer,
     };
     block_on(witness_main(args)).unwrap_or_else(|code| code)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
-use fencepost_workloads::stores;
+use fencepost_workloads::stores::{self, store::Home};
 
 use super::error::RunError;
 use super::reach;
@@ -66,7 +66,18 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
             facts.min_ttl_ms
         ));
     }
-    stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
+    let store = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
+    if s.store.sequencer && !(store.home == Home::Witness && s.store.fenced) {
+        return Err(RunError::Wrong(
+            "`store.sequencer` needs `store.kind = \"witness\"` and `store.fenced = true`".into(),
+        ));
+    }
+    if s.store.sequencer && facts.name != "raftlock" {
+        return unfit(
+            "cannot be asked whether a token is current, as `store.sequencer` does; raftlock can"
+                .into(),
+        );
+    }
     Ok(())
 }
 
@@ -84,7 +95,8 @@ pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
         tolerate(s, &rests_on_fences, "it grants no fence", &mut why);
     }
     if !facts.lease {
-        let mut rests_on_leases = vec!["freed-in-time", "lease-overrun"];
+        let mut rests_on_leases = vec!["lease-overrun"];
+        rests_on_leases.extend((!facts.ends_with_connection).then_some("freed-in-time"));
         // Nobody goes on with a lock that ran out, to release it late.
         rests_on_leases.extend((!s.story.again).then_some("owner-only"));
         rests_on_leases.retain(|check| demanded(s, check));
@@ -197,6 +209,15 @@ mod tests {
     }
 
     #[test]
+    fn a_sequencer_needs_a_service_that_checks_it_and_a_store_that_asks() {
+        assert!(refused("sequencer", "etcd").unwrap().contains("is current"));
+        assert!(refused("sequencer", "raftlock").is_none());
+        let mut s = find("sequencer").unwrap();
+        s.store.fenced = false;
+        assert!(fits(&s, &facts("raftlock")).is_err());
+    }
+
+    #[test]
     fn what_rests_on_fences_is_not_demanded_without() {
         let mut s = find("dead-holder").unwrap();
         undemand(&mut s, &facts("etcd"));
@@ -207,11 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_holder_frees_nothing_in_time_where_there_is_no_lease() {
+    fn a_dead_holder_frees_nothing_where_neither_lease_nor_connection_ends() {
         let mut s = find("dead-holder").unwrap();
         assert!(undemand(&mut s, &facts("etcd")).is_empty());
         assert_eq!(s.expect["freed-in-time"], Expected::Holds);
-        let why = undemand(&mut s, &facts("postgres"));
+        assert!(undemand(&mut s, &facts("postgres")).is_empty());
+        let for_good = Facts {
+            ends_with_connection: false,
+            ..facts("postgres")
+        };
+        let why = undemand(&mut s, &for_good);
         assert!(why[0].contains("freed-in-time: it has no lease"), "{why:?}");
         assert!(
             !s.expect.contains_key("freed-in-time"),

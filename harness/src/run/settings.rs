@@ -2,6 +2,9 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_workloads::locks::client::param;
 
 use super::core::{Kind, Settings, Story};
 use super::options::Options;
@@ -15,6 +18,7 @@ pub fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Path) -> S
     let story = (!s.story.lock.is_empty()).then(|| Story {
         lock: s.story.lock.as_str().into(),
         rivals: s.story.rivals as usize,
+        writes: s.story.writes,
         work: s.story.work.clone(),
         wait: longest(&s.story.wait, ttl),
         pause: s.story.pause.clone(),
@@ -29,6 +33,8 @@ pub fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Path) -> S
         promised,
         ttl,
         timeout: s.timeout(),
+        // The workers refuse one that is no such number.
+        grace: Duration::from_millis(param(&s.params, "grace_ms", 0u32).unwrap_or(0).into()),
         start_timeout: nanos(&s.start_timeout),
         rate: s.load.rate,
         locks: s.load.locks,

@@ -237,6 +237,10 @@ impl Testbed {
         if !s.store.raise_on_read {
             args.push("--no-raise-on-read".into());
         }
+        if s.store.sequencer {
+            let servers = self.system.client(host.site()).endpoints;
+            args.extend(servers.iter().map(|e| format!("--sequencer={}", e.addr)));
+        }
         let spec = ProcessSpec {
             id: UnitId::Witness,
             program: own_program()?,

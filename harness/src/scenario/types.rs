@@ -1,6 +1,7 @@
 //! What a scenario says, and what it means where it says nothing.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use fencepost_history::{Expected, HostKind, Mode, Workload};
@@ -67,6 +68,7 @@ pub struct Store {
     pub kind: String,
     pub fenced: bool,
     pub raise_on_read: bool,
+    pub sequencer: bool,
     pub faulted: bool,
     pub params: serde_json::Map<String, serde_json::Value>,
 }
@@ -113,6 +115,7 @@ impl Default for Kind {
 pub struct Story {
     pub lock: String,
     pub rivals: u32,
+    pub writes: NonZeroU32,
     pub work: Span,
     pub wait: Span,
     pub pause: Span,
@@ -183,6 +186,7 @@ impl Default for Store {
             kind: "witness".into(),
             fenced: true,
             raise_on_read: true,
+            sequencer: false,
             faulted: false,
             params: serde_json::Map::new(),
         }
@@ -194,6 +198,7 @@ impl Default for Story {
         Story {
             lock: String::new(),
             rivals: 1,
+            writes: NonZeroU32::MIN,
             work: millis(20),
             wait: Span::Ttl(3.0),
             pause: Span::Ttl(0.25),

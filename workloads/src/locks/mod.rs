@@ -32,7 +32,7 @@ pub const LOCKS: &[LockKind] = &[
 ];
 
 /// Parameters of the worker that carries a client, whichever that is (docs/worker-protocol.md).
-const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "bug"];
+const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
 /// Every parameter that goes to the clients of this name: the worker's, their own, those of their mistakes.
 pub fn params_of(name: &str) -> impl Iterator<Item = &'static str> {

@@ -15,6 +15,8 @@ pub struct Behaviour {
     pub deadline_check: bool,
     /// `margin_ms`: see [`Margin`].
     pub margin: Margin,
+    /// `grace_ms`: how long past its deadline a grant is in jeopardy before it is lost. Default 0.
+    pub grace: Duration,
     /// Whether the own deadline ends a grant. Off in `dead-watchdog`, `hung-renewal`, `told-losses`.
     pub own_deadline: bool,
     /// The watchdog ends silently after so many renewals (`dead-watchdog`).
@@ -38,6 +40,7 @@ impl Behaviour {
             watchdog: param(params, "watchdog", true)?,
             deadline_check: param(params, "deadline_check", true)?,
             margin: Margin(margin.map(Duration::from_millis)),
+            grace: Duration::from_millis(param::<u32>(params, "grace_ms", 0)?.into()),
             own_deadline: !(dead || hangs || errs("told-losses")),
             renewals: dead.then_some(1),
             works_on: errs("early-release"),

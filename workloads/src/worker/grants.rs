@@ -3,6 +3,10 @@
 //! A grant is believed held from its answer to its local deadline (when the
 //! lease was last sent for + the TTL granted − a margin), its loss or its
 //! release. No clock but this process's monotonic one is read.
+//!
+//! With a grace period it is then *in jeopardy*: neither claimed nor used, but
+//! still renewed, and held again if that succeeds (Burrows, The Chubby lock
+//! service, section 2.8).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,13 +44,15 @@ pub struct Held {
 pub struct Grants {
     held: HashMap<Arc<str>, Held>,
     margin: Margin,
+    grace: Duration,
 }
 
 impl Grants {
-    pub fn new(margin: Margin) -> Self {
+    pub fn new(margin: Margin, grace: Duration) -> Self {
         Grants {
             held: HashMap::new(),
             margin,
+            grace,
         }
     }
 
@@ -91,6 +97,16 @@ impl Grants {
             .is_some_and(|h| h.live && h.deadline.is_none_or(|d| now < d))
     }
 
+    /// When a grant is lost unless it is renewed; `None` without a lease, or once it is lost.
+    pub fn end(&self, held: &Held) -> Option<Instant> {
+        held.deadline.filter(|_| held.live).map(|d| d + self.grace)
+    }
+
+    /// Whether a grant is past its deadline, and within its grace period.
+    pub fn in_jeopardy(&self, held: &Held, now: Instant) -> bool {
+        held.deadline.is_some_and(|d| d <= now) && self.end(held).is_some_and(|end| now < end)
+    }
+
     /// Forgets a grant that is to be released. The caller still gets one that
     /// was lost: the service may see it otherwise.
     pub fn remove(&mut self, owner: &str) -> Option<Grant> {
@@ -113,12 +129,12 @@ impl Grants {
         })
     }
 
-    /// Gives up every grant whose deadline has passed.
+    /// Gives up every grant whose deadline and grace period have passed.
     pub fn sweep(&mut self, now: Instant, after: u64) -> Vec<WorkerEvent> {
         let mut over: Vec<Arc<str>> = self
             .held
             .values()
-            .filter(|h| h.live && h.deadline.is_some_and(|d| d <= now))
+            .filter(|h| self.end(h).is_some_and(|end| end <= now))
             .map(|h| h.grant.owner.clone())
             .collect();
         over.sort();
@@ -127,11 +143,11 @@ impl Grants {
             .collect()
     }
 
-    /// What is believed held, deadlines not looked at: sweep first.
-    pub fn claims(&self) -> Vec<Claim> {
+    /// What is believed held and not in jeopardy, ends not looked at: sweep first.
+    pub fn claims(&self, now: Instant) -> Vec<Claim> {
         self.held
             .values()
-            .filter(|h| h.live)
+            .filter(|h| h.live && !self.in_jeopardy(h, now))
             .map(|h| Claim {
                 key: h.grant.key.clone(),
                 owner: h.grant.owner.clone(),
@@ -174,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_lease_ends_a_margin_before_the_service_ends_it() {
-        let mut g = Grants::new(Margin(None));
+        let mut g = Grants::new(Margin(None), Duration::ZERO);
         let t = Instant::now();
         g.insert(0, grant("a", t, Some(TTL)));
         let end = t + Duration::from_millis(940); // 1000 - 5 % - 10
@@ -183,12 +199,12 @@ mod tests {
         assert!(g.sweep(end - Duration::from_nanos(1), 7).is_empty());
         assert_eq!(g.sweep(end, 7).len(), 1);
         assert!(g.sweep(end, 7).is_empty(), "lost once only");
-        assert!(g.claims().is_empty());
+        assert!(g.claims(t).is_empty());
     }
 
     #[test]
     fn a_renewal_counts_from_its_sending_and_revives_nothing() {
-        let mut g = Grants::new(Margin(Some(Duration::ZERO)));
+        let mut g = Grants::new(Margin(Some(Duration::ZERO)), Duration::ZERO);
         let t = Instant::now();
         g.insert(0, grant("a", t, Some(TTL)));
         g.extend("a", t + TTL / 2, TTL);
@@ -206,12 +222,25 @@ mod tests {
     }
 
     #[test]
+    fn in_jeopardy_a_grant_is_neither_held_nor_lost() {
+        let mut g = Grants::new(Margin(Some(Duration::ZERO)), TTL * 2);
+        let t = Instant::now();
+        g.insert(0, grant("a", t, Some(TTL)));
+        let late = t + TTL * 2;
+        assert!(g.sweep(late, 1).is_empty());
+        assert!(!g.holds("a", late) && g.claims(late).is_empty());
+        g.extend("a", late, TTL);
+        assert!(g.holds("a", late) && g.claims(late).len() == 1);
+        assert_eq!(g.sweep(late + TTL * 3, 1).len(), 1);
+    }
+
+    #[test]
     fn without_a_lease_only_loss_and_release_end_it() {
-        let mut g = Grants::new(Margin(None));
+        let mut g = Grants::new(Margin(None), Duration::ZERO);
         let t = Instant::now();
         let stop = g.insert(0, grant("a", t, None));
         assert!(g.sweep(t + TTL * 1000, 1).is_empty());
-        assert_eq!(g.claims().len(), 1);
+        assert_eq!(g.claims(t).len(), 1);
         g.remove("a");
         assert!(stop.is_cancelled());
     }

@@ -130,7 +130,7 @@ async fn release(state: &State, client: &Client, h: Hold) -> Result<Answer, Call
 
 /// Nothing is read either under a grant that is known to be over: a fenced store would take it for an act of the holder.
 async fn read(state: &State, client: &Client, h: &Hold) -> Result<Answer, CallError> {
-    if !state.may_write(&h.owner) {
+    if !state.may_write(&h.owner).await {
         return Err(CallError::definite("deadline"));
     }
     client.store.read(&access(h)).await.map(Answer::Value)
@@ -171,7 +171,7 @@ async fn fire(
     stop_at: Option<Arc<str>>,
 ) -> Result<Answer, CallError> {
     let armed = client.store.arm(&access(hold), change).await?;
-    if !state.may_write(&hold.owner) {
+    if !state.may_write(&hold.owner).await {
         return Err(CallError::definite("deadline"));
     }
     if let Some(held) = state

@@ -15,6 +15,8 @@ use crate::stores::store::BoxedStore;
 
 /// Requests whose reading is remembered: the tries of a wait may be as old.
 const READS: usize = 4096;
+/// How often an operation looks whether its grant is still in jeopardy.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// One client: its way to the lock service and to the store.
 pub struct Client {
@@ -39,7 +41,7 @@ impl State {
     /// Nothing is held or read yet.
     pub fn new(out: Out, behaviour: Behaviour, ttl: Option<Duration>) -> Self {
         State {
-            grants: Mutex::new(Grants::new(behaviour.margin)),
+            grants: Mutex::new(Grants::new(behaviour.margin, behaviour.grace)),
             points: Points::default(),
             last_read: AtomicU64::new(0),
             reads: Mutex::default(),
@@ -93,9 +95,10 @@ impl State {
         self.grants().extend(owner, sent, ttl);
     }
 
-    /// Deadline of a grant that is believed held and has one.
+    /// Deadline of a grant that is not lost and has one, with its grace period.
     pub fn deadline(&self, owner: &str) -> Option<Instant> {
-        self.grants().get(owner).filter(|h| h.live)?.deadline
+        let grants = self.grants();
+        grants.end(grants.get(owner)?)
     }
 
     pub fn remove(&self, owner: &str) -> Option<Grant> {
@@ -108,18 +111,29 @@ impl State {
 
     /// What is believed held now.
     pub fn claims(&self) -> Vec<Claim> {
+        let now = Instant::now();
         self.sweep();
-        self.grants().claims()
+        self.grants().claims(now)
     }
 
     pub fn drain(&self) -> Vec<Held> {
         self.grants().drain()
     }
 
-    /// Whether a write may go out under this grant, by the client's own check.
-    pub fn may_write(&self, owner: &str) -> bool {
+    fn in_jeopardy(&self, owner: &str) -> bool {
+        let grants = self.grants();
+        grants
+            .get(owner)
+            .is_some_and(|h| grants.in_jeopardy(h, Instant::now()))
+    }
+
+    /// Whether a write may go out under this grant, by the client's own check. Waits while it is in jeopardy.
+    pub async fn may_write(&self, owner: &str) -> bool {
         if !self.behaviour.deadline_check {
             return true;
+        }
+        while self.in_jeopardy(owner) {
+            tokio::time::sleep(LOOK_AGAIN).await;
         }
         self.sweep();
         let grants = self.grants();

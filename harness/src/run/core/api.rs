@@ -1,5 +1,6 @@
 //! What the core is told and what it answers with: the one file that the rest of a run needs to know of it.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub struct Settings {
     /// Of the story's lock; sets the pace of pings as well.
     pub ttl: Duration,
     pub timeout: Duration,
+    /// How long an operation may wait for a grant that is in jeopardy.
+    pub grace: Duration,
     /// Longest time until every worker has answered `init`, and until a restarted one has.
     pub start_timeout: i64,
     pub rate: f64,
@@ -69,6 +72,8 @@ pub struct Kind {
 pub struct Story {
     pub lock: Arc<str>,
     pub rivals: usize,
+    /// Under one grant.
+    pub writes: NonZeroU32,
     pub work: Span,
     pub wait: Duration,
     pub pause: Span,
@@ -84,7 +89,7 @@ impl Settings {
         let wait = waits.max().unwrap_or_default();
         let works = self.kinds.iter().map(|k| longest(&k.work, self.ttl));
         let work = works.max().unwrap_or_default();
-        (wait + work + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64
+        (wait + work + self.grace + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64
     }
 
     /// Time in which some acquire is granted where locks work at all, in nanoseconds: one that waits does not fail.

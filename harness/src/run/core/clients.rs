@@ -12,6 +12,7 @@ use rand_chacha::rand_core::SeedableRng;
 use super::api::{Kind, Settings};
 use super::arrivals::Arrival;
 use super::holders::lock_name;
+use super::jobs::Jobs;
 use super::slot::{Ask, Job, Next, Role, Slot, Step};
 use crate::scenario::Workload;
 
@@ -20,6 +21,7 @@ pub struct Clients {
     slots: Vec<Slot>,
     /// Clients of the load without a cycle, the longest idle first.
     idle: VecDeque<usize>,
+    jobs: Jobs,
     rng: ChaCha8Rng,
     next_process: u64,
     /// A value that no one has written yet.
@@ -74,6 +76,7 @@ impl Clients {
             next_process: slots.len() as u64,
             slots,
             idle: VecDeque::new(),
+            jobs: Jobs::new(cfg.workers * cfg.clients as usize),
             rng: ChaCha8Rng::seed_from_u64(cfg.seed ^ 0x636f_7265),
             next_value: 1,
             cfg,
@@ -151,7 +154,11 @@ impl Clients {
         let coin = self.rng.random();
         let job = Job::of(cfg.workload, kind.mode, coin);
         let work = kind.work.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;
-        let mut chosen = vec![arrival.lock as usize % locks.len()];
+        let offered = match job {
+            Job::Once => self.jobs.offer(locks),
+            _ => None,
+        };
+        let mut chosen = vec![offered.unwrap_or(arrival.lock as usize % locks.len())];
         while chosen.len() < kind.holds.min(locks.len()) {
             let other = self.rng.random_range(0..locks.len());
             if !chosen.contains(&other) {
@@ -226,6 +233,7 @@ impl Clients {
             wait_ms: story.wait.as_millis() as u64,
             permits: cfg.permits,
         };
+        self.slots[slot].more_writes = story.writes.get() - 1;
         Some(self.acquire(slot, job, work, ask, now))
     }
 
@@ -270,7 +278,11 @@ impl Clients {
         if let Answer::Info(_) = answer {
             self.renumber(slot);
         }
-        self.slots[slot].answered(answer, self.next_value)
+        let s = &mut self.slots[slot];
+        if s.job == Job::Once && matches!(answer, Answer::Value(Some(_)) | Answer::Done) {
+            self.jobs.done(&s.key);
+        }
+        s.answered(answer, self.next_value)
     }
 
     /// Whoever knows how many clients there are knows which of them a process is.

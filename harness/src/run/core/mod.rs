@@ -14,6 +14,7 @@ mod faults;
 mod figures;
 mod hear;
 mod holders;
+mod jobs;
 mod load;
 mod phases;
 mod poll;

@@ -35,6 +35,8 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Job {
     Update,
+    /// An update, unless there is a value already.
+    Once,
     Add,
     /// Reads and works: who shares a lock changes nothing.
     Look,
@@ -48,6 +50,7 @@ impl Job {
             Workload::Lock => Job::Nothing,
             _ if mode == Mode::Shared => Job::Look,
             Workload::Register => Job::Update,
+            Workload::Jobs => Job::Once,
             Workload::Set => Job::Add,
             Workload::Mixed if coin => Job::Add,
             Workload::Mixed => Job::Update,
@@ -90,7 +93,10 @@ pub struct Slot {
     pub released: Option<Hold>,
     /// It is released once more before the next cycle of the load.
     pub again: bool,
+    /// The value as it knows it: what it read, or wrote last.
     pub read: Option<Item>,
+    /// How often it works and writes once more under this grant.
+    pub more_writes: u32,
     /// Nothing was refused in this cycle.
     whole: bool,
 }
@@ -129,6 +135,7 @@ impl Slot {
             released: None,
             again: false,
             read: None,
+            more_writes: 0,
             whole: true,
         }
     }
@@ -181,14 +188,14 @@ impl Slot {
                 self.whole = false;
                 self.release()
             }
+            (Step::Reading, Answer::Value(Some(_))) if self.job == Job::Once => self.release(),
             (Step::Reading, Answer::Value(item)) => {
                 self.read = item.clone();
-                self.step = Step::Working;
-                if self.work > 0 {
-                    Next::Work
-                } else {
-                    self.worked(fresh)
-                }
+                self.begin_work(fresh)
+            }
+            (Step::Writing, Answer::Done) if self.more_writes > 0 => {
+                self.more_writes -= 1;
+                self.begin_work(fresh)
             }
             (Step::Reading | Step::Writing, _) => self.release(),
             (Step::Releasing, answer) => {
@@ -208,12 +215,21 @@ impl Slot {
         }
     }
 
+    fn begin_work(&mut self, fresh: i64) -> Next {
+        self.step = Step::Working;
+        if self.work > 0 {
+            Next::Work
+        } else {
+            self.worked(fresh)
+        }
+    }
+
     fn under_grant(&mut self, fresh: i64) -> Next {
         let Some(hold) = self.held.last().cloned() else {
             return self.over();
         };
         match self.job {
-            Job::Update => {
+            Job::Update | Job::Once => {
                 self.step = Step::Reading;
                 Next::Ask(Op::Read(hold))
             }
@@ -256,7 +272,7 @@ impl Slot {
         Next::Ask(Op::Write(Write {
             hold,
             value: Item::Int(fresh),
-            prev: self.read.clone(),
+            prev: self.read.replace(Item::Int(fresh)),
             stop_at: None,
         }))
     }
@@ -300,176 +316,5 @@ impl Slot {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use fencepost_workloads::protocol::{Fence, Granted};
-
-    fn slot(job: Job, work: i64) -> Slot {
-        Slot {
-            process: 2,
-            step: Step::Idle,
-            job,
-            work,
-            ..Slot::parked(0, 2, Role::Load, "L1".into())
-        }
-    }
-
-    fn granted() -> Answer {
-        Answer::Granted(Granted {
-            owner: "o".into(),
-            fence: Some(Fence(9)),
-            ttl_ms: Some(2000),
-            after: None,
-        })
-    }
-
-    fn names(mut s: Slot, answers: &[Answer]) -> Vec<String> {
-        let op = s.begin(Ask::default());
-        let mut seen = vec![format!("{:?}", op.name())];
-        for a in answers {
-            let mut next = s.answered(a, 5);
-            if next == Next::Work {
-                seen.push("work".into());
-                next = s.worked(5);
-            }
-            seen.push(match &next {
-                Next::Ask(op) => format!("{:?}", op.name()),
-                Next::Work => "work".into(),
-                Next::Over { whole } => format!("over {whole}"),
-                Next::Rest => "rest".into(),
-            });
-        }
-        seen
-    }
-
-    #[test]
-    fn an_update_reads_works_writes_and_releases() {
-        let released = Answer::Released { held: Some(true) };
-        let all = [
-            granted(),
-            Answer::Value(Some(Item::Int(3))),
-            Answer::Done,
-            released,
-        ];
-        let wanted = ["Acquire", "Read", "work", "Write", "Release", "over true"];
-        assert_eq!(names(slot(Job::Update, 1), &all), wanted);
-    }
-
-    #[test]
-    fn a_write_carries_the_value_read_and_the_fence() {
-        let mut s = slot(Job::Update, 0);
-        s.begin(Ask::default());
-        s.answered(&granted(), 5);
-        let Next::Ask(Op::Write(w)) = s.answered(&Answer::Value(Some(Item::Int(3))), 5) else {
-            panic!("a write follows at once when there is no work");
-        };
-        assert_eq!(
-            (w.value, w.prev, w.hold.fence),
-            (Item::Int(5), Some(Item::Int(3)), Some(Fence(9)))
-        );
-    }
-
-    #[test]
-    fn a_grant_is_released_again_once_and_only_if_its_release_was_answered() {
-        let mut s = slot(Job::Nothing, 0);
-        assert_eq!(s.again(), None);
-        let cycle = |s: &mut Slot, last: Answer| {
-            s.begin(Ask::default());
-            s.answered(&granted(), 5);
-            s.answered(&last, 5);
-        };
-        cycle(&mut s, Answer::Released { held: Some(true) });
-        let Some(Op::Release(hold)) = s.again() else {
-            panic!("what was released is released again");
-        };
-        assert_eq!((&*hold.owner, hold.fence), ("o", Some(Fence(9))));
-        let over = s.answered(&Answer::Released { held: Some(false) }, 5);
-        assert_eq!((over, s.step), (Next::Rest, Step::Idle));
-        assert_eq!(s.again(), None);
-        cycle(&mut s, Answer::Info("timeout".into()));
-        assert_eq!(s.again(), None);
-    }
-
-    #[test]
-    fn who_shares_a_lock_reads_and_names_no_fence() {
-        let mut s = slot(Job::of(Workload::Register, Mode::Shared, false), 0);
-        s.begin(Ask::default());
-        let Next::Ask(Op::Read(hold)) = s.answered(&granted(), 5) else {
-            panic!("a reader reads");
-        };
-        assert_eq!((&*hold.owner, hold.fence), ("o", None));
-        let Next::Ask(Op::Release(hold)) = s.answered(&Answer::Value(None), 5) else {
-            panic!("and changes nothing");
-        };
-        assert_eq!(hold.fence, Some(Fence(9)));
-    }
-
-    #[test]
-    fn several_locks_are_taken_one_by_one_and_given_back_from_the_last() {
-        let begin = || {
-            let mut s = slot(Job::Nothing, 0);
-            s.more = vec!["L3".into(), "L1".into()];
-            let Op::Acquire(first) = s.begin(Ask::default()) else {
-                panic!("a cycle begins with an acquire");
-            };
-            assert_eq!(&*first.key, "L1");
-            s
-        };
-        let key = |next: Next| match next {
-            Next::Ask(Op::Acquire(a)) => format!("acquire {}", a.key),
-            Next::Ask(Op::Release(h)) => format!("release {}", h.key),
-            other => format!("{other:?}"),
-        };
-        let released = Answer::Released { held: Some(true) };
-        let run = |answers: &[&Answer]| -> Vec<String> {
-            let mut s = begin();
-            answers.iter().map(|a| key(s.answered(a, 5))).collect()
-        };
-        let yes = granted();
-        assert_eq!(
-            run(&[&yes, &yes, &yes, &released, &released, &released]),
-            [
-                "acquire L1",
-                "acquire L3",
-                "release L3",
-                "release L1",
-                "release L1",
-                "Over { whole: true }"
-            ]
-        );
-        // What was taken is not kept for the sake of what was refused.
-        let busy = Answer::Fail("busy".into());
-        assert_eq!(
-            run(&[&yes, &yes, &busy, &released, &released]),
-            [
-                "acquire L1",
-                "acquire L3",
-                "release L1",
-                "release L1",
-                "Over { whole: false }"
-            ]
-        );
-    }
-
-    #[test]
-    fn the_lock_is_released_whatever_became_of_the_work() {
-        let info = Answer::Info("timeout".into());
-        assert_eq!(
-            names(slot(Job::Update, 0), &[granted(), info.clone()]),
-            ["Acquire", "Read", "Release"]
-        );
-        let refused = Answer::Fail("stale-fence".into());
-        assert_eq!(
-            names(slot(Job::Add, 0), &[granted(), refused]),
-            ["Acquire", "Add", "Release"]
-        );
-        assert_eq!(
-            names(slot(Job::Nothing, 0), &[granted()]),
-            ["Acquire", "Release"]
-        );
-        assert_eq!(
-            names(slot(Job::Update, 0), &[info]),
-            ["Acquire", "over false"]
-        );
-    }
-}
+#[path = "slot_tests.rs"]
+mod tests;

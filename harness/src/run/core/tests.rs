@@ -114,6 +114,7 @@ pub fn settings(workers: usize) -> Settings {
         start_timeout: 20_000_000_000,
         rate: 200.0,
         locks: 4,
+        grace: Duration::ZERO,
         workload: Workload::Register,
         kinds: vec![kind()],
         duration: 300_000_000,
@@ -372,6 +373,7 @@ fn with_story(again: bool) -> Settings {
     let story = Story {
         lock: "S".into(),
         rivals: 1,
+        writes: std::num::NonZeroU32::MIN,
         work: Span::Fixed(Duration::from_millis(1)),
         wait: Duration::ZERO,
         pause: Span::Fixed(Duration::from_millis(5)),

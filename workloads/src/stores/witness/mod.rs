@@ -12,10 +12,16 @@ mod wire;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
+
+use raftlock_client::Api;
 
 pub use client::KIND;
 pub use server::{Witness, serve};
 pub use state::Rules;
+
+/// Longest wait for the lock service's word on a fence.
+const CHECK: Duration = Duration::from_secs(1);
 
 /// Arguments of `fencepost witness`.
 #[derive(Clone, Debug)]
@@ -28,6 +34,8 @@ pub struct WitnessArgs {
     pub unfenced: bool,
     /// Check and raise the fence on writes only.
     pub no_raise_on_read: bool,
+    /// Servers of raftlock, as `host:port`, that say whether a fence is current. None: fences are compared.
+    pub sequencer: Vec<String>,
 }
 
 /// Serves until killed. Prints `{"listening":"HOST:PORT"}` once it accepts.
@@ -55,7 +63,13 @@ async fn run(args: WitnessArgs) -> std::io::Result<()> {
         fenced: !args.unfenced,
         raise_on_read: !args.no_raise_on_read,
     };
+    let mut witness = Witness::new(rules, log);
+    if !args.sequencer.is_empty() {
+        let service = Api::new(&args.sequencer, CHECK)
+            .map_err(|e| std::io::Error::other(format!("--sequencer: {e}")))?;
+        witness = witness.asking(service);
+    }
     println!("{{\"listening\":\"{}\"}}", listener.local_addr()?);
     std::io::stdout().flush()?;
-    serve(listener, Witness::new(rules, log)).await
+    serve(listener, witness).await
 }

@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use raftlock_client::{Api, Outcome};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
 
 use super::state::{Rules, State};
 use super::wire::{Ask, Told, put};
@@ -20,7 +22,9 @@ struct Inner {
 
 /// The one register-and-set store of a run, and its log.
 pub struct Witness {
+    /// Held while the lock service is asked: no successor gets between its word and the operation.
     inner: Mutex<Inner>,
+    service: Option<Api>,
     began: Instant,
 }
 
@@ -33,31 +37,63 @@ impl Witness {
         };
         Witness {
             inner: Mutex::new(inner),
+            service: None,
             began: Instant::now(),
+        }
+    }
+
+    /// It accepts a fence only while this service says that it is current (Burrows, The Chubby lock service, section 2.4).
+    pub fn asking(self, service: Api) -> Self {
+        Witness {
+            service: Some(service),
+            ..self
+        }
+    }
+
+    /// Whether its fence is current, `None` where nobody is asked; or the refusal, where the service does not tell.
+    async fn current(&self, ask: &Ask) -> Result<Option<bool>, String> {
+        let (Some(service), Some(fence)) = (&self.service, ask.fence) else {
+            return Ok(None);
+        };
+        match service.check(&ask.key, fence.0).await {
+            Outcome::Ok(current) => Ok(Some(current)),
+            Outcome::DefiniteFail(e) | Outcome::Unknown(e) => {
+                Err(format!("the sequencer could not be checked: {e}"))
+            }
         }
     }
 
     /// Applies every whole line of `input` and appends the answers; tells how
     /// many bytes were used. The log reaches the OS before any answer does.
-    fn batch(&self, input: &[u8], answers: &mut Vec<u8>) -> io::Result<usize> {
+    async fn batch(&self, input: &[u8], answers: &mut Vec<u8>) -> io::Result<usize> {
         let mut used = 0;
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock().await;
         let Inner { state, log, lines } = &mut *inner;
         lines.clear();
         while let Some(len) = input[used..].iter().position(|b| *b == b'\n') {
             let line = &input[used..used + len];
             used += len + 1;
             let told = match serde_json::from_slice::<Ask>(line) {
-                Ok(ask) => state.apply(&ask, self.began.elapsed().as_nanos() as u64, lines),
-                Err(e) => Told {
-                    error: Some(e.to_string()),
-                    ..Told::default()
+                Ok(ask) => match self.current(&ask).await {
+                    Ok(current) => {
+                        state.apply(&ask, current, self.began.elapsed().as_nanos() as u64, lines)
+                    }
+                    Err(why) => refusal(ask.id, why),
                 },
+                Err(e) => refusal(0, e.to_string()),
             };
             put(&told, answers);
         }
         log.write_all(lines)?;
         Ok(used)
+    }
+}
+
+fn refusal(id: u64, why: String) -> Told {
+    Told {
+        id,
+        error: Some(why),
+        ..Told::default()
     }
 }
 
@@ -84,7 +120,7 @@ async fn connection(mut socket: TcpStream, witness: &Witness) -> io::Result<()> 
     socket.set_nodelay(true)?;
     let (mut input, mut answers) = (Vec::with_capacity(64 * 1024), Vec::new());
     while socket.read_buf(&mut input).await? > 0 {
-        let used = witness.batch(&input, &mut answers)?;
+        let used = witness.batch(&input, &mut answers).await?;
         input.drain(..used);
         if input.len() > MAX_LINE {
             return Err(io::Error::other(format!(
@@ -95,4 +131,28 @@ async fn connection(mut socket: TcpStream, witness: &Witness) -> io::Result<()> 
         answers.clear();
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_is_accepted_while_the_lock_service_does_not_tell() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let servers = [silent.local_addr().unwrap().to_string()];
+        let service = Api::new(&servers, std::time::Duration::from_millis(50)).unwrap();
+        let rules = Rules {
+            fenced: true,
+            raise_on_read: true,
+        };
+        let witness = Witness::new(rules, tempfile::tempfile().unwrap()).asking(service);
+        let write = b"{\"id\":7,\"op\":\"write\",\"key\":\"L0\",\"fence\":1,\"value\":1}\n";
+        let mut answer = Vec::new();
+        witness.batch(write, &mut answer).await.unwrap();
+        let told: Told = serde_json::from_slice(&answer).unwrap();
+        assert_eq!((told.id, told.ok), (7, false));
+        assert!(told.error.unwrap().contains("could not be checked"));
+    }
 }

@@ -64,7 +64,8 @@ impl State {
 
     /// Applies one request at the store's time `now` (ns) and appends its log
     /// line to `log`. Malformed requests change and log nothing.
-    pub fn apply(&mut self, ask: &Ask, now: u64, log: &mut Vec<u8>) -> Told {
+    /// `current`: what the lock service says of its fence, which then counts instead of the highest.
+    pub fn apply(&mut self, ask: &Ask, current: Option<bool>, now: u64, log: &mut Vec<u8>) -> Told {
         if let Some(lack) = lack(ask) {
             let error = Some(format!("{:?} lacks \"{lack}\"", ask.op));
             return Told {
@@ -87,8 +88,8 @@ impl State {
         }
         let is_read = matches!(ask.op, Verb::Read | Verb::ReadSet);
         let exempt = is_read && !self.rules.raise_on_read;
-        let accepted =
-            !self.rules.fenced || exempt || ask.fence.is_none() || ask.fence >= slot.highest;
+        let good = current.unwrap_or(ask.fence.is_none() || ask.fence >= slot.highest);
+        let accepted = !self.rules.fenced || exempt || good;
         if accepted && !exempt {
             slot.highest = slot.highest.max(ask.fence);
         }

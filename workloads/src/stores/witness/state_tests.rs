@@ -15,7 +15,7 @@ impl Bench {
 
     fn ask(&mut self, line: &str) -> Told {
         let ask: Ask = serde_json::from_str(&format!(r#"{{"id":1,"key":"L0",{line}}}"#)).unwrap();
-        self.0.apply(&ask, 5, &mut self.1)
+        self.0.apply(&ask, None, 5, &mut self.1)
     }
 
     fn log(&self) -> Vec<serde_json::Value> {
