@@ -120,7 +120,8 @@ impl State {
         self.grants().drain()
     }
 
-    fn in_jeopardy(&self, owner: &str) -> bool {
+    /// Whether a grant is past its deadline, and within its grace period.
+    pub fn in_jeopardy(&self, owner: &str) -> bool {
         let grants = self.grants();
         grants
             .get(owner)

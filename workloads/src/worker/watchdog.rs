@@ -57,6 +57,10 @@ pub async fn watch(state: Arc<State>, client: Arc<Client>, grant: Grant, stop: C
             return;
         }
         note(&state, &grant, answer, sent, after);
+        if state.in_jeopardy(&grant.owner) {
+            // A new leader waits for one lease only, and has to be found first.
+            next = sent + ttl / 20;
+        }
     }
 }
 
