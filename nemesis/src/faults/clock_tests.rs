@@ -91,6 +91,8 @@ fn a_patch_that_does_nothing_is_not_called_installed() {
     let s = Started::shell("sleep 600");
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
+    // Until its exec it has our vDSO, at another address.
+    s.clocks().unwrap();
     let was = Image::of(s.pid()).unwrap();
     for params in every_shape() {
         let asked: Clock = serde_json::from_value(params.clone()).unwrap();
@@ -157,6 +159,7 @@ fn killed_while_bent_heals_and_a_stopped_process_is_refused() {
         return;
     }
     let s = Started::shell("sleep 600");
+    s.clocks().unwrap();
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
     block_on(async {

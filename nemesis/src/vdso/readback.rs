@@ -32,7 +32,7 @@ const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "l
 /// page that is mapped for it and unmapped again. Blocks for up to a few seconds.
 ///
 /// # Errors
-/// When the process is gone or stopped, or we may not trace it.
+/// When the process is gone or stopped, has just executed another program, or we may not trace it.
 pub fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
     let image = Image::of(pid)?;
     let processor = code::native()?;
@@ -44,7 +44,7 @@ pub fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
             "the vDSO of process {pid} has no clock_gettime"
         )));
     };
-    let answer = in_child(|| trace::read(pid, gettime, syscall))?;
+    let answer = in_child(|| trace::read(pid, gettime, syscall, processor.syscall))?;
     match answer.step {
         0 => Ok((answer.nanos[0], answer.nanos[1])),
         step => {
@@ -95,7 +95,7 @@ fn in_child(work: impl FnOnce() -> Answer) -> Result<Answer, Reason> {
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 mod trace {
-    pub fn read(_pid: i32, _gettime: u64, _syscall: u64) -> super::Answer {
+    pub fn read(_pid: i32, _gettime: u64, _syscall: u64, _instruction: &[u8]) -> super::Answer {
         super::Answer {
             step: 1,
             errno: libc::ENOSYS,
@@ -173,7 +173,7 @@ mod trace {
         Err(libc::ETIMEDOUT)
     }
 
-    pub fn read(pid: c_int, gettime: u64, syscall: u64) -> Answer {
+    pub fn read(pid: c_int, gettime: u64, syscall: u64, instruction: &[u8]) -> Answer {
         let mut answer = Answer::default();
         let fail = |step, errno| Answer {
             step,
@@ -188,6 +188,10 @@ mod trace {
             Ok(t) => t,
             Err(e) => return fail(2, e),
         };
+        // After an exec since we looked, its vDSO is elsewhere: to go on would crash it.
+        if !traced.has(syscall, instruction) {
+            return fail(2, traced.let_go().err().unwrap_or(libc::EAGAIN));
+        }
         match traced.system(
             libc::SYS_mmap as u64,
             [
@@ -254,8 +258,7 @@ mod trace {
         /// otherwise it begins anew, at its full length. So the thread enters its call once more, and is stopped again.
         fn settle_restart(&mut self) -> Result<(), c_int> {
             let (pid, none) = (self.pid, std::ptr::null_mut());
-            let next = ptrace(libc::PTRACE_PEEKDATA, pid, Registers::of(pid)?.pc(), none)?;
-            if !next.to_le_bytes().starts_with(&SVC) {
+            if !self.has(Registers::of(pid)?.pc(), &SVC) {
                 return Ok(());
             }
             ptrace(libc::PTRACE_SYSCALL, pid, 0, none)?;
@@ -263,6 +266,17 @@ mod trace {
             ptrace(libc::PTRACE_INTERRUPT, pid, 0, none)?;
             ptrace(libc::PTRACE_CONT, pid, 0, none)?;
             self.until(0, libc::PTRACE_CONT)
+        }
+
+        /// Whether its memory has these bytes, at most 8, at this address.
+        fn has(&self, address: u64, bytes: &[u8]) -> bool {
+            let word = ptrace(
+                libc::PTRACE_PEEKDATA,
+                self.pid,
+                address,
+                std::ptr::null_mut(),
+            );
+            word.is_ok_and(|w| w.to_le_bytes().starts_with(bytes))
         }
 
         fn keep(&mut self, signal: c_int) {
@@ -411,6 +425,18 @@ mod tests {
                 .unwrap()
                 .is_alive()
         );
+    }
+
+    #[test]
+    fn a_process_whose_vdso_has_moved_is_left_unharmed() {
+        let s = Started::shell("sleep 600; :");
+        if let Err(r) = s.clocks() {
+            return fencepost_testkit::needs::left_out(r);
+        }
+        let (pid, instruction) = (s.pid(), code::native().unwrap().syscall);
+        let answer = in_child(|| trace::read(pid, 4096, 4096, instruction)).unwrap();
+        assert_eq!(answer.errno, libc::EAGAIN);
+        s.clocks().unwrap();
     }
 
     #[test]
