@@ -210,7 +210,11 @@ mod tests {
 
     #[test]
     fn a_sequencer_needs_a_service_that_checks_it_and_a_store_that_asks() {
-        assert!(refused("sequencer", "etcd").unwrap().contains("is current"));
+        assert!(
+            refused("sequencer", "redis")
+                .unwrap()
+                .contains("is current")
+        );
         assert!(refused("sequencer", "raftlock").is_none());
         let mut s = find("sequencer").unwrap();
         s.store.fenced = false;

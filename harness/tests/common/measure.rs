@@ -404,7 +404,9 @@ pub fn agrees(dir: &Path) -> Result<(), String> {
     }
     let freed = check("freed-in-time");
     let refused = freed["verdict"] == "violated" && text(&freed["reason"]).contains("refused");
-    if refused && found.refused_free == 0 {
+    // When a dead holder's lock without a lease is due is not measured here, but in patterns.rs.
+    let orphaned = found.endless && text(&freed["reason"]).contains("still refused");
+    if refused && !orphaned && found.refused_free == 0 {
         return Err(format!(
             "{}: freed-in-time speaks of refusals, the measure finds none: {}",
             dir.display(),
