@@ -147,15 +147,6 @@ impl<W: Write> Recorder<W> {
         }
     }
 
-    /// Number of events recorded.
-    pub fn len(&self) -> u64 {
-        self.next
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.next == 0
-    }
-
     /// Hands all recorded events to the OS.
     ///
     /// # Errors

@@ -16,4 +16,4 @@ pub use fencepost_history::{HostKind, Mode, Workload};
 pub use builtin::{builtin, builtins};
 pub use error::ScenarioError;
 pub use parse::{find, parse, validate};
-pub use types::{Allow, Kind, Lease, Load, Scenario, Store, Story, longest, shortest};
+pub use types::{Kind, Scenario, longest, shortest};

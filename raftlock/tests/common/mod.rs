@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 pub use fencepost_testkit::servers::{eventually, free_addr};
 use raftlock_client::{AcquireOptions, Grant, Stream};
