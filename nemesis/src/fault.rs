@@ -11,12 +11,27 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use crate::release::Release;
 
+/// Who carries a fault out where a run has several machines ([`far`](crate::far)).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The agent of each machine, for the targets that it has.
+    Targets,
+    /// The same, and none sees the targets of another: links among the targets are left alone.
+    TargetsTogether,
+    /// The controller: the fault asks the service, or must see all its targets at once.
+    Controller,
+}
+
 /// A configured fault. Built from an order's `params` by the [registry](crate::registry).
 ///
 /// `install` never says `installed` because a command was attempted: it reads the effect back.
 #[async_trait]
 pub trait Fault: Send + Sync {
     fn kind(&self) -> FaultKind;
+
+    fn place(&self) -> Place {
+        Place::Targets
+    }
 
     /// Whether it can be done here at all. Its refusal becomes `skipped(reason)`.
     ///

@@ -8,6 +8,7 @@
 //! Adding a fault is one file in `faults/` and one line in [`registry`].
 
 pub mod env;
+pub mod far;
 pub mod fault;
 pub mod faults;
 pub mod layer;

@@ -8,6 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::target::Targets;
 
@@ -39,11 +40,38 @@ pub struct Order {
     /// The effect waits for this moment: set by who carries the order out.
     #[serde(skip)]
     pub not_before: Option<Instant>,
+    /// And for this, where an agent carries it out.
+    #[serde(skip)]
+    pub gate: Gate,
+}
+
+/// Somebody else says when an effect may begin; by default nobody.
+#[derive(Clone, Debug, Default)]
+pub struct Gate(Option<mpsc::UnboundedSender<oneshot::Sender<()>>>);
+
+impl Gate {
+    /// With those who come to wait at it.
+    pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
+        let (gate, waiting) = mpsc::unbounded_channel();
+        (Gate(Some(gate)), waiting)
+    }
+}
+
+/// It is no part of what an order says.
+impl PartialEq for Gate {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
 }
 
 impl Order {
     /// Waits until the effect may begin.
     pub async fn its_time(&self) {
+        if let Some(gate) = &self.gate.0 {
+            let (go, opened) = oneshot::channel();
+            let _ = gate.send(go);
+            let _ = opened.await;
+        }
         if let Some(at) = self.not_before {
             tokio::time::sleep_until(at.into()).await;
         }

@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::far::Agent;
+
 /// `worker:N` or `node:N`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -56,7 +58,7 @@ impl TryFrom<String> for ProcId {
 }
 
 /// How all pids of a node or worker are found from its root.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Members {
     /// Every process of this process group.
     Group(i32),
@@ -67,9 +69,11 @@ pub enum Members {
     PidNamespace,
     /// Every process listed in this directory's `cgroup.procs` and below it.
     Cgroup(PathBuf),
+    /// They are on another machine, and only its agent finds them.
+    Far(Agent),
 }
 
-/// One running node or worker. All pids are pids of the host.
+/// One running node or worker. All pids are pids of its machine.
 #[derive(Clone, Debug)]
 pub struct Proc {
     pub id: ProcId,
@@ -97,11 +101,21 @@ pub enum ProcError {
     Gone(i32),
     #[error("process {0} shares our own pid namespace: name its group or tree instead")]
     OwnNamespace(i32),
+    #[error("{0} is on another machine")]
+    Far(ProcId),
 }
 
 impl Proc {
     pub fn ids(procs: &[Proc]) -> Vec<ProcId> {
         procs.iter().map(|p| p.id).collect()
+    }
+
+    /// Who reaches it, where it is on another machine.
+    pub fn agent(&self) -> Option<&Agent> {
+        match &self.members {
+            Members::Far(agent) => Some(agent),
+            _ => None,
+        }
     }
 
     /// All pids, ascending, zombies left out; empty when everything has exited.
@@ -115,6 +129,7 @@ impl Proc {
                 .filter(|s| s.pgrp == *pgid)
                 .map(|s| s.pid)
                 .collect(),
+            Members::Far(_) => return Err(ProcError::Far(self.id)),
             Members::Tree => tree(self.root)?,
             Members::PidNamespace => same_pid_namespace(self.root)?,
             Members::Cgroup(dir) => {
@@ -129,9 +144,9 @@ impl Proc {
             .collect())
     }
 
-    /// Whether the root runs (a zombie does not).
+    /// Whether the root runs (a zombie does not). One on another machine did when it was listed.
     pub fn alive(&self) -> bool {
-        Stat::of(self.root).is_some_and(|s| s.is_alive())
+        self.agent().is_some() || Stat::of(self.root).is_some_and(|s| s.is_alive())
     }
 }
 

@@ -56,6 +56,10 @@ pub async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, Reason> 
                 let all = procs.iter().map(|p| p.id);
                 chosen.extend(all.filter(|id| matches!(id, ProcId::Worker(_))));
             }
+            Target::Engine(n) => chosen.extend(on_engine(&procs, *n)),
+            Target::EngineNodes(n) => {
+                chosen.extend(on_engine(&procs, *n).filter(|id| nodes.contains(id)))
+            }
             Target::Proc(id) => {
                 chosen.insert(*id);
             }
@@ -99,6 +103,11 @@ pub async fn resolve_within(
             done => return done,
         }
     }
+}
+
+fn on_engine(procs: &[Proc], index: u32) -> impl Iterator<Item = ProcId> {
+    let there = move |p: &&Proc| p.agent().is_some_and(|a| a.engine.index == index);
+    procs.iter().filter(there).map(|p| p.id)
 }
 
 fn draw(nodes: &[ProcId], n: usize, order: &Order) -> Result<Vec<ProcId>, Reason> {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::env::Env;
+use crate::far::shares;
 use crate::fault::{Fault, Handle};
 use crate::faults::elsewhere;
 use crate::order::Order;
@@ -137,6 +138,7 @@ impl Nemesis {
         let fault = elsewhere::or_here(fault, &*self.env, &targets);
         started.targets = targets.iter().map(|p| p.id).collect();
         started.affects = fault.affects(&*self.env, &order, &targets);
+        let fault = shares::or_here(fault, &targets);
         match fault.available(&*self.env, &order, &targets) {
             Ok(()) => Ok(Prepared {
                 order,

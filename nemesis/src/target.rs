@@ -34,6 +34,10 @@ pub enum Target {
     Trigger,
     /// Every worker.
     Workers,
+    /// Every node and worker of a machine: `engine:N`.
+    Engine(u32),
+    /// Its nodes: `engine:N:nodes`.
+    EngineNodes(u32),
     Proc(ProcId),
 }
 
@@ -63,8 +67,11 @@ impl Target {
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Target::Proc(id) = self {
-            return write!(f, "{id}");
+        match self {
+            Target::Proc(id) => return write!(f, "{id}"),
+            Target::Engine(n) => return write!(f, "engine:{n}"),
+            Target::EngineNodes(n) => return write!(f, "engine:{n}:nodes"),
+            _ => {}
         }
         let word = WORDS
             .iter()
@@ -81,10 +88,18 @@ impl FromStr for Target {
         if let Some((_, t)) = WORDS.iter().find(|(w, _)| *w == s) {
             return Ok(t.clone());
         }
+        let engine = |s: &str| s.strip_prefix("engine:")?.parse().ok();
+        let nodes = s
+            .strip_suffix(":nodes")
+            .and_then(engine)
+            .map(Target::EngineNodes);
+        if let Some(t) = nodes.or(engine(s).map(Target::Engine)) {
+            return Ok(t);
+        }
         s.parse().map(Target::Proc).map_err(|_| {
             let words: Vec<&str> = WORDS.iter().map(|(w, _)| *w).collect();
             format!(
-                "{s:?} is no target: write worker:N, node:N or one of {}",
+                "{s:?} is no target: write worker:N, node:N, engine:N, engine:N:nodes or one of {}",
                 words.join(", ")
             )
         })
@@ -119,6 +134,8 @@ impl Targets {
         for word in &self.0 {
             match word {
                 Target::One | Target::Leader => all.extend(some(1)),
+                // Who is there depends on the swarm.
+                Target::Engine(_) | Target::EngineNodes(_) => all.extend(some(n.div_ceil(2))),
                 Target::Minority => all.extend(some(minority(n))),
                 Target::Majority => all.extend(some(n / 2 + 1)),
                 Target::All => all.extend(some(n)),

@@ -22,7 +22,7 @@ use super::closer::{Closer, Rule, When};
 use super::cuts::{self, Direction, From};
 use super::dual_stack;
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
 use crate::net::divert::{self, Divert};
 use crate::net::probe::{Link, Probe};
 use crate::net::queue::Running;
@@ -166,6 +166,10 @@ impl ConnectionClose {
 impl Fault for ConnectionClose {
     fn kind(&self) -> FaultKind {
         FaultKind::Packets
+    }
+
+    fn place(&self) -> Place {
+        Place::TargetsTogether
     }
 
     fn promotes(&self) -> bool {

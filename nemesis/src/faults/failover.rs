@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::env::{Abilities, Env, LeaderHint};
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -43,6 +43,10 @@ enum How {
 impl Fault for Failover {
     fn kind(&self) -> FaultKind {
         FaultKind::Failover
+    }
+
+    fn place(&self) -> Place {
+        Place::Controller
     }
 
     fn deposes(&self) -> bool {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::kill::{How, Kill};
 use super::rolling::{self, Change, until};
 use crate::env::{Abilities, Data, Env, Member, Membership};
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
@@ -30,6 +30,10 @@ pub struct MemberReplace {}
 impl Fault for MemberReplace {
     fn kind(&self) -> FaultKind {
         FaultKind::Kill
+    }
+
+    fn place(&self) -> Place {
+        Place::Controller
     }
 
     fn kills(&self) -> bool {

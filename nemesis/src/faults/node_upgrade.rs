@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::kill::{How, Kill};
 use super::rolling::{self, Change, until};
 use crate::env::{Data, Env, Releases};
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -69,6 +69,10 @@ impl<const NEWER: bool> OtherRelease<NEWER> {
 impl<const NEWER: bool> Fault for OtherRelease<NEWER> {
     fn kind(&self) -> FaultKind {
         FaultKind::Kill
+    }
+
+    fn place(&self) -> Place {
+        Place::Controller
     }
 
     fn kills(&self) -> bool {

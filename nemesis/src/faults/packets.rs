@@ -15,7 +15,7 @@ use super::dual_stack;
 use super::shape::{Shape, Shaper};
 use super::shown::{Shown, load};
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
 use crate::net::divert::{self, Divert, Hook};
 use crate::net::measure::Load;
 use crate::net::probe::{Link, Probe};
@@ -42,6 +42,8 @@ pub struct Packets {
     from: From,
     /// `out` (default): packets that leave the targets; `in`: packets that come to them.
     direction: Direction,
+    /// Links among the targets stay whole.
+    together: bool,
     /// What happens to them.
     shape: Shape,
 }
@@ -51,6 +53,7 @@ impl Default for Packets {
         Packets {
             from: From::All,
             direction: Direction::Out,
+            together: false,
             shape: Shape::default(),
         }
     }
@@ -58,8 +61,12 @@ impl Default for Packets {
 
 impl Packets {
     /// Those on the other ends of one target's bent links.
-    fn peers(&self, all: &[Proc], hit: &Proc) -> Result<Vec<ProcId>, Reason> {
-        cuts::others(self.from, &Proc::ids(all), &[hit.id])
+    fn peers(&self, all: &[Proc], targets: &[Proc], hit: &Proc) -> Result<Vec<ProcId>, Reason> {
+        let side = match self.together {
+            true => Proc::ids(targets),
+            false => vec![hit.id],
+        };
+        cuts::others(self.from, &Proc::ids(all), &side)
     }
 
     fn hooks(&self) -> &'static [Hook] {
@@ -86,6 +93,13 @@ impl Fault for Packets {
         FaultKind::Packets
     }
 
+    fn place(&self) -> Place {
+        match self.together {
+            true => Place::TargetsTogether,
+            false => Place::Targets,
+        }
+    }
+
     fn promotes(&self) -> bool {
         true
     }
@@ -99,7 +113,7 @@ impl Fault for Packets {
         }
         for p in targets {
             NetNs::of(p)?;
-            self.peers(&env.procs(), p)?;
+            self.peers(&env.procs(), targets, p)?;
         }
         nft::have("iptables", "iptables")
     }
@@ -109,6 +123,9 @@ impl Fault for Packets {
     }
 
     fn reaches(&self, all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
+        if self.together {
+            return cuts::others(self.from, all, targets).map(drop);
+        }
         let mut each = targets.iter();
         each.try_for_each(|hit| cuts::others(self.from, all, &[*hit]).map(drop))
     }
@@ -116,7 +133,7 @@ impl Fault for Packets {
     async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed {
         let procs = env.procs();
         let of = |p: &Proc| {
-            let (id, peers) = (p.id, self.peers(&procs, p).unwrap_or_default());
+            let (id, peers) = (p.id, self.peers(&procs, targets, p).unwrap_or_default());
             peers.into_iter().map(move |peer| (id, peer))
         };
         let links: Vec<Link> = targets.iter().flat_map(of).collect();
@@ -143,7 +160,7 @@ async fn bend(
     };
     let mut probed = Vec::new();
     for p in targets {
-        let peers = fault.peers(procs, p)?;
+        let peers = fault.peers(procs, targets, p)?;
         let peers: Vec<&Proc> = procs.iter().filter(|q| peers.contains(&q.id)).collect();
         probed.push(p);
         probed.extend(peers.first());

@@ -18,9 +18,10 @@ use serde_json::json;
 use super::cuts::{Direction, From, Shape, cuts};
 use super::dual_stack;
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
+use crate::net::firewall::{Apply, Firewall};
+use crate::net::nft;
 use crate::net::probe::{Link, Probe};
-use crate::net::{NetNs, nft};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -72,6 +73,10 @@ impl Fault for Partition {
         FaultKind::Cut
     }
 
+    fn place(&self) -> Place {
+        Place::Controller
+    }
+
     fn promotes(&self) -> bool {
         true
     }
@@ -83,9 +88,12 @@ impl Fault for Partition {
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         self.links(&env.procs(), order, targets)?;
         for p in targets {
-            NetNs::of(p)?;
+            Firewall::of(p)?;
         }
-        nft::have("nft", "nftables")
+        match targets.iter().all(|p| p.agent().is_some()) {
+            true => Ok(()),
+            false => nft::have("nft", "nftables"),
+        }
     }
 
     fn reaches(&self, all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
@@ -125,8 +133,6 @@ impl Fault for Partition {
     }
 }
 
-type Apply = fn(&str) -> Result<(), Reason>;
-
 async fn cut(
     table: String,
     procs: &[Proc],
@@ -156,15 +162,15 @@ async fn cut(
         let Some(p) = involved.iter().find(|p| p.id == id) else {
             continue;
         };
-        let ns = NetNs::of(p)?;
-        let was = ns.enter(nft::foreign_rules).await?;
-        ready.push((Site { id, ns, was }, commands));
+        let firewall = Firewall::of(p)?;
+        let was = firewall.foreign_rules().await?;
+        ready.push((Site { id, firewall, was }, commands));
     }
     order.its_time().await;
     for (site, commands) in ready {
-        let ns = site.ns.clone();
+        let firewall = site.firewall.clone();
         held.sites.push(site);
-        ns.enter(move || apply(&commands)).await?;
+        firewall.apply(commands, apply).await?;
     }
     let in_place = Instant::now();
     let receipt = held.proof().await?;
@@ -221,7 +227,7 @@ fn rules(
 
 struct Site {
     id: ProcId,
-    ns: NetNs,
+    firewall: Firewall,
     /// The namespace's rules but ours.
     was: String,
 }
@@ -243,7 +249,7 @@ impl Held {
             self.probe.datagrams(&all),
             self.probe.connections(&self.links)
         );
-        let during = during?;
+        let (during, tcp) = (during?, tcp?);
         let unseen: BTreeSet<Link> = self.links.difference(&self.before).copied().collect();
         let through: BTreeSet<Link> = self.links.intersection(&during).copied().collect();
         let cut = &self.links;
@@ -282,25 +288,6 @@ impl Held {
             .proof("kept", during.difference(&self.links).count())
             .proof("tcp", answers))
     }
-
-    fn remove(&mut self) -> Result<(), Reason> {
-        let command = format!("delete table inet {}\n", self.table);
-        let mut failed = Ok(());
-        self.sites.retain(|site| {
-            match site.ns.run(|| match nft::apply(&command) {
-                // Never made, or gone already.
-                Err(_) if !nft::rules()?.contains(&self.table) => Ok(()),
-                other => other,
-            }) {
-                Ok(()) => false,
-                Err(r) => {
-                    failed = Err(Reason(format!("{}: {r}", site.id)));
-                    true
-                }
-            }
-        });
-        failed
-    }
 }
 
 fn names(links: &BTreeSet<Link>) -> Vec<String> {
@@ -310,17 +297,14 @@ fn names(links: &BTreeSet<Link>) -> Vec<String> {
 #[async_trait]
 impl Handle for Held {
     async fn heal(&mut self, _env: &dyn Env) -> Receipt {
-        let sites: Vec<(ProcId, NetNs, String)> = self
-            .sites
-            .iter()
-            .map(|s| (s.id, s.ns.clone(), s.was.clone()))
-            .collect();
-        if let Err(r) = self.remove() {
-            return Receipt::indeterminate(r);
+        for Site { id, firewall, .. } in &self.sites {
+            if let Err(r) = firewall.delete_table(self.table.clone()).await {
+                return Receipt::indeterminate(Reason(format!("{id}: {r}")));
+            }
         }
         let mut changed = Vec::new();
-        for (id, ns, was) in sites {
-            match ns.enter(nft::foreign_rules).await {
+        for Site { id, firewall, was } in std::mem::take(&mut self.sites) {
+            match firewall.foreign_rules().await {
                 Ok(is) if is == was => {}
                 Ok(_) => changed.push(id),
                 Err(r) => return Receipt::indeterminate(r),
@@ -353,7 +337,9 @@ impl Handle for Held {
 impl Drop for Held {
     fn drop(&mut self) {
         // Without a report there is nobody to tell; the namespaces end with the run anyway.
-        let _ = self.remove();
+        for site in self.sites.drain(..) {
+            site.firewall.drop_table(self.table.clone());
+        }
     }
 }
 

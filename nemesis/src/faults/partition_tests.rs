@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
+use crate::net::NetNs;
 use crate::receipt::Status;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};

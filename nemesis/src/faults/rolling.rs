@@ -8,9 +8,11 @@ use async_trait::async_trait;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::kill::{self, How};
+use super::kill::{self, How, Kill};
 use crate::env::{Data, Env};
+use crate::far::shares;
 use crate::fault::{Handle, Installed};
+use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
@@ -79,7 +81,18 @@ pub fn only_nodes(targets: &[ProcId]) -> Result<(), Reason> {
 }
 
 pub async fn stop(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
-    let receipt = kill::end(env, std::slice::from_ref(node), how).await;
+    let one = std::slice::from_ref(node);
+    let receipt = if node.agent().is_some() {
+        let order = Order {
+            fault: "kill".into(),
+            params: Map::from_iter([("signal".into(), json!(how))]),
+            ..Order::default()
+        };
+        let kill = shares::or_here(Box::new(Kill::default()), one);
+        kill.install(env, &order, one).await.receipt
+    } else {
+        kill::end(env, one, how).await
+    };
     receipt.reason.map_or(Ok(()), Err)
 }
 

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde::Deserialize;
 
 use crate::env::Env;
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -23,6 +23,10 @@ pub struct Snapshot {}
 impl Fault for Snapshot {
     fn kind(&self) -> FaultKind {
         FaultKind::Disk
+    }
+
+    fn place(&self) -> Place {
+        Place::Controller
     }
 
     fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {

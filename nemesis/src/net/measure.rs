@@ -8,7 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::probe::{Link, Probe, tcp_socket};
+use super::end::Datagram;
+use super::probe::{Link, Probe};
 use crate::receipt::Reason;
 
 /// What to send.
@@ -55,44 +56,44 @@ impl Probe {
         let (near, far) = self.both(link)?;
         near.drain();
         far.drain();
-        let (near_at, far_at) = (near.udp.local_addr()?, far.udp.local_addr()?);
         let mut seen = Behaviour::default();
         let (mut there, mut back) = (BTreeSet::new(), BTreeSet::new());
         let mut trips = Vec::new();
         let mut arrivals: Option<(Instant, Instant)> = None;
-        let mut buffer = vec![0; 2048];
         let mut sent_at = Vec::new();
         let mut end = Instant::now() + load.tail;
         let mut due = Instant::now();
         loop {
             let now = Instant::now();
             if seen.sent < load.packets && now >= due {
-                let mut packet = vec![0; load.size.max(4)];
-                packet[..4].copy_from_slice(&seen.sent.to_be_bytes());
-                // Refused by a rule is as good as lost.
-                let _ = near.udp.send_to(&packet, far_at).await;
+                near.send(Datagram {
+                    peer: far.udp,
+                    number: seen.sent,
+                    size: load.size,
+                })
+                .await?;
                 sent_at.push(now);
                 seen.sent += 1;
                 due = now + load.gap;
                 end = now + load.tail;
             }
-            while let Ok((n, from)) = far.udp.try_recv_from(&mut buffer) {
-                let Some(id) = number(&buffer[..n]).filter(|_| from == near_at) else {
+            while let Some(datagram) = far.receive() {
+                if datagram.peer != near.udp {
                     continue;
-                };
+                }
+                let id = datagram.number;
                 let now = Instant::now();
                 arrivals = Some((arrivals.map_or(now, |(first, _)| first), now));
                 if there.last().is_some_and(|last| *last > id) && !there.contains(&id) {
                     seen.overtaken += 1;
                 }
                 seen.copies += u32::from(!there.insert(id));
-                let _ = far.udp.send_to(&buffer[..n], near_at).await;
+                far.send(datagram).await?;
             }
-            while let Ok((n, from)) = near.udp.try_recv_from(&mut buffer) {
-                let Some(id) = number(&buffer[..n]).filter(|_| from == far_at) else {
-                    continue;
-                };
-                if back.insert(id)
+            while let Some(datagram) = near.receive() {
+                let id = datagram.number;
+                if datagram.peer == far.udp
+                    && back.insert(id)
                     && let Some(at) = sent_at.get(id as usize)
                 {
                     trips.push(at.elapsed());
@@ -124,15 +125,7 @@ impl Probe {
         wait: Duration,
     ) -> Result<Option<(TcpStream, TcpStream)>, Reason> {
         let (near, far) = self.both(link)?;
-        let socket = tcp_socket(&near.ns, near.addr).await?;
-        let to = far.tcp.local_addr()?;
-        let Ok(Ok(here)) = timeout(wait, socket.connect(to)).await else {
-            return Ok(None);
-        };
-        let Ok(Ok((there, _))) = timeout(wait, far.tcp.accept()).await else {
-            return Ok(None);
-        };
-        Ok(Some((here, there)))
+        near.connection(far, wait).await
     }
 
     /// Asks over a new TCP connection and waits for the reply: (the request arrived there, the reply
@@ -158,8 +151,4 @@ impl Probe {
         };
         Ok((true, matches!(timeout(wait, answered).await, Ok(Ok(_)))))
     }
-}
-
-fn number(packet: &[u8]) -> Option<u32> {
-    Some(u32::from_be_bytes(packet.get(..4)?.try_into().ok()?))
 }

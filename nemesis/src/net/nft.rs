@@ -16,6 +16,17 @@ pub fn apply(commands: &str) -> Result<(), Reason> {
     run("nft", &["-f", "-"], commands).map(|_| ())
 }
 
+/// Deletes a table of the family `inet`, unless it was never made or is gone already.
+///
+/// # Errors
+/// When nft is missing or refuses.
+pub fn delete_table(table: &str) -> Result<(), Reason> {
+    match apply(&format!("delete table inet {table}\n")) {
+        Err(_) if !rules()?.contains(table) => Ok(()),
+        other => other,
+    }
+}
+
 /// All rules without counters, as text.
 ///
 /// # Errors

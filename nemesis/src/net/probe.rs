@@ -4,41 +4,20 @@
 //! changes nothing. A datagram tells the directions of a link apart; a connection needs both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
-use std::os::fd::OwnedFd;
-use tokio::net::{TcpListener, TcpSocket, UdpSocket};
-use tokio::time::{Instant, sleep, timeout_at};
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep};
 
-use super::ns::NetNs;
+use super::end::{Datagram, End, WAIT};
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
 /// A direction of a link.
 pub type Link = (ProcId, ProcId);
 
-/// How long a probe waits for what should arrive.
-const WAIT: Duration = Duration::from_millis(400);
 const DATAGRAMS: u32 = 3;
-
-/// One namespace with our sockets in it.
-pub(super) struct End {
-    pub ns: NetNs,
-    pub addr: IpAddr,
-    pub udp: UdpSocket,
-    pub tcp: TcpListener,
-}
-
-impl End {
-    /// Late arrivals of an earlier probe say nothing about the next one.
-    pub fn drain(&self) {
-        let mut old = [0; 2048];
-        while self.udp.try_recv_from(&mut old).is_ok() {}
-    }
-}
 
 /// Ends of all links that are to be probed.
 pub struct Probe {
@@ -51,26 +30,8 @@ impl Probe {
     /// # Errors
     /// When one has no namespace or no address, or sockets cannot be made there.
     pub async fn open(procs: &[&Proc]) -> Result<Probe, Reason> {
-        let mut ends = BTreeMap::new();
-        for p in procs {
-            let ns = NetNs::of(p)?;
-            let addr = p
-                .addr
-                .ok_or_else(|| Reason(format!("{} has no address", p.id)))?;
-            let any = SocketAddr::new(addr, 0);
-            let (udp, tcp) = ns
-                .enter(move || {
-                    let udp = std::net::UdpSocket::bind(any)?;
-                    let tcp = std::net::TcpListener::bind(any)?;
-                    udp.set_nonblocking(true)?;
-                    tcp.set_nonblocking(true)?;
-                    Ok((udp, tcp))
-                })
-                .await
-                .map_err(|r| Reason(format!("no probe in {}: {r}", p.id)))?;
-            let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
-            ends.insert(p.id, End { ns, addr, udp, tcp });
-        }
+        let opened = try_join_all(procs.iter().copied().map(End::open)).await?;
+        let ends = procs.iter().map(|p| p.id).zip(opened).collect();
         Ok(Probe { ends })
     }
 
@@ -91,15 +52,19 @@ impl Probe {
         let until = Instant::now() + WAIT;
         let mut from = BTreeMap::new();
         for (id, end) in &self.ends {
-            from.insert(end.udp.local_addr()?, *id);
+            from.insert(end.udp, *id);
             end.drain();
         }
         let mut passed = BTreeSet::new();
         for round in 0..DATAGRAMS {
             for (a, b) in links.iter().filter(|l| !passed.contains(*l)) {
                 if let (Some(a), Some(b)) = (self.ends.get(a), self.ends.get(b)) {
-                    // A rule may refuse the send itself (EPERM): that is a loss too.
-                    let _ = a.udp.send_to(b"fencepost", b.udp.local_addr()?).await;
+                    a.send(Datagram {
+                        peer: b.udp,
+                        number: round,
+                        size: 0,
+                    })
+                    .await?;
                 }
             }
             let pause = if round + 1 == DATAGRAMS {
@@ -121,68 +86,37 @@ impl Probe {
         links: &BTreeSet<Link>,
         passed: &mut BTreeSet<Link>,
     ) {
-        let mut buffer = [0; 64];
         for (to, end) in &self.ends {
-            while let Ok((_, sender)) = end.udp.try_recv_from(&mut buffer) {
-                let link = from.get(&sender).map(|a| (*a, *to));
+            while let Some(datagram) = end.receive() {
+                let link = from.get(&datagram.peer).map(|a| (*a, *to));
                 passed.extend(link.filter(|l| links.contains(l)));
             }
         }
     }
 
     /// Tries to connect over each link; connections stay in the listener's queue, unaccepted.
-    pub async fn connections(&self, links: &BTreeSet<Link>) -> BTreeMap<Link, String> {
-        let mut tries = tokio::task::JoinSet::new();
-        for (a, b) in links {
-            let (Some(from), Some(to)) = (self.ends.get(a), self.ends.get(b)) else {
-                continue;
-            };
-            let (ns, addr, link) = (from.ns.clone(), from.addr, (*a, *b));
-            let Ok(to) = to.tcp.local_addr() else {
-                continue;
-            };
-            tries.spawn(async move { (link, connect(&ns, addr, to).await) });
+    ///
+    /// # Errors
+    /// When the agent of any end does not answer: its silence is no cut.
+    pub async fn connections(
+        &self,
+        links: &BTreeSet<Link>,
+    ) -> Result<BTreeMap<Link, String>, Reason> {
+        let (mut tried, mut tries) = (Vec::new(), Vec::new());
+        for (id, end) in &self.ends {
+            let mut to = Vec::new();
+            for link in links.iter().filter(|(from, _)| from == id) {
+                if let Some(other) = self.ends.get(&link.1) {
+                    tried.push(*link);
+                    to.push(other.tcp);
+                }
+            }
+            tries.push(end.connect_all(to));
         }
-        let mut seen = BTreeMap::new();
-        while let Some(Ok((link, how))) = tries.join_next().await {
-            seen.insert(link, how);
-        }
+        let fared = try_join_all(tries).await?;
         for end in self.ends.values() {
-            while let Ok(Ok(_)) = timeout_at(Instant::now(), end.tcp.accept()).await {}
+            end.hang_up().await;
         }
-        seen
-    }
-}
-
-pub(super) fn family(addr: IpAddr) -> AddressFamily {
-    match addr {
-        IpAddr::V4(_) => AddressFamily::Inet,
-        IpAddr::V6(_) => AddressFamily::Inet6,
-    }
-}
-
-/// A TCP socket that belongs to `ns`.
-pub(super) async fn tcp_socket(ns: &NetNs, from: IpAddr) -> Result<TcpSocket, Reason> {
-    let family = family(from);
-    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-    let fd: OwnedFd = ns
-        .enter(move || Ok(socket(family, SockType::Stream, flags, None).map_err(io::Error::from)?))
-        .await?;
-    Ok(TcpSocket::from_std_stream(fd.into()))
-}
-
-async fn connect(ns: &NetNs, from: IpAddr, to: SocketAddr) -> String {
-    let socket = match tcp_socket(ns, from).await {
-        Ok(socket) => socket,
-        Err(r) => return r.0,
-    };
-    match timeout_at(Instant::now() + WAIT, socket.connect(to)).await {
-        Err(_) => "timeout".into(),
-        Ok(Ok(_)) => "connected".into(),
-        Ok(Err(e)) => match e.kind() {
-            io::ErrorKind::ConnectionRefused => "refused".into(),
-            io::ErrorKind::ConnectionReset => "reset".into(),
-            _ => e.to_string(),
-        },
+        Ok(tried.into_iter().zip(fared.concat()).collect())
     }
 }

@@ -16,9 +16,9 @@ use nix::sys::socket::{
 use serde::Serialize;
 use std::os::fd::{AsRawFd, OwnedFd};
 
+use super::end::family;
 use super::ns::NetNs;
 use super::packet::Packet;
-use super::probe::family;
 use crate::receipt::Reason;
 
 /// Marks the packets that we send ourselves, which pass as they are.

@@ -114,7 +114,7 @@ impl Scheduler {
                 // They are installed in turn: once the last holds, all do.
                 serves: serves.filter(|_| at == last),
                 ahead: due.saturating_sub(now),
-                not_before: None,
+                ..Order::default()
             };
             self.note(i, nth + 1, due.max(now), Action::Install { order }, out);
         }

@@ -1,0 +1,165 @@
+//! The way to an agent: JSON lines, one conversation at a time on each connection.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
+
+use async_trait::async_trait;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::sync::watch;
+
+use crate::receipt::Reason;
+
+/// A connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// Makes authenticated connections to agents, in bounded time.
+#[async_trait]
+pub trait Dial: Send + Sync {
+    async fn dial(&self, to: SocketAddr) -> io::Result<Box<dyn Stream>>;
+}
+
+/// One of a run's machines.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Engine {
+    /// The N of `engine:N`.
+    pub index: u32,
+    /// Where its agent listens.
+    pub addr: SocketAddr,
+}
+
+/// Messages on a connection.
+pub struct Wire {
+    stream: BufReader<Box<dyn Stream>>,
+    /// What has come of the next line.
+    line: Vec<u8>,
+}
+
+impl Wire {
+    pub fn new(stream: Box<dyn Stream>) -> Self {
+        Wire {
+            stream: BufReader::new(stream),
+            line: Vec::new(),
+        }
+    }
+
+    /// # Errors
+    /// When the connection is broken.
+    pub async fn send(&mut self, message: &(impl Serialize + Sync)) -> Result<(), Reason> {
+        let mut line = serde_json::to_vec(message)?;
+        line.push(b'\n');
+        self.stream.write_all(&line).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    /// The next message. Cancel safe.
+    ///
+    /// # Errors
+    /// When the connection has ended, or the message is no `T`.
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T, Reason> {
+        match self.stream.read_until(b'\n', &mut self.line).await {
+            Ok(1..) => Ok(serde_json::from_slice(&std::mem::take(&mut self.line))?),
+            Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => Err(e.into()),
+            _ => Err(Reason::new("the connection was closed")),
+        }
+    }
+
+    /// The connection itself, for what is no message.
+    pub fn into_stream(self) -> impl Stream {
+        self.stream
+    }
+}
+
+/// The agent of an engine, as others reach it. Clones share their connections.
+#[derive(Clone)]
+pub struct Agent {
+    pub engine: Engine,
+    dial: Arc<dyn Dial>,
+    idle: Arc<Mutex<Vec<Wire>>>,
+    given_up: watch::Sender<bool>,
+}
+
+impl Agent {
+    pub fn new(engine: Engine, dial: Arc<dyn Dial>) -> Self {
+        Agent {
+            engine,
+            dial,
+            idle: Arc::default(),
+            given_up: watch::Sender::new(false),
+        }
+    }
+
+    /// Asks, and reads the answer: a `Result<T, Reason>`.
+    ///
+    /// # Errors
+    /// The agent's own, or that it was not reached; with the engine's name.
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        ask: &(impl Serialize + Sync),
+    ) -> Result<T, Reason> {
+        let (answer, wire) = self.begin(ask).await?;
+        self.give_back(wire);
+        Ok(answer)
+    }
+
+    /// As [`Agent::call`], for a conversation that goes on.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn begin<T: DeserializeOwned>(
+        &self,
+        ask: &(impl Serialize + Sync),
+    ) -> Result<(T, Wire), Reason> {
+        let idle = self.idle().pop();
+        self.unless_lost(async {
+            let mut wire = match idle {
+                Some(wire) => wire,
+                None => Wire::new(self.dial.dial(self.engine.addr).await?),
+            };
+            wire.send(ask).await?;
+            let answer: Result<T, Reason> = wire.receive().await?;
+            Ok((answer?, wire))
+        })
+        .await
+    }
+
+    /// Keeps a connection whose conversation is over for the next one.
+    pub(super) fn give_back(&self, wire: Wire) {
+        self.idle().push(wire);
+    }
+
+    /// Nobody waits for it any more.
+    pub fn give_up(&self) {
+        self.given_up.send_replace(true);
+    }
+
+    /// Does the work, as long as the agent is not given up.
+    ///
+    /// # Errors
+    /// The work's own, or that; with the engine's name.
+    pub async fn unless_lost<T>(
+        &self,
+        work: impl Future<Output = Result<T, Reason>>,
+    ) -> Result<T, Reason> {
+        let mut given_up = self.given_up.subscribe();
+        let done = tokio::select! {
+            biased;
+            _ = given_up.wait_for(|is| *is) => Err(Reason::new("its agent is lost")),
+            done = work => done,
+        };
+        done.map_err(|r| Reason(format!("{self:?}: {r}")))
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Wire>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Agent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "engine:{}", self.engine.index)
+    }
+}

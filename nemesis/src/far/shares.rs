@@ -1,0 +1,215 @@
+//! One fault on several machines: each agent gets its share of the targets, and their receipts become one.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
+use futures_util::future::{join_all, try_join_all};
+use serde_json::{Map, Value};
+use tokio::sync::watch;
+
+use super::agent::{Agent, Wire};
+use super::ask::{Ask, GO, Reply, Said, Share};
+use crate::env::Env;
+use crate::fault::{Fault, Handle, Installed, Place};
+use crate::order::Order;
+use crate::process::Proc;
+use crate::receipt::{Reason, Receipt, Status};
+
+/// The same fault by the agents of its targets; the fault itself where it needs none.
+pub fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault> {
+    match fault.place() != Place::Controller && targets.iter().any(|p| p.agent().is_some()) {
+        true => Box::new(Shared(fault)),
+        false => fault,
+    }
+}
+
+struct Shared(Box<dyn Fault>);
+
+impl Shared {
+    /// Nothing is done anywhere unless it is available everywhere.
+    async fn offer(
+        &self,
+        env: &dyn Env,
+        order: &Order,
+        targets: &[Proc],
+    ) -> Result<Vec<Part>, Reason> {
+        let mut engines = BTreeMap::new();
+        for p in targets {
+            let agent = p
+                .agent()
+                .ok_or_else(|| Reason(format!("{} has no agent", p.id)))?;
+            let (_, own) = engines
+                .entry(agent.engine.index)
+                .or_insert((agent.clone(), Vec::new()));
+            own.push(p.id);
+        }
+        let (all, hit) = (env.procs(), Proc::ids(targets));
+        let mut offers = Vec::new();
+        for (agent, own) in engines.into_values() {
+            let mut procs = Vec::new();
+            for p in &all {
+                let other = p
+                    .agent()
+                    .map(|a| a.engine.clone())
+                    .filter(|e| *e != agent.engine);
+                if !(self.0.place() == Place::TargetsTogether
+                    && other.is_some()
+                    && hit.contains(&p.id))
+                {
+                    procs.push((p.id, p.addr, other));
+                }
+            }
+            // Else every engine would lose the same packets.
+            let draw = order.draw.wrapping_add(agent.engine.index.into());
+            let ask = Ask::Share(Box::new(Share {
+                order: Order {
+                    draw,
+                    ..order.clone()
+                },
+                targets: own,
+                procs,
+                ttl: env.ttl(),
+            }));
+            offers.push(async move {
+                let ((), wire) = agent.begin(&ask).await?;
+                Ok(Part { agent, wire })
+            });
+        }
+        try_join_all(offers).await
+    }
+}
+
+#[async_trait]
+impl Fault for Shared {
+    fn kind(&self) -> FaultKind {
+        self.0.kind()
+    }
+
+    /// The agents say so when it is installed.
+    fn available(&self, _env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
+        Ok(())
+    }
+
+    async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed {
+        let parts = match self.offer(env, order, targets).await {
+            Ok(parts) => parts,
+            Err(r) => return Installed::nothing(Receipt::skipped(r)),
+        };
+        if let Some(restart) = env.restart().filter(|_| self.0.kills()) {
+            targets.iter().for_each(|p| restart.expect_exit(p.id));
+        }
+        step(parts, env, order).await
+    }
+}
+
+/// The conversation with one agent.
+struct Part {
+    agent: Agent,
+    wire: Wire,
+}
+
+struct Parts(Vec<Part>);
+
+#[async_trait]
+impl Handle for Parts {
+    async fn heal(&mut self, env: &dyn Env) -> Receipt {
+        step(std::mem::take(&mut self.0), env, &Order::default())
+            .await
+            .receipt
+    }
+}
+
+/// Lets all agents install, or heal, at once.
+async fn step(mut parts: Vec<Part>, env: &dyn Env, order: &Order) -> Installed {
+    // Whoever still prepares has a receiver: one agent's effect would spoil what another measures before its own.
+    let preparing = watch::Sender::new(());
+    let mut talks = Vec::new();
+    for Part { agent, wire } in &mut parts {
+        talks.push(agent.unless_lost(talk(wire, env, order, &preparing, preparing.subscribe())));
+    }
+    let done = join_all(talks).await;
+    let (mut receipts, mut holding, mut since) = (Vec::new(), Vec::new(), None);
+    for (part, done) in parts.into_iter().zip(done) {
+        // Of an agent that fell silent nobody knows: it may hold.
+        let (receipt, holds, at) = done.unwrap_or_else(|r| (Receipt::indeterminate(r), true, None));
+        receipts.push(receipt);
+        since = since.max(at);
+        match holds {
+            true => holding.push(part),
+            false => part.agent.give_back(part.wire),
+        }
+    }
+    let receipt = receipts
+        .into_iter()
+        .reduce(both)
+        .unwrap_or_else(Receipt::healed);
+    let installed = match holding.is_empty() {
+        true => Installed::nothing(receipt),
+        false => Installed::new(receipt, Parts(holding)),
+    };
+    Installed { since, ..installed }
+}
+
+/// Answers its receipt, whether anything holds, and since when at the latest.
+async fn talk(
+    wire: &mut Wire,
+    env: &dyn Env,
+    order: &Order,
+    preparing: &watch::Sender<()>,
+    prepares: watch::Receiver<()>,
+) -> Result<(Receipt, bool, Option<Instant>), Reason> {
+    let mut prepares = Some(prepares);
+    let mut reply: Reply = GO;
+    loop {
+        wire.send(&reply).await?;
+        reply = match wire.receive().await? {
+            Said::Ready => {
+                drop(prepares.take());
+                preparing.closed().await;
+                order.its_time().await;
+                GO
+            }
+            Said::Start(id, data) => match env.restart() {
+                Some(restart) => restart.start(id, data).await.and(GO),
+                None => Err("nothing here starts a process again".into()),
+            },
+            Said::ServerTime(id) => match env.server_clock() {
+                Some(clock) => clock.server_time(id).await,
+                None => Err("this system does not tell its time".into()),
+            },
+            Said::Done {
+                receipt,
+                holds,
+                age,
+            } => {
+                return Ok((
+                    receipt,
+                    holds,
+                    age.and_then(|age| Instant::now().checked_sub(age)),
+                ));
+            }
+        };
+    }
+}
+
+/// Proven only where both are.
+pub(super) fn both(mut one: Receipt, other: Receipt) -> Receipt {
+    if one.status != other.status {
+        one.status = Status::Indeterminate;
+    }
+    one.reason = one.reason.or(other.reason);
+    merge(&mut one.evidence, other.evidence);
+    one
+}
+
+fn merge(all: &mut Map<String, Value>, more: Map<String, Value>) {
+    for (name, value) in more {
+        match (all.entry(name).or_insert(Value::Null), value) {
+            (Value::Array(all), Value::Array(more)) => all.extend(more),
+            (Value::Object(all), Value::Object(more)) => merge(all, more),
+            (place, value) => *place = value,
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! One end of probes: sockets of ours in a process's namespace. On another machine they are its agent's, which passes on
+//! what they send and receive; so a probe between machines takes the very link that it speaks of.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::timeout;
+
+use super::ns::NetNs;
+use crate::far::{Agent, Ask, Wire};
+use crate::process::{Proc, ProcId};
+use crate::receipt::Reason;
+
+/// How long a probe waits for what should arrive.
+pub const WAIT: Duration = Duration::from_millis(400);
+/// Bytes: more than any probe sends at once.
+const MOST: usize = 2048;
+
+pub struct End {
+    pub udp: SocketAddr,
+    pub tcp: SocketAddr,
+    sockets: Sockets,
+}
+
+enum Sockets {
+    Near(Near),
+    Far {
+        agent: Agent,
+        id: ProcId,
+        to_send: UnboundedSender<Datagram>,
+        received: Mutex<UnboundedReceiver<Datagram>>,
+    },
+}
+
+/// A number, and zeros up to its size.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Datagram {
+    /// Where it goes, or came from.
+    pub peer: SocketAddr,
+    pub number: u32,
+    pub size: usize,
+}
+
+impl End {
+    pub async fn open(p: &Proc) -> Result<End, Reason> {
+        let Some(agent) = p.agent().cloned() else {
+            let near = Near::open(place_of(p)?).await?;
+            let (udp, tcp) = near.addrs()?;
+            return Ok(End {
+                udp,
+                tcp,
+                sockets: Sockets::Near(near),
+            });
+        };
+        let ((udp, tcp), wire) = agent.begin(&Ask::End(p.id)).await?;
+        let ((to_send, sent), (arrived, received)) = (unbounded_channel(), unbounded_channel());
+        tokio::spawn(carry_datagrams(wire, sent, arrived));
+        let sockets = Sockets::Far {
+            agent,
+            id: p.id,
+            to_send,
+            received: Mutex::new(received),
+        };
+        Ok(End { udp, tcp, sockets })
+    }
+
+    /// # Errors
+    /// When its agent is gone: that is no loss on the link.
+    pub async fn send(&self, datagram: Datagram) -> Result<(), Reason> {
+        match &self.sockets {
+            Sockets::Near(near) => {
+                near.send(datagram).await;
+                Ok(())
+            }
+            Sockets::Far { agent, to_send, .. } => to_send
+                .send(datagram)
+                .map_err(|_| Reason(format!("{agent:?}: its probe is gone"))),
+        }
+    }
+
+    /// One that has arrived, without waiting.
+    pub fn receive(&self) -> Option<Datagram> {
+        match &self.sockets {
+            Sockets::Near(near) => near.receive(),
+            Sockets::Far { received, .. } => received
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .try_recv()
+                .ok(),
+        }
+    }
+
+    /// Late arrivals of an earlier probe say nothing about the next one.
+    pub fn drain(&self) {
+        while self.receive().is_some() {}
+    }
+
+    /// How a connection to each fares, in a word.
+    pub async fn connect_all(&self, to: Vec<SocketAddr>) -> Result<Vec<String>, Reason> {
+        match &self.sockets {
+            Sockets::Near(near) => Ok(connect_all(&near.ns, &to).await),
+            Sockets::Far { agent, id, .. } => agent.call(&Ask::Connect(*id, to)).await,
+        }
+    }
+
+    /// Empties the listener's queue for [`End::connection`]. An agent listens anew for that.
+    pub async fn hang_up(&self) {
+        if let Sockets::Near(near) = &self.sockets {
+            while let Ok(Ok(_)) = timeout(Duration::ZERO, near.tcp.accept()).await {}
+        }
+    }
+
+    /// Both ends of a new connection, this one first; `None` where none comes about.
+    pub async fn connection(
+        &self,
+        other: &End,
+        wait: Duration,
+    ) -> Result<Option<(TcpStream, TcpStream)>, Reason> {
+        let Sockets::Near(near) = &self.sockets else {
+            return Err(Reason::new("a connection is probed from its own machine"));
+        };
+        let socket = tcp_socket(&near.ns, self.tcp.ip()).await?;
+        match &other.sockets {
+            Sockets::Near(near) => {
+                let Ok(Ok(here)) = timeout(wait, socket.connect(other.tcp)).await else {
+                    return Ok(None);
+                };
+                let there = timeout(wait, near.tcp.accept()).await;
+                Ok(there
+                    .ok()
+                    .and_then(Result::ok)
+                    .map(|(there, _)| (here, there)))
+            }
+            Sockets::Far { agent, id, .. } => {
+                let (to, mut wire) = agent.begin(&Ask::Accept(*id)).await?;
+                let Ok(Ok(here)) = timeout(wait, socket.connect(to)).await else {
+                    return Ok(None);
+                };
+                let Ok(Ok(())) = timeout(wait, wire.receive()).await else {
+                    return Ok(None);
+                };
+                // A connection on loopback fares as the agent's end does.
+                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+                let there = TcpStream::connect(listener.local_addr()?).await?;
+                let (mirror, _) = listener.accept().await?;
+                tokio::spawn(async move { carry_connection(mirror, &mut wire).await });
+                Ok(Some((here, there)))
+            }
+        }
+    }
+}
+
+/// The namespace and address of a process of this machine.
+pub fn place_of(p: &Proc) -> Result<(NetNs, IpAddr), Reason> {
+    let none = || Reason(format!("{} has no address", p.id));
+    Ok((NetNs::of(p)?, p.addr.ok_or_else(none)?))
+}
+
+/// Sockets on this machine.
+pub struct Near {
+    ns: NetNs,
+    udp: UdpSocket,
+    tcp: TcpListener,
+}
+
+impl Near {
+    pub async fn open((ns, addr): (NetNs, IpAddr)) -> Result<Near, Reason> {
+        let bind = move || {
+            let udp = std::net::UdpSocket::bind((addr, 0))?;
+            let tcp = std::net::TcpListener::bind((addr, 0))?;
+            udp.set_nonblocking(true)?;
+            tcp.set_nonblocking(true)?;
+            Ok((udp, tcp))
+        };
+        let bound = ns.enter(bind).await;
+        let (udp, tcp) = bound.map_err(|r| Reason(format!("no probe at {addr}: {r}")))?;
+        let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+        Ok(Near { ns, udp, tcp })
+    }
+
+    fn addrs(&self) -> Result<(SocketAddr, SocketAddr), Reason> {
+        Ok((self.udp.local_addr()?, self.tcp.local_addr()?))
+    }
+
+    async fn send(&self, datagram: Datagram) {
+        let mut bytes = datagram.number.to_be_bytes().to_vec();
+        bytes.resize(datagram.size.clamp(bytes.len(), MOST), 0);
+        // A rule may refuse the send itself (EPERM): that is a loss too.
+        let _ = self.udp.send_to(&bytes, datagram.peer).await;
+    }
+
+    fn receive(&self) -> Option<Datagram> {
+        let mut bytes = [0; MOST];
+        let (size, peer) = self.udp.try_recv_from(&mut bytes).ok()?;
+        let number = u32::from_be_bytes(*bytes.first_chunk()?);
+        Some(Datagram { peer, number, size })
+    }
+
+    /// Serves [`Ask::End`].
+    pub async fn lend(self, wire: &mut Wire) -> Result<(), Reason> {
+        wire.send(&self.addrs()).await?;
+        loop {
+            tokio::select! {
+                datagram = wire.receive() => self.send(datagram?).await,
+                _ = self.udp.readable() => {
+                    while let Some(datagram) = self.receive() {
+                        wire.send(&datagram).await?;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Serves [`Ask::Accept`].
+    pub async fn lend_connection(self, wire: &mut Wire) -> Result<(), Reason> {
+        wire.send(&self.addrs().map(|(_, tcp)| tcp)).await?;
+        let (tcp, _) = tokio::select! {
+            accepted = self.tcp.accept() => accepted?,
+            hung_up = wire.receive() => return hung_up,
+        };
+        wire.send(&()).await?;
+        carry_connection(tcp, wire).await
+    }
+}
+
+async fn carry_datagrams(
+    mut wire: Wire,
+    mut sent: UnboundedReceiver<Datagram>,
+    arrived: UnboundedSender<Datagram>,
+) -> Option<()> {
+    loop {
+        tokio::select! {
+            datagram = sent.recv() => wire.send(&datagram?).await.ok()?,
+            datagram = wire.receive() => arrived.send(datagram.ok()?).ok()?,
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum Segment {
+    Bytes(Vec<u8>),
+    Reset,
+    Closed,
+}
+
+/// Both ways, until either side ends. A reset arrives as a reset, and nothing else does.
+async fn carry_connection(mut tcp: TcpStream, wire: &mut Wire) -> Result<(), Reason> {
+    tcp.set_nodelay(true)?;
+    let mut bytes = [0; MOST];
+    let error = loop {
+        tokio::select! {
+            read = tcp.read(&mut bytes) => match read {
+                Ok(n @ 1..) => wire.send(&Segment::Bytes(bytes[..n].into())).await?,
+                ended => break ended.err(),
+            },
+            segment = wire.receive() => match segment? {
+                Segment::Bytes(bytes) => {
+                    if let Err(e) = tcp.write_all(&bytes).await {
+                        break Some(e);
+                    }
+                }
+                Segment::Reset => return Ok(tcp.set_zero_linger()?),
+                Segment::Closed => return Ok(()),
+            },
+        }
+    };
+    match error.map(|e| e.kind()) {
+        Some(ErrorKind::ConnectionReset) => wire.send(&Segment::Reset).await,
+        _ => wire.send(&Segment::Closed).await,
+    }
+}
+
+pub(super) fn family(addr: IpAddr) -> AddressFamily {
+    match addr {
+        IpAddr::V4(_) => AddressFamily::Inet,
+        IpAddr::V6(_) => AddressFamily::Inet6,
+    }
+}
+
+/// A TCP socket that belongs to `ns`.
+async fn tcp_socket(ns: &NetNs, from: IpAddr) -> Result<TcpSocket, Reason> {
+    let family = family(from);
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    let fd: OwnedFd = ns
+        .enter(move || Ok(socket(family, SockType::Stream, flags, None).map_err(io::Error::from)?))
+        .await?;
+    Ok(TcpSocket::from_std_stream(fd.into()))
+}
+
+/// As [`End::connect_all`].
+pub async fn connect_all(ns: &NetNs, to: &[SocketAddr]) -> Vec<String> {
+    join_all(to.iter().map(|to| connect(ns, *to))).await
+}
+
+async fn connect(ns: &NetNs, to: SocketAddr) -> String {
+    let socket = match tcp_socket(ns, to.ip()).await {
+        Ok(socket) => socket,
+        Err(r) => return r.0,
+    };
+    match timeout(WAIT, socket.connect(to)).await {
+        Err(_) => "timeout".into(),
+        Ok(Ok(_)) => "connected".into(),
+        Ok(Err(e)) => match e.kind() {
+            ErrorKind::ConnectionRefused => "refused".into(),
+            ErrorKind::ConnectionReset => "reset".into(),
+            _ => e.to_string(),
+        },
+    }
+}
