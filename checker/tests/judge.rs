@@ -284,6 +284,28 @@ fn a_history_that_was_cut_accuses_nobody_and_says_where() {
 }
 
 #[test]
+fn what_follows_the_loss_of_a_machine_accuses_nobody_and_nothing_holds() {
+    let lost_at = |stamp: i64| {
+        let dir = folder("", "failed", &history(), "");
+        let path = dir.path().join("run.json");
+        let lost = format!(r#""failure":"lost","known_until":{stamp}"#);
+        let run = fs::read_to_string(&path).unwrap();
+        fs::write(path, run.replace(r#""failure":null"#, &lost)).unwrap();
+        verdict(dir.path())
+    };
+    assert_eq!(lost_at(1_105_000_000).outcome, Outcome::Violated);
+    let before = lost_at(1_103_000_000);
+    assert_eq!(before.outcome, Outcome::HarnessFailure);
+    assert!(
+        before
+            .checks
+            .values()
+            .all(|c| c.verdict == Verdict::Unknown)
+    );
+    assert!(before.warnings.iter().any(|w| w.contains("from 6 on")));
+}
+
+#[test]
 fn a_log_that_was_cut_is_said_and_proves_nothing() {
     let (events, log) = whole_run();
     for kept in 1..log.len() {

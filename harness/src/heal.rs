@@ -2,12 +2,7 @@
 //! and by its mark in the environment of processes: nothing else is ever touched, and nothing of a run
 //! whose controller lives.
 
-use std::{
-    fs, io,
-    path::Path,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{fs, io, path::Path, process::Stdio, time::Duration};
 
 use serde::Serialize;
 use tokio::process::Command;
@@ -18,14 +13,12 @@ use crate::{
         register::{self, Entry, Undo},
         relay,
         spawn::{self, RUN_VAR},
+        swarm,
     },
     images,
 };
 
 const KILL_WITHIN: Duration = Duration::from_secs(5);
-
-/// Once an engine has shown nothing of a run for so long, nothing more comes.
-const SETTLED: Duration = Duration::from_secs(2);
 
 /// What was found and removed.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize)]
@@ -37,6 +30,8 @@ pub struct Healed {
     pub networks: usize,
     pub interfaces: usize,
     pub nft_tables: usize,
+    /// Engines of a swarm that were swept, for each run; what was on them is not counted.
+    pub engines: usize,
     /// Servers of others that a run had disturbed, and that are as before.
     pub mended: usize,
     /// Runs whose controller lives: not touched.
@@ -65,7 +60,8 @@ pub async fn heal() -> Result<Healed, HostError> {
     Ok(healed)
 }
 
-/// As [`heal`], and also the containers of image builds that were interrupted. Asks the engine, if one answers.
+/// As [`heal`], and also the containers of image builds that were interrupted, and the runs of other controllers
+/// on a swarm. Asks the engine, if one answers.
 ///
 /// # Errors
 /// As [`heal`].
@@ -73,8 +69,32 @@ pub async fn heal_all() -> Result<Healed, HostError> {
     let mut healed = heal().await?;
     if let Ok(engine) = docker::engine().await {
         healed.containers += images::remove_leftovers(&engine).await;
+        if let Err(e) = heal_swarm(&engine, &mut healed).await {
+            healed.failed.push(e.to_string());
+        }
     }
     Ok(healed)
+}
+
+async fn heal_swarm(engine: &bollard::Docker, healed: &mut Healed) -> Result<(), HostError> {
+    let own = register::entries(&register::directory()?);
+    for (id, under_way) in swarm::runs(engine).await? {
+        if healed.runs.contains(&id) || own.iter().any(|e| e.head.run_id == id) {
+            continue;
+        }
+        if under_way {
+            healed.alive.push(id);
+            continue;
+        }
+        match swarm::heal(engine, &id).await {
+            Ok(engines) => {
+                healed.engines += engines;
+                healed.runs.push(id);
+            }
+            Err(e) => healed.failed.push(format!("run {id}: {e}")),
+        }
+    }
+    Ok(())
 }
 
 async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
@@ -102,22 +122,17 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
     }
     if entry.head.host == "docker" {
         let engine = docker::engine().await?;
-        let mut found = Instant::now();
-        // The engine finishes what it was asked for although nobody waits for it any more.
-        while found.elapsed() < SETTLED {
-            let removed = docker::remove_run(&engine, id).await?;
-            if removed.containers + removed.networks > 0 {
-                found = Instant::now();
-            }
-            healed.containers += removed.containers;
-            healed.networks += removed.networks;
-            tokio::time::sleep(SETTLED / 8).await;
-        }
+        let removed = docker::remove_settled(&engine, id).await?;
+        healed.containers += removed.containers;
+        healed.networks += removed.networks;
         // Only now: what the run had made may sit on their addresses.
         for container in &entry.borrowed {
             healed.mended += usize::from(mend(&engine, container, id).await?);
         }
         healed.interfaces += docker::remove_interfaces(id).await?;
+    }
+    if entry.head.host == "swarm" {
+        healed.engines += swarm::heal(&docker::engine().await?, id).await?;
     }
     healed.nft_tables += remove_tables(id).await;
     remove_scratch(&entry.head.scratch, id)?;

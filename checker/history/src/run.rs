@@ -54,6 +54,34 @@ pub struct RunFile {
     pub ended: Option<String>,
     pub status: Status,
     pub failure: Option<String>,
+    /// Where there were several: `engine:0` first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub machines: Vec<MachineFacts>,
+    /// The stamp at which a machine that was lost was last heard of: later events prove nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_until: Option<i64>,
+}
+
+/// One machine of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MachineFacts {
+    pub name: String,
+    pub cores: u64,
+    /// `controller` (with the witness), `node:0`, `worker:1`.
+    pub parts: Vec<String>,
+}
+
+impl std::fmt::Display for MachineFacts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} ({} cores): {}",
+            self.name,
+            self.cores,
+            self.parts.join(", ")
+        )
+    }
 }
 
 /// What a lock service promises.
@@ -137,7 +165,7 @@ words! {
 
 words! {
     /// Where servers and workers run.
-    HostKind { Local = "local", Docker = "docker" }
+    HostKind { Local = "local", Docker = "docker", Swarm = "swarm" }
 }
 
 words! {

@@ -122,6 +122,7 @@ struct Judging {
     malformed: Option<String>,
     /// The history was not judged to its end: what the store's log has beyond it proves nothing.
     cut: bool,
+    known_until: i64,
     log: LogEnd,
     /// The phase that was told last, if any was.
     phase: Option<Phase>,
@@ -156,6 +157,7 @@ impl Judging {
             warnings: Vec::new(),
             malformed: None,
             cut: false,
+            known_until: run.known_until.unwrap_or(i64::MAX),
             log,
             phase: None,
             last: None,
@@ -167,6 +169,16 @@ impl Judging {
     }
 
     fn event(&mut self, event: &Event, line: u64) -> Result<(), ReadError> {
+        // A lost machine is a fault that the history does not have: anybody might be accused of what it did.
+        if event.time > self.known_until {
+            if !std::mem::replace(&mut self.cut, true) {
+                self.warnings.push(format!(
+                    "a machine was lost: events from {} on were not judged",
+                    event.index
+                ));
+            }
+            return Ok(());
+        }
         if &*event.f == F::Fault.name()
             && let Body::Fault(told) = Body::decode(event)
         {
@@ -288,6 +300,11 @@ impl Judging {
                 *check = unknown(why.clone());
             }
             self.warnings.push(why);
+        }
+        if run.known_until.is_some() {
+            for check in checks.values_mut().filter(|c| c.verdict == Verdict::Holds) {
+                *check = unknown("it held until a machine was lost");
+            }
         }
         if let Some(why) = &around.useless {
             outcome::not_of_the_service(why, &mut checks);

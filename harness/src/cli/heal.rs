@@ -12,7 +12,8 @@ use crate::out::raw;
 ///
 /// Processes, containers, networks and firewall tables of those runs, and nothing else; servers of others that
 /// they had disturbed are brought back. The next run does
-/// it by itself. A run whose controller lives is not touched.
+/// it by itself. A run whose controller lives is not touched. On a swarm's manager: on every engine, and
+/// also after the controllers of other machines.
 #[derive(clap::Args)]
 pub struct Args {
     /// One JSON object on standard output
@@ -47,8 +48,12 @@ fn words(h: &Healed) -> String {
             ),
         };
     }
+    let swept = match h.engines {
+        0 => String::new(),
+        n => format!("; {n} engines of the swarm swept"),
+    };
     format!(
-        "cleaned up after {}: {} processes, {} containers, {} networks, {} interfaces, {} nft tables; {} servers of others brought back",
+        "cleaned up after {}: {} processes, {} containers, {} networks, {} interfaces, {} nft tables; {} servers of others brought back{swept}",
         if h.runs.is_empty() {
             "builds".into()
         } else {

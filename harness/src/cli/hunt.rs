@@ -29,7 +29,7 @@ pub struct Args {
     #[arg(long)]
     system: Option<String>,
     /// Where its servers run, instead of the scenario's host
-    #[arg(long, value_name = "HOST", value_parser = ["local", "docker"])]
+    #[arg(long, value_name = "HOST", value_parser = ["local", "docker", "swarm"])]
     on: Option<String>,
     /// Command line of your own worker
     #[arg(long, value_name = "CMD")]

@@ -11,7 +11,7 @@ use super::process::{block_on, fail};
 use crate::out::raw;
 use crate::{
     host::{HostError, docker},
-    images::{self, Image, RECIPES, Recipe, Say},
+    images::{self, AGENT, Image, RECIPES, Recipe, Say},
 };
 
 /// Build or list the images that --on docker starts servers from
@@ -25,7 +25,7 @@ pub struct Args {
 enum Cmd {
     /// Build images from Debian packages (a run does it by itself when it needs one)
     Build {
-        /// Images to build; all of them when none is named
+        /// Images to build; those of all servers when none is named. `agent` is for --on swarm
         names: Vec<String>,
         /// One JSON object on standard output
         #[arg(long)]
@@ -69,6 +69,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Recipe<'static>>, String> {
         .iter()
         .map(|n| {
             images::recipe_of(n)
+                .or((n == AGENT.name).then_some(&AGENT))
                 .ok_or_else(|| format!("no image is called {n:?}: there are {}; that of a system in a file is built by its first run --on docker", known()))
         })
         .collect()
@@ -81,7 +82,10 @@ async fn build(recipes: Vec<&'static Recipe<'static>>, json: bool) -> Result<(),
         let bar = spinner(recipe.name);
         let shown = bar.clone();
         let say = Say::new(move |line| shown.set_message(line.to_string()));
-        let image = images::ensure(&engine, recipe, &say).await;
+        let image = match *recipe == AGENT {
+            true => images::agent(&engine, &say).await,
+            false => images::ensure(&engine, recipe, &say).await,
+        };
         bar.finish_and_clear();
         let image = image?;
         if !json {

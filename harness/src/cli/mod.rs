@@ -1,5 +1,6 @@
 //! The command line: one file a subcommand.
 
+mod agent;
 mod bench;
 mod check;
 mod ci;
@@ -77,6 +78,8 @@ enum Cmd {
     #[command(hide = true)]
     Relay,
     #[command(hide = true)]
+    Agent(agent::Args),
+    #[command(hide = true)]
     Disk(disk::Args),
     #[command(hide = true)]
     Worker(worker::Args),
@@ -117,6 +120,7 @@ pub fn main() -> ExitCode {
         Cmd::Completions(args) => shell::completions(&args, Cli::command()),
         Cmd::Man(args) => shell::man(&args, Cli::command()),
         Cmd::Relay => relay::main(),
+        Cmd::Agent(args) => agent::main(&args),
         Cmd::Disk(args) => disk::main(&args),
         Cmd::Worker(args) => worker::main(args),
         Cmd::Witness(args) => witness::main(args),

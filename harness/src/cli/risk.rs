@@ -25,7 +25,7 @@ pub struct Args {
     #[arg(long, default_value = "raftlock")]
     system: String,
     /// Where its servers run
-    #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker"])]
+    #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker", "swarm"])]
     on: String,
     /// Leases, separated by commas
     #[arg(

@@ -69,6 +69,7 @@ pub struct Args {
 pub(super) enum On {
     Local,
     Docker,
+    Swarm,
 }
 
 impl On {
@@ -87,6 +88,7 @@ impl From<On> for HostKind {
         match on {
             On::Local => HostKind::Local,
             On::Docker => HostKind::Docker,
+            On::Swarm => HostKind::Swarm,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::run::core::Figures;
 pub fn json(report: &Report) {
     let object = json!({
         "dir": report.dir, "headline": report.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
-        "undemanded": report.undemanded,
+        "undemanded": report.undemanded, "machines": report.machines,
         "figures": report.figures.to_json(report.target_rate),
     });
     raw(object);
@@ -29,6 +29,9 @@ pub fn text(report: &Report) {
     headline(&report.headline);
     verdict(&report.verdict);
     rates(&report.figures, report.target_rate);
+    for (n, machine) in report.machines.iter().enumerate() {
+        println!("engine:{n} is {machine}");
+    }
     for why in &report.undemanded {
         println!("{why}");
     }

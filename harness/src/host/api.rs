@@ -3,10 +3,12 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use fencepost_history::run::MachineFacts;
 use tokio::time::{Instant, sleep};
 
 use super::{
     error::HostError,
+    placement::Placement,
     ran::Ran,
     register::Undo,
     running::Running,
@@ -29,6 +31,18 @@ pub struct HostOptions {
     pub running: Option<Running>,
     /// Told what takes long: images being built.
     pub say: Say,
+    /// How many workers will be started, and who goes where: for a host of several machines.
+    pub workers: usize,
+    pub placement: Placement,
+}
+
+/// A machine of which nothing is known any more.
+#[derive(Debug, Clone)]
+pub struct Lost {
+    /// It was still there then.
+    pub heard: std::time::Instant,
+    /// Which one, and why: a line.
+    pub what: String,
 }
 
 /// One run's machines and network.
@@ -123,6 +137,16 @@ pub trait Host: Send + Sync {
     /// What its nodes were started from so far; none on a host without images.
     async fn images(&self) -> Vec<Image> {
         Vec::new()
+    }
+
+    /// Its machines with what each of them runs, once the nodes are started; none where there is only this one.
+    async fn machines(&self) -> Result<Vec<MachineFacts>, HostError> {
+        Ok(Vec::new())
+    }
+
+    /// The first of them that was lost. Final after [`Host::stop`].
+    fn lost(&self) -> Option<Lost> {
+        None
     }
 
     /// Ends everything: processes, containers, network, scratch files. Idempotent.

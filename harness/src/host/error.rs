@@ -25,6 +25,9 @@ pub enum HostError {
     },
     #[error("docker: {what}: {reason}")]
     Docker { what: String, reason: String },
+    /// With the name of its engine.
+    #[error("{0}")]
+    Agent(fencepost_nemesis::Reason),
     #[error("network: {what}: {reason}")]
     Network { what: String, reason: String },
 }

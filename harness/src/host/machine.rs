@@ -52,7 +52,7 @@ impl Machine {
         lock(&self.register).scratch.clone()
     }
 
-    /// A namespace for the unit, with its address; None in loopback mode.
+    /// A namespace for the unit, with its address; None where there is no bridge.
     pub async fn namespace(&self, id: UnitId) -> Result<Option<Arc<NetNs>>, HostError> {
         let NetMode::Bridge { bridge, prefix, .. } = self.site.net.clone() else {
             return Ok(None);
@@ -84,6 +84,10 @@ impl Machine {
         self.note_pid(unit)
     }
 
+    pub fn unit(&self, id: UnitId) -> Option<Arc<Unit>> {
+        lock(&self.units).iter().find(|u| u.id() == id).cloned()
+    }
+
     pub fn note_pid(&self, unit: &Unit) -> Result<(), HostError> {
         match unit.pid() {
             Some(pid) => lock(&self.register).child(pid),
@@ -92,12 +96,9 @@ impl Machine {
     }
 
     pub async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError> {
-        let before = lock(&self.units)
-            .iter()
-            .find_map(|u| (u.id() == spec.id).then(|| u.namespace().cloned()));
         // One that is started again is where it was.
-        let netns = match before {
-            Some(netns) => netns,
+        let netns = match self.unit(spec.id) {
+            Some(before) => before.namespace().cloned(),
             None => self.namespace(spec.id).await?,
         };
         let launch = Launch {

@@ -1,5 +1,5 @@
 //! Where a run's processes live. A host starts the nodes of a lock service; workers and the
-//! witness are programs of this machine on either host. All of them share one network.
+//! witness are programs of this machine (on a swarm, workers are its agents'). All of them share one network.
 //!
 //! A host never names a system and knows no fault: it hands out [`Unit`]s, and a fault acts on
 //! a unit's processes and network namespace.
@@ -18,6 +18,7 @@ mod local;
 mod machine;
 pub mod namespace;
 mod net;
+mod placement;
 pub mod proc;
 mod ran;
 pub mod register;
@@ -27,14 +28,16 @@ mod running;
 pub mod site;
 pub mod spawn;
 pub mod spec;
+pub mod swarm;
 pub mod unit;
 mod unprivileged;
 
-pub use api::{Host, HostOptions};
+pub use api::{Host, HostOptions, Lost};
 pub use attached::mend;
 pub use error::HostError;
 pub use fencepost_history::HostKind;
 pub use id::UnitId;
+pub use placement::Placement;
 pub use ran::Ran;
 pub use register::Undo;
 pub use running::{Containers, Running};
@@ -58,6 +61,7 @@ pub async fn open(kind: HostKind, options: HostOptions) -> Result<Arc<dyn Host>,
     }
     match kind {
         HostKind::Local => Ok(Arc::new(local::Local::open(options).await?)),
+        HostKind::Swarm => Ok(Arc::new(swarm::Swarm::open(options).await?)),
         HostKind::Docker => Ok(Arc::new(docker::Docker::open(options).await?)),
     }
 }

@@ -83,6 +83,36 @@ pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
     .map_err(|e| failed(format!("address {}", at.addr), &e))
 }
 
+/// Moves the `eth0` of a namespace into this process's, under another name.
+pub(super) fn take_link(
+    from: &NetNs,
+    name: &str,
+    addr: Ipv4Addr,
+    prefix: u8,
+) -> Result<(), HostError> {
+    let here = NetNs::open("/proc/self/ns/net".into())?;
+    let give = async |h: Handle| {
+        let link = LinkUnspec::new_with_index(index_of(&h, "eth0").await?);
+        let link = link.setns_by_pid(std::process::id()).name(name);
+        h.link().set(link.build()).execute().await
+    };
+    let lift = async |h: Handle| {
+        let index = index_of(&h, name).await?;
+        h.address()
+            .add(index, addr.into(), prefix)
+            .execute()
+            .await?;
+        h.link()
+            .set(LinkUnspec::new_with_index(index).up().build())
+            .execute()
+            .await
+    };
+    let taken = from
+        .run(|| netlink(give))
+        .and_then(|()| here.run(|| netlink(lift)));
+    taken.map_err(|e| failed(format!("address {addr}"), &e))
+}
+
 /// The same for an address whenever it is given out: whoever remembers it from an earlier run still finds it there.
 fn hardware(addr: Ipv4Addr) -> Vec<u8> {
     // Locally administered, as the engine's own, which begin 02:42.

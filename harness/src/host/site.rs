@@ -17,6 +17,8 @@ pub enum NetMode {
         gateway: Ipv4Addr,
         prefix: u8,
     },
+    /// Nodes and workers in the namespaces of containers on a swarm's network; the witness in this process's.
+    Overlay,
     /// Loopback addresses; no network fault can be installed, for this reason.
     Loopback { reason: String },
 }
@@ -79,7 +81,7 @@ impl Site {
     #[must_use]
     pub fn no_network_faults(&self) -> Option<&str> {
         match &self.net {
-            NetMode::Bridge { .. } => None,
+            NetMode::Bridge { .. } | NetMode::Overlay => None,
             NetMode::Loopback { reason } => Some(reason),
         }
     }

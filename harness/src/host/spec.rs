@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use serde::{Deserialize, Serialize};
+
 use super::UnitId;
 
 /// One server of a lock service, in words that hold on every host.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
     /// Unique in the run; host name and name of the log file: `redis-0`.
     pub name: String,
@@ -86,7 +88,7 @@ impl NodeSpec {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnImage {
     /// By name and tag; pulled where it is not there.
     Named(String),
@@ -97,14 +99,14 @@ pub enum OwnImage {
     },
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileSpec {
     /// Relative to the node's data directory.
     pub path: PathBuf,
     pub contents: String,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepare {
     pub program: String,
     pub args: Vec<String>,
@@ -112,7 +114,7 @@ pub struct Prepare {
     pub unless: PathBuf,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunAs {
     /// As the harness (or the image's root).
     Same,
@@ -121,7 +123,7 @@ pub enum RunAs {
 }
 
 /// What becomes of a node's data when it is started again.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataFate {
     Kept,
     Wiped,
@@ -130,7 +132,7 @@ pub enum DataFate {
 }
 
 /// A worker or the witness.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProcessSpec {
     pub id: UnitId,
     pub program: PathBuf,

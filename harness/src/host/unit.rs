@@ -4,9 +4,10 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use fencepost_nemesis::{Members, Proc, ProcId, far::Agent};
 use tokio::{
     process::{ChildStdin, ChildStdout},
     sync::watch,
@@ -26,6 +27,8 @@ pub struct Unit {
     netns_path: Mutex<Option<PathBuf>>,
     data_dir: Option<PathBuf>,
     main: Mutex<Option<Born>>,
+    /// Where it is on another machine: who reaches it, and its pid there while it runs.
+    far: Option<(Agent, Mutex<Option<i32>>)>,
 }
 
 impl Unit {
@@ -38,12 +41,63 @@ impl Unit {
             netns,
             data_dir: None,
             main: Mutex::new(None),
+            far: None,
         }
     }
 
     pub(crate) fn with_data_dir(mut self, dir: PathBuf) -> Self {
         self.data_dir = Some(dir);
         self
+    }
+
+    pub(crate) fn with_agent(mut self, agent: Agent) -> Self {
+        self.far = Some((agent, Mutex::default()));
+        self
+    }
+
+    fn far_pid(&self) -> Option<MutexGuard<'_, Option<i32>>> {
+        Some(
+            self.far
+                .as_ref()?
+                .1
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
+    }
+
+    pub(crate) fn runs_far(&self, pid: i32) {
+        if let Some(mut now) = self.far_pid() {
+            *now = Some(pid);
+        }
+    }
+
+    /// Unless it was started again meanwhile.
+    pub(crate) fn ended_far(&self, pid: i32) {
+        if let Some(mut now) = self.far_pid() {
+            now.take_if(|now| *now == pid);
+        }
+    }
+
+    /// As a fault's target, with the port of its service; None while it is down, and of the witness.
+    #[must_use]
+    pub fn proc(&self, port: Option<u16>) -> Option<Proc> {
+        let id = match self.id {
+            UnitId::Node(n) => ProcId::Node(n as u32),
+            UnitId::Worker(n) => ProcId::Worker(n as u32),
+            UnitId::Witness => return None,
+        };
+        let (root, members) = match &self.far {
+            Some((agent, _)) => (*self.far_pid()?, Members::Far(agent.clone())),
+            None => (self.pid(), Members::Tree),
+        };
+        Some(Proc {
+            id,
+            root: root?,
+            members,
+            netns: self.netns(),
+            addr: Some(self.addr.into()),
+            port,
+        })
     }
 
     pub(crate) fn set_pid(&self, pid: Option<i32>) {
@@ -92,7 +146,7 @@ impl Unit {
         self.data_dir.as_deref()
     }
 
-    /// The main process, by the pid that this machine's `/proc` shows; None while it is down.
+    /// The main process, by the pid that this machine's `/proc` shows; None while it is down, or elsewhere.
     #[must_use]
     pub fn pid(&self) -> Option<i32> {
         let main = *self.main.lock().unwrap_or_else(PoisonError::into_inner);

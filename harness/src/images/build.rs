@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bollard::{
     Docker,
     container::LogOutput,
-    models::{ContainerConfig, ContainerCreateBody, ImageInspect},
+    models::{ContainerConfig, ContainerCreateBody, HostConfig, ImageInspect},
     query_parameters::{
         CommitContainerOptionsBuilder, CreateContainerOptionsBuilder, ListContainersOptionsBuilder,
         LogsOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     base,
-    recipe::{Recipe, SCRIPT},
+    recipe::{AGENT, Recipe, SCRIPT, fnv},
     say::Say,
 };
 use crate::host::{HostError, docker::docker_error};
@@ -27,6 +27,8 @@ use crate::host::{HostError, docker::docker_error};
 const BUILD_NAME: &str = "fencepost-build-";
 const PACKAGES_LABEL: &str = "fencepost.packages";
 const BASE_LABEL: &str = "fencepost.base";
+/// Where this program is inside a container that runs it.
+pub const OURSELVES: &str = "/usr/local/bin/fencepost";
 const MARK: &str = "fencepost-version: ";
 
 /// What a node of a run was started from: for `run.json`.
@@ -51,10 +53,42 @@ pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<I
     }
     say.line(&format!("building the image of {} (once)", recipe.name));
     let base = base::ensure(docker, recipe.base, say).await?;
-    build(docker, recipe, &base, &tag, say).await?;
+    let mut cmd: Vec<String> = ["sh", "-ec", SCRIPT, "build"].map(Into::into).into();
+    cmd.extend(recipe.packages.iter().map(ToString::to_string));
+    let body = ContainerCreateBody {
+        cmd: Some(cmd),
+        env: Some(proxy_env()),
+        ..ContainerCreateBody::default()
+    };
+    build(docker, recipe.name, body, &base, &tag, say).await?;
     let made = docker.inspect_image(&tag).await;
     made.map(|i| describe(&tag, i))
         .map_err(|e| docker_error(&tag, &e))
+}
+
+/// The image of a swarm's agents, built if it is not there: it has this very program, and its hash for a tag.
+///
+/// # Errors
+/// As [`ensure`].
+pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
+    let own = std::env::current_exe().map_err(HostError::io("this program's own path"))?;
+    let bytes = std::fs::read(&own).map_err(HostError::io(own.display()))?;
+    let hash = fnv(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
+    // A swarm pulls before it starts anything: what runs privileged must not have a name that a public registry answers to.
+    let tag = format!("localhost/fencepost-agent:{hash:016x}");
+    if docker.inspect_image(&tag).await.is_err() {
+        let base = ensure(docker, &AGENT, say).await?.name;
+        let body = ContainerCreateBody {
+            cmd: Some(["cp", "/.fencepost", OURSELVES].map(Into::into).into()),
+            host_config: Some(HostConfig {
+                binds: Some(vec![format!("{}:/.fencepost:ro", own.display())]),
+                ..HostConfig::default()
+            }),
+            ..ContainerCreateBody::default()
+        };
+        build(docker, AGENT.name, body, &base, &tag, say).await?;
+    }
+    named(docker, &tag, say).await
 }
 
 /// Somebody else's image, pulled if it is not there.
@@ -97,20 +131,14 @@ fn describe(name: &str, found: ImageInspect) -> Image {
 
 async fn build(
     docker: &Docker,
-    recipe: &Recipe<'_>,
+    name: &str,
+    mut body: ContainerCreateBody,
     base: &str,
     tag: &str,
     say: &Say,
 ) -> Result<(), HostError> {
-    let mut cmd: Vec<String> = ["sh", "-ec", SCRIPT, "build"].map(Into::into).into();
-    cmd.extend(recipe.packages.iter().map(ToString::to_string));
-    let body = ContainerCreateBody {
-        image: Some(base.into()),
-        cmd: Some(cmd),
-        env: Some(proxy_env()),
-        ..ContainerCreateBody::default()
-    };
-    let own = format!("{BUILD_NAME}{}-{}", std::process::id(), recipe.name);
+    body.image = Some(base.into());
+    let own = format!("{BUILD_NAME}{}-{name}", std::process::id());
     let options = CreateContainerOptionsBuilder::default().name(&own).build();
     let made = docker.create_container(Some(options), body).await;
     let id = made

@@ -5,7 +5,7 @@ mod build;
 mod recipe;
 mod say;
 
-pub use build::{Image, ensure, named, remove_leftovers};
+pub use build::{Image, OURSELVES, agent, ensure, named, remove_leftovers};
 pub(crate) use recipe::fnv;
-pub use recipe::{RECIPES, Recipe, package_of, recipe_in, recipe_of};
+pub use recipe::{AGENT, RECIPES, Recipe, package_of, recipe_in, recipe_of};
 pub use say::Say;

@@ -44,6 +44,15 @@ pub const RECIPES: &[Recipe<'static>] = &[
     recipe("raftlock", "", "trixie", &[], &[]),
 ];
 
+/// What a swarm's agents need beside this program: the tools of faults, and Python for the workers of built-in systems.
+pub const AGENT: Recipe<'static> = recipe(
+    "agent",
+    "",
+    "trixie",
+    &["nftables", "iptables", "python3"],
+    &[],
+);
+
 impl Recipe<'_> {
     /// The image's name; the tag changes with the recipe, so that a rerun is quick and never stale.
     #[must_use]

@@ -61,6 +61,8 @@ pub fn describe(
         ended: None,
         status: Status::Running,
         failure: None,
+        machines: Vec::new(),
+        known_until: None,
     }
 }
 

@@ -12,7 +12,7 @@ use fencepost_nemesis::release::Release;
 use fencepost_nemesis::{Env, Proc, ProcId};
 
 use super::core::{Command, CoreHandle, Holders};
-use super::launch::{Launcher, proc_of};
+use super::launch::Launcher;
 use super::releases;
 use crate::host::{DataFate, Host, NodeSpec, Unit};
 use crate::system::Service;
@@ -40,15 +40,15 @@ pub struct RunEnv {
 impl RunEnv {
     fn node(&self, index: usize) -> Option<Proc> {
         let unit = self.nodes.get(index)?;
-        let id = ProcId::Node(u32::try_from(index).ok()?);
-        proc_of(id, unit, self.ports.get(index).copied().flatten())
+        unit.proc(self.ports.get(index).copied().flatten())
     }
 
     /// The nodes that have ended without a fault's doing.
     pub fn dead_nodes(&self) -> Vec<usize> {
         // Held throughout: a node that a fault starts again is alive before it is no longer noted as down.
         let down = self.down.lock().unwrap_or_else(PoisonError::into_inner);
-        let dead = |(n, u): &(usize, &Arc<Unit>)| u.pid().is_none() && !down.contains(&(*n as u32));
+        let dead =
+            |(n, u): &(usize, &Arc<Unit>)| u.proc(None).is_none() && !down.contains(&(*n as u32));
         self.nodes
             .iter()
             .enumerate()

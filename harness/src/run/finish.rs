@@ -88,7 +88,8 @@ pub async fn finish(
         target_rate: options.scenario.load.rate,
         warnings,
         undemanded: options.undemanded.clone(),
-        failure: ending.failure,
+        failure: testbed.file.failure,
+        machines: testbed.file.machines,
     })
 }
 

@@ -1,11 +1,10 @@
 //! Starting workers, and starting them again after a fault killed them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fencepost_nemesis::{Members, Proc, ProcId};
+use fencepost_nemesis::Proc;
 use fencepost_workloads::protocol::Init;
 
 use super::core::{Command, CoreHandle};
@@ -45,10 +44,7 @@ impl Launcher {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        units
-            .into_iter()
-            .enumerate()
-            .filter_map(|(n, unit)| proc_of(ProcId::Worker(u32::try_from(n).ok()?), &*unit?, None))
+        units.into_iter().filter_map(|unit| unit?.proc(None))
     }
 
     /// Starts a worker and hands its pipes to the core.
@@ -104,18 +100,6 @@ impl Launcher {
         });
         Ok(())
     }
-}
-
-/// A unit that runs, as a fault's target.
-pub fn proc_of(id: ProcId, unit: &Unit, port: Option<u16>) -> Option<Proc> {
-    Some(Proc {
-        id,
-        root: unit.pid()?,
-        members: Members::Tree,
-        netns: unit.netns(),
-        addr: Some(IpAddr::V4(unit.addr())),
-        port,
-    })
 }
 
 /// Splits a command line at blanks; quotes, single or double, keep blanks together.

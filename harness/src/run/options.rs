@@ -39,4 +39,6 @@ pub struct Report {
     pub warnings: Vec<String>,
     pub undemanded: Vec<String>,
     pub failure: Option<String>,
+    /// Where there were several.
+    pub machines: Vec<fencepost_history::run::MachineFacts>,
 }

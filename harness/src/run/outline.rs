@@ -79,7 +79,7 @@ fn servers(text: &mut String, options: &Options, system: &dyn System) {
                     .join(" ");
                 let from = match s.host {
                     HostKind::Local => String::new(),
-                    HostKind::Docker => format!(" from {}", image(options, node)),
+                    HostKind::Docker | HostKind::Swarm => format!(" from {}", image(options, node)),
                 };
                 line(
                     text,
@@ -181,6 +181,9 @@ fn end(running: Option<&Running>, host: HostKind) -> &'static str {
         }
         (Some(Running::Endpoints(_)), _) => "the workers and the run's own network",
         (None, HostKind::Local) => "all of these processes, their data and the run's own network",
+        (None, HostKind::Swarm) => {
+            "all of these on every engine, the agents, their secret and the run's own network"
+        }
         (None, HostKind::Docker) => {
             "all of these containers and processes, and the run's own network"
         }

@@ -41,6 +41,21 @@ pub fn possible(
     plans.iter().map(|plan| cluster.of_plan(plan)).collect()
 }
 
+/// Refuses targets on engines that a run of so many does not have.
+pub fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
+    let missing = |t: &&Target| matches!(t, Target::Engine(n) | Target::EngineNodes(n) if *n as usize >= count);
+    let mut targets = plans
+        .iter()
+        .flat_map(Plan::faults)
+        .flat_map(|(_, hit)| &hit.0);
+    match targets.find(missing) {
+        Some(target) => Err(format!(
+            "there is no {target}: it takes --on swarm, and enough machines"
+        )),
+        None => Ok(()),
+    }
+}
+
 struct Cluster<'a> {
     service: &'a Service,
     /// Where somebody else started its servers.

@@ -40,7 +40,7 @@ pub fn nodes(
         match host {
             None => return Err(cannot("its servers are not ours, let the run start them")),
             Some(HostKind::Local) => return Err(cannot("PATH has only one, use --on docker")),
-            Some(HostKind::Docker) => {}
+            Some(HostKind::Docker | HostKind::Swarm) => {}
         }
         if service.server_version.is_none() {
             return Err(cannot(

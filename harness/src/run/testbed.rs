@@ -48,6 +48,8 @@ pub struct Testbed {
     nodes: Vec<Arc<Unit>>,
     witness: Option<Process>,
     service: Service,
+    /// What the history's stamps count from.
+    origin: Instant,
 }
 
 impl Testbed {
@@ -111,6 +113,7 @@ impl Testbed {
             nodes: Vec::new(),
             witness: None,
             service: Service::default(),
+            origin: Instant::now(),
         })
     }
 
@@ -129,6 +132,8 @@ impl Testbed {
             run_dir: self.folder.dir.clone(),
             image: options.image.clone(),
             running: self.system.running(),
+            workers: s.workers as usize,
+            placement: s.placement.clone(),
             say: Say::new(move |text| progress.set_note(text.into())),
         };
         clean_up(&host_options.say).await;
@@ -136,6 +141,7 @@ impl Testbed {
         self.host = Some(host.clone());
         let specs = self.system.nodes(host.site());
         self.nodes = host::start_nodes(host.as_ref(), specs).await?;
+        self.file.machines = host.machines().await?;
         // Of servers elsewhere nobody sees whether they run on.
         self.file.nodes = Some(match self.system.running() {
             Some(Running::Endpoints(_)) => 0,
@@ -178,6 +184,7 @@ impl Testbed {
     /// # Errors
     /// When a plan could never take hold.
     pub fn possible(&self, plans: &[Plan]) -> Result<Vec<Plan>, RunError> {
+        reach::engines(plans, self.file.machines.len()).map_err(RunError::Unfit)?;
         let workers = self.file.workers;
         let running = self.system.running();
         reach::possible(
@@ -267,12 +274,13 @@ impl Testbed {
     /// # Errors
     /// When the history cannot be created.
     pub fn core(
-        &self,
+        &mut self,
         options: &Options,
         scheduler: Scheduler,
         progress: Arc<Progress>,
     ) -> Result<Wiring, RunError> {
-        let recorder = Recorder::create(&self.folder.dir, Instant::now())?;
+        self.origin = Instant::now();
+        let recorder = Recorder::create(&self.folder.dir, self.origin)?;
         let settings = settings(options, self.promised.clone(), &self.folder.dir);
         let path = self.folder.file("schedule.jsonl");
         let schedule =
@@ -394,12 +402,22 @@ impl Testbed {
     /// Stops everything that was started and closes `run.json`.
     pub async fn close(&mut self, status: Status) {
         self.witness = None;
-        if let Some(host) = self.host.take()
-            && let Err(e) = host.stop().await
-        {
-            self.file
-                .failure
-                .get_or_insert(format!("stopping the run: {e}"));
+        if let Some(host) = self.host.take() {
+            let stopped = host.stop().await;
+            // Whatever else has failed may have come of it.
+            if let Some(lost) = host.lost() {
+                self.file.known_until =
+                    Some(lost.heard.saturating_duration_since(self.origin).as_nanos() as i64);
+                self.file.failure = Some(lost.what);
+            }
+            if let Err(e) = stopped {
+                let before = self
+                    .file
+                    .failure
+                    .take()
+                    .map_or_else(String::new, |why| why + "; ");
+                self.file.failure = Some(format!("{before}stopping the run: {e}"));
+            }
         }
         self.promised.put_into(&mut self.file);
         self.file.status = status;

@@ -42,6 +42,9 @@ pub async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
     let mut each = tokio::time::interval(EVERY);
     loop {
         each.tick().await;
+        if let Some(lost) = env.host.lost() {
+            return core.tell(Command::Fail(lost.what));
+        }
         let dead = env.dead_nodes();
         told.retain(|n| dead.contains(n));
         for n in dead {

@@ -8,6 +8,7 @@ use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::Promises;
 use serde::{Deserialize, Serialize};
 
+use crate::host::Placement;
 use crate::system::Which;
 
 /// A scenario as read, with every default filled in.
@@ -19,6 +20,7 @@ pub struct Scenario {
     pub source: String,
     pub system: Which,
     pub host: HostKind,
+    pub placement: Placement,
     pub workers: u32,
     pub clients: u32,
     pub mode: Mode,
@@ -136,6 +138,7 @@ impl Default for Scenario {
             source: String::new(),
             system: "raftlock".into(),
             host: HostKind::Local,
+            placement: Placement::default(),
             workers: 3,
             clients: 4,
             mode: Mode::Exclusive,

@@ -130,7 +130,7 @@ impl System for Configured {
                     service.version,
                     match host.site().kind {
                         HostKind::Local => ": PATH has no other, use --on docker",
-                        HostKind::Docker => ": see `fencepost images list`",
+                        HostKind::Docker | HostKind::Swarm => ": see `fencepost images list`",
                     }
                 ),
             }),

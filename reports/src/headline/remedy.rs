@@ -119,8 +119,8 @@ impl Remedy {
             let worker = run.meta.option("--worker");
             command += &worker.map_or(String::new(), |w| format!(" --worker {}", quote(w)));
         }
-        if run.meta.text("host") == Some("docker") {
-            command += " --on docker";
+        if let Some(host @ ("docker" | "swarm")) = run.meta.text("host") {
+            command += &format!(" --on {host}");
         }
         Some(command)
     }

@@ -1,6 +1,7 @@
 //! The commands that repeat the run, and the versions of what took part.
 
 use askama::Template;
+use fencepost_history::RunFile;
 use serde_json::Value;
 
 use super::Panel;
@@ -41,6 +42,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     add("system", meta.system());
     add("store", text("store.kind"));
     add("host", text("host"));
+for (n, machine) in RunFile::salvage(&meta.json).0.machines.iter().enumerate() { add(&format!("engine:{n}"), Some(machine.to_string())); }
     add("seed", text("seed"));
     add("run", text("run_id"));
     add("started", text("started"));

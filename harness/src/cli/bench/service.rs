@@ -10,7 +10,6 @@ use fencepost_workloads::locks::client::{BoxedLock, ConfError, LockContext, Sign
 use fencepost_workloads::protocol::{Endpoint, SystemConf};
 
 use crate::host::{self, Host, HostError, HostKind, HostOptions};
-use crate::images::Say;
 use crate::system::{self, Params, System, SystemError};
 
 /// Longest time until a service answers.
@@ -68,9 +67,7 @@ impl Service {
         let options = HostOptions {
             run_id: format!("{:08x}", rand::random::<u32>()),
             run_dir: dir.to_owned(),
-            image: None,
-            running: None,
-            say: Say::default(),
+            ..HostOptions::default()
         };
         let host = host::open(on, options).await?;
         let mut service = Service {

@@ -18,7 +18,7 @@ pub struct Args {
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
     /// Where the servers run
-    #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker"])]
+    #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker", "swarm"])]
     pub on: String,
     /// The first seed
     #[arg(long, default_value_t = 1)]

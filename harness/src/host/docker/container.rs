@@ -18,10 +18,7 @@ use super::{
     idle,
 };
 use crate::host::{HostError, NodeSpec, UnitId};
-use crate::images::fnv;
-
-/// Where this program is inside a container that runs it.
-pub(super) const OURSELVES: &str = "/usr/local/bin/fencepost";
+use crate::images::{OURSELVES, fnv};
 
 pub(super) struct Wanted<'a> {
     pub run_id: &'a str,
@@ -32,6 +29,8 @@ pub(super) struct Wanted<'a> {
     pub spec: &'a NodeSpec,
     /// The program that only waits, on this machine.
     pub idle: &'a Path,
+    /// Whether this program is brought along.
+    pub ourselves: bool,
     /// The container whose network and mounts it shares.
     pub beside: Option<&'a str>,
 }
@@ -93,7 +92,7 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
                 name: Some(RestartPolicyNameEnum::NO),
                 ..RestartPolicy::default()
             }),
-            binds: Some(binds.chain(ourselves(w.spec)).collect()),
+            binds: Some(binds.chain(ourselves().filter(|_| w.ourselves)).collect()),
             tmpfs: w.spec.tmpfs_bytes.map(|bytes| {
                 HashMap::from([(DATA.to_string(), format!("size={bytes},mode=0755"))])
             }),
@@ -121,11 +120,7 @@ fn beside(w: &Wanted<'_>, home: &str) -> ContainerCreateBody {
     }
 }
 
-/// A node that is this program brings it along.
-fn ourselves(spec: &NodeSpec) -> Option<String> {
-    if spec.program != "fencepost" {
-        return None;
-    }
+fn ourselves() -> Option<String> {
     let exe = std::env::current_exe().ok()?;
     Some(format!("{}:{OURSELVES}:ro", exe.display()))
 }

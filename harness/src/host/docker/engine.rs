@@ -11,7 +11,7 @@ pub const LABEL: &str = "fencepost.run";
 /// Committing an image of some hundred megabytes takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 /// Where a node's data is inside its container.
-pub(super) const DATA: &str = "/data";
+pub const DATA: &str = "/data";
 
 /// Connects to the engine that `DOCKER_HOST` or the usual socket names, and settles the API version.
 ///

@@ -31,20 +31,22 @@ use super::{
     unprivileged::NOBODY,
 };
 use crate::images::{self, Image, Recipe};
-use engine::DATA;
 
 mod container;
 mod engine;
 mod exec;
 mod idle;
 mod network;
+mod plug;
 mod seats;
 
 pub use engine::{LABEL, docker_error, engine};
-pub use network::{Removed, remove_interfaces, remove_run};
+pub use network::{Removed, remove_interfaces, remove_run, remove_settled};
 
+pub(super) use engine::DATA;
 pub(super) use exec::{Exec, in_words};
-pub(super) use network::bridge_name;
+pub(super) use network::{bridge_name, create_overlay, gone};
+pub(super) use plug::plug_controller;
 pub(super) use seats::Seats;
 
 pub struct Docker {
@@ -53,6 +55,14 @@ pub struct Docker {
     network: String,
     nodes: Mutex<HashMap<usize, Node>>,
     images: Mutex<HashMap<String, Image>>,
+    inside: Option<Inside>,
+}
+
+/// The container in which this process runs, where it is a swarm's agent.
+pub(super) struct Inside {
+    pub image: String,
+    /// Its temporary directory, as the engine finds it.
+    pub temp_dir: PathBuf,
 }
 
 struct Node {
@@ -96,7 +106,39 @@ impl Docker {
             network: made.name,
             nodes: Mutex::default(),
             images: Mutex::default(),
+            inside: None,
         })
+    }
+
+    /// One engine's part of a run on a swarm, whose network is there already.
+    pub(super) fn of_agent(
+        engine: Engine,
+        options: HostOptions,
+        site: Site,
+        network: String,
+        inside: Inside,
+    ) -> Result<Self, HostError> {
+        let register = Registration::create(&options.run_id, site.kind)?;
+        Ok(Self {
+            engine,
+            machine: Machine::new(options, site, String::new(), register),
+            network,
+            nodes: Mutex::default(),
+            images: Mutex::default(),
+            inside: Some(inside),
+        })
+    }
+
+    /// On an overlay a worker runs in the network namespace of a container that only waits. Starts that, once.
+    pub(super) async fn make_room(&self, id: UnitId) -> Result<(), HostError> {
+        let (Some(inside), None) = (&self.inside, self.machine.unit(id)) else {
+            return Ok(());
+        };
+        let spec = NodeSpec::new(id.file_name(), "", "");
+        let (_, init) = self.container(id, &spec, &inside.image, None).await?;
+        let netns = Arc::new(NetNs::open(format!("/proc/{init}/ns/net").into())?);
+        let unit = Unit::new(id, spec.name, self.site().addr(id), Some(netns));
+        self.machine.note(&Arc::new(unit))
     }
 
     /// The image of a node, made or pulled the first time.
@@ -140,7 +182,10 @@ impl Docker {
         beside: Option<&str>,
     ) -> Result<(String, i32), HostError> {
         let scratch = self.machine.scratch();
-        let idle = idle::write(&scratch).map_err(HostError::io(scratch.display()))?;
+        let mut idle = idle::write(&scratch).map_err(HostError::io(scratch.display()))?;
+        if let (Some(inside), Ok(below)) = (&self.inside, idle.strip_prefix(std::env::temp_dir())) {
+            idle = inside.temp_dir.join(below);
+        }
         let wanted = container::Wanted {
             run_id: &self.machine.options.run_id,
             network: &self.network,
@@ -149,6 +194,7 @@ impl Docker {
             id,
             spec,
             idle: &idle,
+            ourselves: spec.program == "fencepost" && self.inside.is_none(),
             beside,
         };
         container::start(&self.engine, &wanted).await
@@ -319,7 +365,10 @@ impl Host for Docker {
         let lost = each.find_map(|n| n.disk.is_lost().then(|| n.unit.id()));
         self.machine.kill_everything().await?;
         nodes.clear();
-        network::remove_run(&self.engine, &self.machine.options.run_id).await?;
+        // An agent is in one of them itself: its task removes them.
+        if self.inside.is_none() {
+            network::remove_run(&self.engine, &self.machine.options.run_id).await?;
+        }
         lock(&self.machine.register).remove()?;
         lost.map_or(Ok(()), |id| Err(Disk::lost(id, &self.logs())))
     }

@@ -1,6 +1,10 @@
 //! The run's network: a subnet that nobody uses, a bridge whose name we choose.
 
-use std::{collections::HashMap, net::Ipv4Addr};
+use std::{
+    collections::HashMap,
+    net::Ipv4Addr,
+    time::{Duration, Instant},
+};
 
 use bollard::{
     Docker,
@@ -11,6 +15,7 @@ use bollard::{
     },
 };
 use futures_util::future::join_all;
+use rand::seq::SliceRandom;
 
 use super::engine::{LABEL, docker_error};
 use crate::host::{HostError, machine::blocking, net};
@@ -32,6 +37,37 @@ pub(super) struct Made {
 type Range = (u32, u32);
 
 pub(super) async fn create(docker: &Docker, run_id: &str, bridge: &str) -> Result<Made, HostError> {
+    let name = ("com.docker.network.bridge.name".into(), bridge.into());
+    let kind = NetworkCreateRequest {
+        driver: Some("bridge".into()),
+        options: Some(HashMap::from([name])),
+        labels: Some(HashMap::from([(LABEL.into(), run_id.into())])),
+        ..NetworkCreateRequest::default()
+    };
+    in_free_subnet(docker, run_id, kind).await
+}
+
+/// A network over all engines of a swarm, without a way out. Answers its first address.
+pub async fn create_overlay(
+    docker: &Docker,
+    run_id: &str,
+    labels: HashMap<String, String>,
+) -> Result<Ipv4Addr, HostError> {
+    let kind = NetworkCreateRequest {
+        driver: Some("overlay".into()),
+        attachable: Some(true),
+        internal: Some(true),
+        labels: Some(labels),
+        ..NetworkCreateRequest::default()
+    };
+    Ok(in_free_subnet(docker, run_id, kind).await?.base)
+}
+
+async fn in_free_subnet(
+    docker: &Docker,
+    run_id: &str,
+    kind: NetworkCreateRequest,
+) -> Result<Made, HostError> {
     let mut taken = routes();
     let networks = docker.list_networks(None::<ListNetworksOptions>).await;
     for n in networks.map_err(|e| docker_error("networks", &e))? {
@@ -40,25 +76,28 @@ pub(super) async fn create(docker: &Docker, run_id: &str, bridge: &str) -> Resul
     }
     let name = format!("fencepost-{run_id}");
     let mut last = "every candidate is in use".to_string();
-    for base in candidates(&taken) {
+    let overlay = kind.attachable == Some(true);
+    let mut free: Vec<Ipv4Addr> = candidates(&taken).collect();
+    if overlay {
+        // A swarm refuses no overlap, it lets the network fail later: runs that begin together had better choose differently.
+        free.shuffle(&mut rand::rng());
+    }
+    for base in free {
+        // A swarm takes an address for each engine: from the last 128, which no unit has.
+        let own = Ipv4Addr::from(u32::from(base) + (1 << (32 - PREFIX)) - 128);
         let gateway = Ipv4Addr::from(u32::from(base) + 1);
         let request = NetworkCreateRequest {
             name: name.clone(),
-            driver: Some("bridge".into()),
             ipam: Some(Ipam {
                 config: Some(vec![IpamConfig {
                     subnet: Some(format!("{base}/{PREFIX}")),
                     gateway: Some(gateway.to_string()),
+                    ip_range: overlay.then(|| format!("{own}/25")),
                     ..IpamConfig::default()
                 }]),
                 ..Ipam::default()
             }),
-            options: Some(HashMap::from([(
-                "com.docker.network.bridge.name".to_string(),
-                bridge.to_string(),
-            )])),
-            labels: Some(HashMap::from([(LABEL.to_string(), run_id.to_string())])),
-            ..NetworkCreateRequest::default()
+            ..kind.clone()
         };
         match docker.create_network(request).await {
             Ok(_) => {
@@ -167,6 +206,23 @@ pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostEr
     Ok(removed)
 }
 
+/// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although nobody waits for it.
+pub async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
+    /// Once an engine has shown nothing of a run for so long, nothing more comes.
+    const SETTLED: Duration = Duration::from_secs(2);
+    let (mut all, mut found) = (Removed::default(), Instant::now());
+    while found.elapsed() < SETTLED {
+        let removed = remove_run(docker, run_id).await?;
+        if removed != Removed::default() {
+            found = Instant::now();
+        }
+        all.containers += removed.containers;
+        all.networks += removed.networks;
+        tokio::time::sleep(SETTLED / 8).await;
+    }
+    Ok(all)
+}
+
 /// The bridge's name, and the prefix of the veths on it: short, since names of interfaces are.
 pub(in crate::host) fn bridge_name(run_id: &str) -> String {
     format!("fp{:06x}", fnv(run_id.as_bytes()) & 0xff_ffff)
@@ -176,18 +232,19 @@ pub(in crate::host) fn bridge_name(run_id: &str) -> String {
 /// of its other end, a bridge with its network: there are some only where that failed.
 pub async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
     let prefix = bridge_name(run_id);
-    let all = nix::net::if_::if_nameindex().map_err(|e| HostError::io("interfaces")(e.into()))?;
-    let names = all
+    let mine: Vec<String> = nix::net::if_::if_nameindex()
+        .map_err(|e| HostError::io("interfaces")(e.into()))?
         .iter()
-        .filter_map(|i| Some(i.name().to_str().ok()?.to_string()));
-    let mine: Vec<String> = names.filter(|n| n.starts_with(&prefix)).collect();
+        .filter_map(|i| Some(i.name().to_str().ok()?.to_string()))
+        .filter(|n| n.starts_with(&prefix))
+        .collect();
     let count = mine.len();
     blocking(move || mine.iter().try_for_each(|name| net::remove_link(name))).await?;
     Ok(count)
 }
 
 /// Somebody else (a `heal`) was quicker.
-fn gone(e: bollard::errors::Error) -> Result<(), bollard::errors::Error> {
+pub fn gone(e: bollard::errors::Error) -> Result<(), bollard::errors::Error> {
     match e {
         bollard::errors::Error::DockerResponseServerError {
             status_code: 404 | 409,

@@ -1,0 +1,40 @@
+//! An overlay network has no bridge to plug into: it carries only what the engine has attached.
+
+use bollard::Docker;
+
+use super::{container, idle, network::PREFIX};
+use crate::host::{
+    HostError, NodeSpec, UnitId,
+    machine::{Machine, blocking},
+    namespace::NetNs,
+    net,
+};
+
+/// Gives this machine the witness's address on an overlay: a container that only waits is attached, under `label` in the
+/// place of a run's id, and its interface taken.
+pub async fn plug_controller(
+    engine: &Docker,
+    machine: &Machine,
+    label: &str,
+    network: &str,
+    image: &str,
+) -> Result<(), HostError> {
+    let (scratch, addr) = (machine.scratch(), machine.site.addr(UnitId::Witness));
+    let wanted = container::Wanted {
+        run_id: label,
+        network,
+        image,
+        addr,
+        id: UnitId::Witness,
+        spec: &NodeSpec::new("controller", "", ""),
+        idle: &idle::write(&scratch).map_err(HostError::io(scratch.display()))?,
+        ourselves: false,
+        beside: None,
+    };
+    let (_, init) = container::start(engine, &wanted).await?;
+    let (ns, name) = (
+        NetNs::open(format!("/proc/{init}/ns/net").into())?,
+        machine.veth.clone(),
+    );
+    blocking(move || net::take_link(&ns, &name, addr, PREFIX)).await
+}

@@ -1,0 +1,62 @@
+//! Which engine of a swarm gets which node and worker. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use super::{error::HostError, id::UnitId};
+
+/// A scenario's `[placement]`. Each list is gone through again and again; an empty one is all engines.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Placement {
+    nodes: Vec<Named>,
+    workers: Vec<Named>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "an engine is named by its number or its host name"
+)]
+enum Named {
+    Index(usize),
+    Host(String),
+}
+
+impl Placement {
+    /// The index of a unit's engine, among engines of these host names. The witness is with the controller, on the first.
+    pub(super) fn of(&self, id: UnitId, engines: &[&str]) -> Result<usize, HostError> {
+        let (list, n) = match id {
+            UnitId::Node(n) => (&self.nodes, n),
+            UnitId::Worker(n) => (&self.workers, n),
+            UnitId::Witness => return Ok(0),
+        };
+        let (found, name) = match list.iter().cycle().nth(n) {
+            None => return Ok(n % engines.len().max(1)),
+            Some(Named::Index(i)) => ((*i < engines.len()).then_some(*i), i.to_string()),
+            Some(Named::Host(name)) => (engines.iter().position(|e| e == name), name.clone()),
+        };
+        found.ok_or_else(|| HostError::Unavailable {
+            what: format!("placement of {id}"),
+            reason: format!("no engine {name} is ready"),
+            hint: format!("from 0 on there are {}", engines.join(", ")),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn lists_repeat_and_an_engine_that_is_not_there_is_refused() {
+        let placement: Placement = toml::from_str("nodes = [2, \"b\"]").unwrap();
+        let of = |id| placement.of(id, &["a", "b", "c"]).unwrap();
+        assert_eq!([0, 1, 2, 3].map(UnitId::Node).map(of), [2, 1, 2, 1]);
+        assert_eq!([0, 1, 2, 3].map(UnitId::Worker).map(of), [0, 1, 2, 0]);
+        for node in [0, 1] {
+            let why = placement.of(UnitId::Node(node), &["a", "c"]).unwrap_err();
+            assert!(why.to_string().ends_with("there are a, c"), "{why}");
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Removing a run from a swarm. Its network is its record: it is made first, says which engines the run had, and goes only
+//! when each of them is clean. So any manager can finish the work, at any later time.
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant, UNIX_EPOCH},
+};
+
+use bollard::{Docker, models::TaskState, query_parameters::ListNetworksOptions};
+use tokio::time::sleep;
+
+use super::{
+    call::Brief,
+    service::{self, ASK_AGAIN, Task},
+};
+use crate::host::{
+    HostError,
+    docker::{self, docker_error, gone},
+};
+
+const BRIEF: &str = "fencepost.swarm";
+/// Seconds since 1970.
+const SINCE: &str = "fencepost.since";
+/// For what a swarm does in seconds as a rule.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Labels of the run's network.
+pub fn record(brief: &Brief) -> HashMap<String, String> {
+    HashMap::from([
+        (BRIEF.into(), brief.text()),
+        (SINCE.into(), now().to_string()),
+    ])
+}
+
+fn now() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |d| d.as_secs())
+}
+
+/// Every run, with its age in seconds.
+async fn records(docker: &Docker) -> Result<Vec<(Brief, u64)>, HostError> {
+    let all = docker.list_networks(None::<ListNetworksOptions>).await;
+    let read = |labels: HashMap<String, String>| {
+        let age = now().saturating_sub(labels.get(SINCE)?.parse().ok()?);
+        Some((serde_json::from_str(labels.get(BRIEF)?).ok()?, age))
+    };
+    let all = all.map_err(|e| docker_error("networks", &e))?;
+    Ok(all.into_iter().filter_map(|n| read(n.labels?)).collect())
+}
+
+/// The ids of the runs on this engine's swarm, and whether each is under way: agents end when their controller is gone.
+///
+/// # Errors
+/// When there is a run and this engine is no manager.
+pub async fn runs(docker: &Docker) -> Result<Vec<(String, bool)>, HostError> {
+    let mut all = Vec::new();
+    for (brief, age) in records(docker).await? {
+        let members = service::members(docker).await?;
+        let tasks = service::tasks(docker, &brief.name()).await?;
+        let runs = |t: &Task| !t.has_ended() && members.iter().any(|m| m.ready && m.id == t.engine);
+        let begins = tasks.is_empty() && age < PATIENCE.as_secs();
+        all.push((brief.run_id, begins || tasks.iter().any(runs)));
+    }
+    Ok(all)
+}
+
+/// Removes what is left of a run whose controller is gone. Answers on how many engines.
+///
+/// # Errors
+/// When an engine is down, or refuses: the others are clean then, and the run stays on record.
+pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
+    let mut all = records(docker).await?.into_iter();
+    let Some((brief, _)) = all.find(|(brief, _)| brief.run_id == run_id) else {
+        return Ok(0);
+    };
+    clear(docker, &brief, brief.engines.clone()).await?;
+    Ok(brief.engines.len())
+}
+
+/// The same by the controller. The tasks of the agents that it has `dismissed` clean up by themselves.
+pub async fn after_run(
+    docker: &Docker,
+    brief: &Brief,
+    dismissed: &[String],
+) -> Result<(), HostError> {
+    let tasks = ended(docker, &brief.name(), dismissed).await?;
+    unplug(docker, brief).await?;
+    // One that was rejected has made nothing.
+    let done = |t: &&Task| matches!(t.state, TaskState::COMPLETE | TaskState::REJECTED);
+    let mut unsure = brief.engines.clone();
+    unsure.retain(|id| !tasks.iter().filter(done).any(|t| t.engine == *id));
+    clear(docker, brief, unsure).await
+}
+
+/// Takes the controller off the run's network, if it was on this machine.
+pub async fn unplug(docker: &Docker, brief: &Brief) -> Result<(), HostError> {
+    docker::remove_interfaces(&brief.run_id).await?;
+    docker::remove_run(docker, &brief.controller())
+        .await
+        .map(drop)
+}
+
+async fn clear(docker: &Docker, brief: &Brief, unsure: Vec<String>) -> Result<(), HostError> {
+    let name = brief.name();
+    service::remove(docker, &name).await?;
+    let removed = docker.delete_secret(&name).await.or_else(gone);
+    removed.map_err(|e| docker_error("the run's secret", &e))?;
+    if !unsure.is_empty() {
+        sweep(docker, brief, &unsure).await?;
+    }
+    // The manager learns a little later that containers have left it.
+    let until = Instant::now() + PATIENCE;
+    loop {
+        match docker.remove_network(&name).await.or_else(gone) {
+            Err(_) if Instant::now() < until => sleep(ASK_AGAIN).await,
+            done => return done.map_err(|e| docker_error(&name, &e)),
+        }
+    }
+}
+
+async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(), HostError> {
+    // The engine takes the beginning of a service's name for the whole: it must not begin with the agents'.
+    let name = format!("fencepost-sweep-{}", brief.run_id);
+    service::remove(docker, &name).await?;
+    service::create(docker, &name, brief, &["sweep"], &[]).await?;
+    let tasks = ended(docker, &name, engines).await?;
+    let mut failed = Vec::new();
+    // An engine that was removed from the swarm is nobody's to clean any more.
+    for member in service::members(docker).await? {
+        let why = match tasks.iter().find(|t| t.engine == member.id) {
+            _ if !engines.contains(&member.id) => continue,
+            Some(task) if task.state == TaskState::COMPLETE => continue,
+            Some(task) if task.has_ended() => task.why(docker).await,
+            _ => "it is down".into(),
+        };
+        failed.push(format!("{} ({why})", member.name));
+    }
+    service::remove(docker, &name).await?;
+    if failed.is_empty() {
+        return Ok(());
+    }
+    Err(HostError::Unavailable {
+        what: "cleaning the swarm".into(),
+        reason: format!("nobody knows what is left on {}", failed.join(", ")),
+        hint: "run `fencepost heal` on any manager when it is back".into(),
+    })
+}
+
+/// The tasks of a service, once it has ended on those of these engines that are up, or patience has.
+async fn ended(docker: &Docker, name: &str, engines: &[String]) -> Result<Vec<Task>, HostError> {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let mut awaited = service::members(docker).await?;
+        let tasks = service::tasks(docker, name).await?;
+        awaited.retain(|m| m.ready && engines.contains(&m.id));
+        awaited.retain(|m| !tasks.iter().any(|t| t.engine == m.id && t.has_ended()));
+        if awaited.is_empty() || Instant::now() > until {
+            return Ok(tasks);
+        }
+        sleep(ASK_AGAIN).await;
+    }
+}

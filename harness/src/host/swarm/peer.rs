@@ -1,0 +1,130 @@
+//! One agent, as the controller knows it: whether it is there, what runs on it, and their logs.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Write,
+    os::unix::process::ExitStatusExt,
+    path::{Path, PathBuf},
+    process::ExitStatus,
+    sync::{Arc, Mutex, OnceLock},
+    time::{Duration, Instant},
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use fencepost_nemesis::{
+    Reason,
+    far::{Agent, Wire},
+};
+use serde::de::DeserializeOwned;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::call::{Call, SILENCE};
+use crate::host::{HostError, Unit, machine::lock};
+
+const HEARTBEAT: Duration = Duration::from_millis(250);
+
+pub struct Peer {
+    pub agent: Agent,
+    /// The agent ends when this does.
+    stay: Mutex<Option<Wire>>,
+    logs: PathBuf,
+    /// Bytes of each log that are here.
+    fetched: tokio::sync::Mutex<BTreeMap<String, u64>>,
+    /// When the last heartbeat that it answered was sent.
+    heard: Mutex<Instant>,
+    lost: OnceLock<Reason>,
+}
+
+impl Peer {
+    pub fn new(agent: Agent, stay: Wire, logs: PathBuf) -> Arc<Self> {
+        let peer = Arc::new(Self {
+            agent,
+            stay: Mutex::new(Some(stay)),
+            logs,
+            fetched: tokio::sync::Mutex::default(),
+            heard: Mutex::new(Instant::now()),
+            lost: OnceLock::new(),
+        });
+        let weak = Arc::downgrade(&peer);
+        tokio::spawn(async move {
+            while let Some(peer) = weak.upgrade() {
+                if !peer.beat().await {
+                    sleep(HEARTBEAT).await;
+                }
+            }
+        });
+        peer
+    }
+
+    pub async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, HostError> {
+        self.agent.call(&call).await.map_err(HostError::Agent)
+    }
+
+    /// When it was last known to be there, and why it was given up.
+    pub fn lost(&self) -> Option<(Instant, &Reason)> {
+        Some((*lock(&self.heard), self.lost.get()?))
+    }
+
+    /// Fetches what is new in its logs, or gives it up. Answers whether there was anything.
+    async fn beat(&self) -> bool {
+        let mut fetched = self.fetched.lock().await;
+        let (sent, call) = (Instant::now(), Call::Logs(fetched.clone()));
+        let silent = |_| Err(Reason(format!("{:?}: silent for {SILENCE:?}", self.agent)));
+        let answer = timeout(SILENCE, self.agent.call(&call)).await;
+        let more: BTreeMap<String, String> = match answer.unwrap_or_else(silent) {
+            Ok(more) => more,
+            Err(why) => {
+                if lock(&self.stay).take().is_some() {
+                    self.lost.get_or_init(|| why);
+                }
+                self.agent.give_up();
+                return false;
+            }
+        };
+        *lock(&self.heard) = sent;
+        for (name, text) in &more {
+            let bytes = BASE64_STANDARD.decode(text).unwrap_or_default();
+            *fetched.entry(name.clone()).or_default() += bytes.len() as u64;
+            let path = self
+                .logs
+                .join(Path::new(name).file_name().unwrap_or_default());
+            let file = File::options().create(true).append(true).open(&path);
+            if let Err(e) = file.and_then(|mut file| file.write_all(&bytes)) {
+                tracing::warn!("{}: {e}", path.display());
+            }
+        }
+        !more.is_empty()
+    }
+
+    /// The unit has this pid until the agent says that it has ended. Of a lost agent's units nobody says so.
+    pub fn watch(
+        self: &Arc<Self>,
+        unit: &Arc<Unit>,
+        pid: i32,
+    ) -> watch::Receiver<Option<ExitStatus>> {
+        unit.runs_far(pid);
+        let (peer, unit, (tell, exit)) = (self.clone(), unit.clone(), watch::channel(None));
+        tokio::spawn(async move {
+            let ended = peer.call::<Option<i32>>(Call::Ended(unit.id(), pid)).await;
+            // Whoever hears of its end reads its last words.
+            peer.beat().await;
+            if let (Ok(status), None) = (ended, peer.lost()) {
+                unit.ended_far(pid);
+                tell.send_replace(status.map(ExitStatus::from_raw));
+            }
+        });
+        exit
+    }
+
+    /// Ends what runs there, fetches the rest of its logs, and lets it go.
+    pub async fn dismiss(&self) -> Result<(), HostError> {
+        let stopped = self.call(Call::Stop).await;
+        while self.beat().await && stopped.is_ok() {}
+        *lock(&self.stay) = None;
+        stopped
+    }
+}

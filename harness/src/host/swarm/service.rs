@@ -1,0 +1,167 @@
+//! What a swarm's manager is asked: its engines, and a task of ours on each of them.
+
+use std::{collections::HashMap, time::Duration};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bollard::{
+    Docker,
+    models::{Node, NodeSpecAvailabilityEnum, NodeState, SecretSpec, ServiceSpec, TaskState},
+    query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder},
+};
+use futures_util::StreamExt;
+use serde_json::{Value, json};
+
+use super::call::{Brief, SILENCE};
+use crate::host::{
+    HostError,
+    docker::{LABEL, docker_error, gone},
+};
+
+/// The engine's own, on every machine.
+pub const SOCKET: &str = "/var/run/docker.sock";
+/// Where a task finds the run's certificate.
+pub const SECRET: &str = "/run/secrets/fencepost";
+pub const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// An engine of the swarm.
+pub struct Member {
+    pub id: String,
+    pub name: String,
+    pub cores: u64,
+    /// It takes tasks now.
+    pub ready: bool,
+}
+
+/// All engines: this machine's first, the others by name.
+pub async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
+    let info = docker.info().await.map_err(|e| docker_error("info", &e))?;
+    let manager = info.swarm.filter(|s| s.control_available == Some(true));
+    let own = manager
+        .and_then(|s| s.node_id)
+        .ok_or_else(|| HostError::Unavailable {
+            what: "host swarm".into(),
+            reason: "this machine's engine is no manager of a swarm".into(),
+            hint: "see docs/many-machines.md".into(),
+        })?;
+    let nodes = docker
+        .list_nodes(None)
+        .await
+        .map_err(|e| docker_error("the swarm's nodes", &e))?;
+    let mut all: Vec<Member> = nodes.into_iter().filter_map(member).collect();
+    all.sort_by_key(|m| (m.id != own, m.name.clone(), m.id.clone()));
+    Ok(all)
+}
+
+fn member(node: Node) -> Option<Member> {
+    let about = node.description?;
+    let nanos = about.resources.and_then(|r| r.nano_cpus).unwrap_or(0);
+    Some(Member {
+        id: node.id?,
+        name: about.hostname?,
+        cores: nanos.unsigned_abs() / 1_000_000_000,
+        ready: node.status?.state == Some(NodeState::READY)
+            && node.spec?.availability == Some(NodeSpecAvailabilityEnum::ACTIVE),
+    })
+}
+
+/// Hands the run's certificate to the swarm. Answers how a service refers to it.
+pub async fn secret(docker: &Docker, brief: &Brief, pem: &str) -> Result<Value, HostError> {
+    let spec = SecretSpec {
+        name: Some(brief.name()),
+        labels: Some(HashMap::from([(LABEL.into(), brief.run_id.clone())])),
+        data: Some(BASE64_STANDARD.encode(pem)),
+        ..SecretSpec::default()
+    };
+    let made = docker
+        .create_secret(spec)
+        .await
+        .map_err(|e| docker_error("the run's secret", &e))?;
+    let file = json!({ "Name": SECRET, "UID": "0", "GID": "0", "Mode": 0o400 });
+    Ok(json!({ "SecretID": made.id, "SecretName": brief.name(), "File": file }))
+}
+
+/// Starts `fencepost agent BRIEF ARGS` once on every engine.
+pub async fn create(
+    docker: &Docker,
+    name: &str,
+    brief: &Brief,
+    args: &[&str],
+    secrets: &[Value],
+) -> Result<(), HostError> {
+    let container = json!({
+        "Image": brief.image,
+        "Command": ["fencepost", "agent", brief.text()],
+        "Args": args,
+        "Mounts": [{ "Type": "bind", "Source": SOCKET, "Target": SOCKET }],
+        "Secrets": secrets,
+        // With the machine's network: for the interface that a killed controller leaves.
+        "CapabilityAdd": ["CAP_NET_ADMIN"],
+    });
+    let spec: ServiceSpec = from_json(json!({
+        "Name": name,
+        "Labels": { LABEL: brief.run_id },
+        "Mode": { "Global": {} },
+        "TaskTemplate": {
+            "ContainerSpec": container,
+            "Networks": [{ "Target": "host" }],
+            "RestartPolicy": { "Condition": "none" },
+        },
+    }))?;
+    let made = docker.create_service(spec, None).await;
+    made.map(drop).map_err(|e| docker_error(name, &e))
+}
+
+/// A request in the words of the engine's own documentation.
+pub fn from_json<T: serde::de::DeserializeOwned>(request: Value) -> Result<T, HostError> {
+    serde_json::from_value(request).map_err(|e| HostError::io("a request to the engine")(e.into()))
+}
+
+pub async fn remove(docker: &Docker, name: &str) -> Result<(), HostError> {
+    let removed = docker.delete_service(name).await.or_else(gone);
+    removed.map_err(|e| docker_error(name, &e))
+}
+
+pub struct Task {
+    id: String,
+    pub engine: String,
+    pub state: TaskState,
+    error: Option<String>,
+}
+
+impl Task {
+    pub fn has_ended(&self) -> bool {
+        // States are declared in the order in which they come.
+        self.state > TaskState::RUNNING
+    }
+
+    /// Why it has ended: its last words, or the swarm's.
+    pub async fn why(&self, docker: &Docker) -> String {
+        let options = LogsOptionsBuilder::default().stderr(true).tail("1").build();
+        let mut lines = Box::pin(docker.task_logs(&self.id, Some(options)));
+        if self.state != TaskState::REJECTED
+            && let Ok(Some(Ok(line))) = tokio::time::timeout(SILENCE, lines.next()).await
+        {
+            return line.to_string().trim().into();
+        }
+        self.error.clone().unwrap_or(self.state.to_string())
+    }
+}
+
+/// Those of a service; none where there is no such service.
+pub async fn tasks(docker: &Docker, name: &str) -> Result<Vec<Task>, HostError> {
+    let filters = HashMap::from([("service", vec![name])]);
+    let options = ListTasksOptionsBuilder::default().filters(&filters).build();
+    let all = docker.list_tasks(Some(options)).await;
+    let all = all.or_else(|e| gone(e).map(|()| Vec::new()));
+    let task = |t: bollard::models::Task| {
+        let status = t.status?;
+        Some(Task {
+            id: t.id?,
+            engine: t.node_id?,
+            state: status.state?,
+            error: status.err,
+        })
+    };
+    let all = all.map_err(|e| docker_error(name, &e))?;
+    Ok(all.into_iter().filter_map(task).collect())
+}

@@ -1,0 +1,132 @@
+//! What the swarm runs on each engine. A service cannot see the machine's pids: so its task starts
+//! the agent in a container that does, waits for its end, and removes whatever the run has on this engine.
+
+use std::net::Ipv4Addr;
+
+use bollard::{
+    Docker,
+    models::ContainerCreateBody,
+    query_parameters::{
+        AttachContainerOptionsBuilder, CreateContainerOptionsBuilder, KillContainerOptions,
+        StartContainerOptions,
+    },
+};
+use futures_util::StreamExt;
+use serde_json::json;
+use tokio::{
+    io::AsyncWriteExt,
+    signal::unix::{SignalKind, signal},
+};
+
+use super::{
+    call::{Brief, agent_addr},
+    clear,
+    service::{SECRET, SOCKET, from_json},
+};
+use crate::host::{
+    HostError,
+    docker::{self, LABEL, docker_error},
+};
+
+/// A volume of the agent's container, for all that it writes.
+pub(super) const SCRATCH: &str = "/scratch";
+
+/// Keeps the agent of a run whose subnet begins at `base`.
+///
+/// # Errors
+/// When the agent does not start, or the engine is not known to be clean after it.
+pub async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
+    let mut removed = signal(SignalKind::terminate()).map_err(HostError::io("SIGTERM"))?;
+    let engine = docker::engine().await?;
+    let ran = tokio::select! {
+        ran = run(&engine, brief, base) => ran,
+        _ = removed.recv() => Ok(()),
+    };
+    remove(&engine, brief).await.and(ran)
+}
+
+/// Removes whatever a run has on this engine, its controller's interface too.
+///
+/// # Errors
+/// What the engine refuses.
+pub async fn sweep(brief: &Brief) -> Result<(), HostError> {
+    let engine = docker::engine().await?;
+    remove(&engine, brief).await?;
+    clear::unplug(&engine, brief).await
+}
+
+async fn remove(engine: &Docker, brief: &Brief) -> Result<(), HostError> {
+    // First, if it still runs: it would tell of servers that end by themselves.
+    let _ = engine
+        .kill_container(&brief.agent(), None::<KillContainerOptions>)
+        .await;
+    docker::remove_settled(engine, &brief.run_id)
+        .await
+        .map(drop)
+}
+
+async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
+    let name = brief.agent();
+    let failed = |e: bollard::errors::Error| docker_error(&name, &e);
+    let own = engine
+        .info()
+        .await
+        .map_err(failed)?
+        .swarm
+        .and_then(|s| s.node_id);
+    let Some(index) = brief.engines.iter().position(|id| Some(id) == own.as_ref()) else {
+        // It has joined since the run began.
+        return Ok(());
+    };
+    let addr = json!({ "IPAMConfig": { "IPv4Address": agent_addr(base, index).ip() } });
+    let body: ContainerCreateBody = from_json(json!({
+        "Image": brief.image,
+        "Entrypoint": ["fencepost", "agent", brief.text(), "serve", base, index.to_string()],
+        "Env": [format!("TMPDIR={SCRATCH}")],
+        "Labels": { LABEL: brief.run_id },
+        "OpenStdin": true,
+        "StdinOnce": true,
+        "HostConfig": {
+            // Namespaces and mounts, rules, clocks, the layered disk: what faults need, and not all that there is.
+            "CapAdd": ["SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE"],
+            "Devices": [{ "PathOnHost": "/dev/fuse", "PathInContainer": "/dev/fuse", "CgroupPermissions": "rw" }],
+            "SecurityOpt": ["apparmor=unconfined"],
+            "PidMode": "host",
+            "Mounts": [
+                { "Type": "bind", "Source": SOCKET, "Target": SOCKET },
+                { "Type": "volume", "Target": SCRATCH },
+            ],
+            "NetworkMode": brief.name(),
+        },
+        "NetworkingConfig": { "EndpointsConfig": { brief.name(): addr } },
+    }))?;
+    let options = CreateContainerOptionsBuilder::default().name(&name).build();
+    engine
+        .create_container(Some(options), body)
+        .await
+        .map_err(failed)?;
+    let pipes = AttachContainerOptionsBuilder::default()
+        .stream(true)
+        .stdin(true)
+        .stderr(true);
+    let mut agent = engine
+        .attach_container(&name, Some(pipes.build()))
+        .await
+        .map_err(failed)?;
+    engine
+        .start_container(&name, None::<StartContainerOptions>)
+        .await
+        .map_err(failed)?;
+    // By its input the key is on no disk and in no `docker inspect`; and at the end of that, the agent ends.
+    let mut pem = std::fs::read(SECRET).map_err(HostError::io(SECRET))?;
+    pem.push(0);
+    agent
+        .input
+        .write_all(&pem)
+        .await
+        .map_err(HostError::io(&name))?;
+    while let Some(Ok(said)) = agent.output.next().await {
+        eprint!("{said}");
+    }
+    Ok(())
+}
