@@ -166,7 +166,7 @@ fn receipts_add_up_and_the_weakest_counts() {
     );
     let half = shares::both(gone(1), Receipt::skipped(Reason::new("no disk")));
     assert_eq!(
-        (half.status.name(), half.reason),
+        (half.status, half.reason),
         (Status::Indeterminate, Some(Reason::new("no disk")))
     );
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::administered::{self, admin, via};
 use super::rolling::{self, until};
 use crate::env::{Abilities, Env};
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
@@ -27,6 +27,10 @@ pub struct BucketMove {}
 
 #[async_trait]
 impl Fault for BucketMove {
+    fn place(&self) -> Place {
+        Place::Controller
+    }
+
     fn kind(&self) -> FaultKind {
         FaultKind::Failover
     }

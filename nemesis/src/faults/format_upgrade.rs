@@ -14,7 +14,7 @@ use super::administered::{self, admin, via};
 use super::kill::{How, Kill};
 use super::rolling::{self, Change, until};
 use crate::env::{Abilities, Env};
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt, Status};
@@ -28,6 +28,10 @@ pub struct FormatUpgrade {}
 
 #[async_trait]
 impl Fault for FormatUpgrade {
+    fn place(&self) -> Place {
+        Place::Controller
+    }
+
     fn kind(&self) -> FaultKind {
         FaultKind::Kill
     }

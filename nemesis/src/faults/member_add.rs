@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::administered::{self, admin, via};
 use super::rolling::{self, until};
 use crate::env::{Abilities, Env, Member};
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
@@ -25,6 +25,10 @@ pub struct MemberAdd {}
 
 #[async_trait]
 impl Fault for MemberAdd {
+    fn place(&self) -> Place {
+        Place::Controller
+    }
+
     fn kind(&self) -> FaultKind {
         FaultKind::Failover
     }
