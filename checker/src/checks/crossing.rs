@@ -43,14 +43,12 @@ struct Suspect {
     told: bool,
 }
 
-/// From when a grant counts as past its lease: [`Grant::promised`], or [`Grant::passed`] where a client may be blamed.
-type LeaseEnd = fn(&Grant) -> Option<i64>;
 type Rival = (u32, Arc<Grant>);
 type Suspects = SmallVec<[u32; 2]>;
 
 /// Collects suspects from the history, then meets them in the log.
+#[derive(Default)]
 pub struct Crossings {
-    end: LeaseEnd,
     suspects: Vec<Suspect>,
     /// Writes of unknown outcome, which may land at any later time, that lack rivals still.
     afloat: HashMap<KeyId, Vec<u32>>,
@@ -65,15 +63,6 @@ struct Index {
 }
 
 impl Crossings {
-    pub fn after(end: LeaseEnd) -> Crossings {
-        Crossings {
-            end,
-            suspects: Vec::new(),
-            afloat: HashMap::new(),
-            index: None,
-        }
-    }
-
     pub fn event(&mut self, cx: &Cx<'_>) {
         if let What::Done(op, kind) = &cx.seen.what {
             let refused =
@@ -89,7 +78,7 @@ impl Crossings {
             afloat.retain(|n| {
                 let s = &mut self.suspects[*n as usize];
                 s.looked += 1;
-                if rivals(&s.a, &b, self.end) {
+                if rivals(&s.a, &b) {
                     s.rivals.push(b.clone());
                 }
                 s.rivals.len() < RIVALS && s.looked < LOOK
@@ -105,9 +94,7 @@ impl Crossings {
             return;
         };
         // Without a promised end nobody is granted the lock after it.
-        let Some(promised) = (self.end)(a) else {
-            return;
-        };
+        let Some(promised) = a.passed else { return };
         let late = afloat || done.is_none_or(|d| d.time > promised);
         if !late {
             return;
@@ -118,7 +105,7 @@ impl Crossings {
         }
         let rivals: Vec<Arc<Grant>> = fold
             .grants_of(op.key)
-            .filter(|b| rivals(a, b, self.end))
+            .filter(|b| rivals(a, b))
             .take(RIVALS)
             .map(|b| Arc::new(b.clone()))
             .collect();
@@ -216,8 +203,8 @@ pub fn successor<'f>(fold: &'f Fold, a: &Grant, by: Stamp) -> Option<&'f Grant> 
 }
 
 /// `b` is a later, conflicting grant that was answered after the promised end of `a`.
-fn rivals(a: &Grant, b: &Grant, end: LeaseEnd) -> bool {
-    b.conflicts(a) && b.later_than(a) && end(a).is_some_and(|p| b.ok.time > p)
+fn rivals(a: &Grant, b: &Grant) -> bool {
+    b.conflicts(a) && b.later_than(a) && a.passed.is_some_and(|p| b.ok.time > p)
 }
 
 /// The line is of an operation under this grant.

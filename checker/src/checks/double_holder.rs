@@ -59,7 +59,7 @@ impl DoubleHolder {
             service: Together::new(permits),
             client: Findings::default(),
             limit: Findings::default(),
-            crossings: Some(Crossings::after(|g| g.passed)),
+            crossings: Some(Crossings::default()),
             told: HashSet::new(),
             handovers: 0,
             takeovers: 0,

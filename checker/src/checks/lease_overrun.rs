@@ -16,7 +16,7 @@ pub const ENTRY: Entry = Entry {
     about: "a write reached the store after its lease ran out and another client was granted the lock",
     new: |_| {
         Box::new(LeaseOverrun {
-            crossings: Some(Crossings::after(|g| g.promised)),
+            crossings: Some(Crossings::default()),
             ..LeaseOverrun::default()
         })
     },
@@ -43,7 +43,7 @@ impl LeaseOverrun {
         let Some(a) = op.grant.and_then(|id| cx.fold.grant(id)) else {
             return;
         };
-        if a.ends_idle() || a.promised.is_none_or(|p| op.act.time <= p) {
+        if a.ends_idle() || a.passed.is_none_or(|p| op.act.time <= p) {
             return;
         }
         match successor(cx.fold, a, op.act) {
@@ -53,8 +53,7 @@ impl LeaseOverrun {
                 let f = story(cx.fold, (a, b), op.invoke, done, op.act);
                 self.findings.add(f);
             }
-            // After a long wait the promised end lies before the answer: that alone makes no write late.
-            None => self.late += u64::from(a.passed.is_some_and(|p| op.act.time > p)),
+            None => self.late += 1,
         }
     }
 }
@@ -75,11 +74,6 @@ fn story(
         b.fence_words()
     ))
     .granted(a);
-    // Where another had the lock before the answer + TTL, the story tells of the promised end itself.
-    let a = &mut a.clone();
-    if a.passed.is_some_and(|p| p >= b.ok.time.max(act.time)) {
-        a.passed = a.promised.map(|p| p.max(a.ok.time));
-    }
     let fault = a.passed.and_then(|p| fold.faults.across(a.worker, p));
     f = f.ran_out(a, fault);
     f = f

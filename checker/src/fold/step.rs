@@ -178,7 +178,7 @@ impl Fold {
     fn taken_over_by(&mut self, b: &Grant) {
         for id in &self.books[b.key as usize].live {
             if let Some(a) = self.grants.get_mut(id)
-                && let Some(end) = a.promised.map(|p| p.max(a.ok.time))
+                && let Some(end) = a.promised.filter(|p| *p > a.ok.time)
                 && end < b.ok.time
                 && !a.over_at(b.ok)
                 && b.conflicts(a)

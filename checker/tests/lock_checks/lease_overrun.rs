@@ -188,17 +188,10 @@ fn answered_slowly() -> Script {
 }
 
 #[test]
-fn it_counts_from_the_promised_end_however_slow_the_answer_was() {
-    let taken = |s: Script, ms| s.t(ms).grant(1, "b", 2);
-    let after = writes(taken(answered_slowly(), 1010), 1050).ok(0);
-    assert_eq!(overruns(&after), 1);
-    assert_eq!(answer(&after, "double-holder.client").count, 0);
-    assert_eq!(
-        overruns(&writes(taken(answered_slowly(), 900), 950).ok(0)),
-        0
-    );
-    let in_flight = taken(writes(answered_slowly(), 300), 1010).t(1050).ok(0);
-    assert_eq!(overruns(&lands_after(in_flight, 2)), 1);
+fn a_holder_that_nothing_held_up_has_until_its_answer_plus_the_lease() {
+    writes(answered_slowly().t(1010).grant(1, "b", 2), 1050)
+        .ok(0)
+        .clean();
 }
 
 #[test]

@@ -394,11 +394,13 @@ fn an_acquire_that_ended_with_its_worker_does_not_excuse_the_service() {
         let s = killed()
             .fault_on("cut", "node:0")
             .fault_off("cut", "node:0");
-        let s = s
-            .t(2400)
-            .acq(2)
-            .done(2, fencepost_history::EventType::Info, "null", Some(error));
-        s.t(2500).acq(1).t(2600).fail(1, "busy").judge()[FREED].count
+        let s = s.on("L1").t(2400).acq(2).done(
+            2,
+            fencepost_history::EventType::Info,
+            "null",
+            Some(error),
+        );
+        s.on("L0").t(2500).acq(1).t(2600).fail(1, "busy").judge()[FREED].count
     };
     assert_eq!(after("timeout"), 0);
     assert_eq!(after(fencepost_history::names::WORKER_GONE), 1);
