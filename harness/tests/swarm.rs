@@ -134,6 +134,10 @@ fn another_controller_heals_a_run_once_its_own_is_dead() {
     let heal = || said(&["on", "0", &register, PROGRAM, "heal"]);
     assert!(heal().contains("1 under way and left alone"));
     assert!(said(&["left"]).contains("1: container"));
+    // As an engine leaves it that dies while it makes a container.
+    let run = json(&dir.path().join("run/run.json"));
+    let stray = format!("fencepost-{}.node-9", run["run_id"].as_str().unwrap());
+    said(&["on", "1", "docker", "volume", "create", &stray]);
     let pid = std::fs::read_to_string(dir.path().join("pid")).unwrap();
     said(&["on", "0", "kill", "-9", pid.trim()]);
     controller.wait().unwrap();

@@ -14,7 +14,7 @@ use bollard::{
 };
 
 use super::{
-    engine::{DATA, LABEL, docker_error},
+    engine::{DATA, LABEL, docker_error, volume},
     idle,
 };
 use crate::host::{HostError, NodeSpec, UnitId};
@@ -86,13 +86,13 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
         user: Some("0".into()),
         working_dir: Some("/".into()),
         labels: Some(HashMap::from([(LABEL.to_string(), w.run_id.to_string())])),
-        volumes: w.spec.tmpfs_bytes.is_none().then(|| vec![DATA.into()]),
         host_config: Some(HostConfig {
             restart_policy: Some(RestartPolicy {
                 name: Some(RestartPolicyNameEnum::NO),
                 ..RestartPolicy::default()
             }),
             binds: Some(binds.chain(ourselves().filter(|_| w.ourselves)).collect()),
+            mounts: w.spec.tmpfs_bytes.is_none().then(|| vec![volume(w.run_id, w.id.file_name(), DATA)]),
             tmpfs: w.spec.tmpfs_bytes.map(|bytes| {
                 HashMap::from([(DATA.to_string(), format!("size={bytes},mode=0755"))])
             }),
@@ -109,7 +109,6 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
 fn beside(w: &Wanted<'_>, home: &str) -> ContainerCreateBody {
     ContainerCreateBody {
         hostname: None,
-        volumes: None,
         networking_config: None,
         host_config: Some(HostConfig {
             network_mode: Some(format!("container:{home}")),

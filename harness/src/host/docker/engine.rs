@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bollard::models::{Mount, MountType};
 use bollard::Docker as Engine;
 
 use crate::host::error::HostError;
@@ -42,5 +43,20 @@ pub fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
     HostError::Docker {
         what: what.into(),
         reason: reason.trim().replace('\n', " "),
+    }
+}
+
+/// How the names of a run's volumes begin. An engine that dies while it makes one keeps it without container or label.
+pub fn volumes_of(run_id: &str) -> String {
+    format!("fencepost-{run_id}.")
+}
+
+/// A new volume of a run, mounted at `target`.
+pub fn volume(run_id: &str, whose: impl std::fmt::Display, target: &str) -> Mount {
+    Mount {
+        typ: Some(MountType::VOLUME),
+        source: Some(format!("{}{whose}", volumes_of(run_id))),
+        target: Some(target.into()),
+        ..Mount::default()
     }
 }

@@ -11,13 +11,13 @@ use bollard::{
     models::{Ipam, IpamConfig, NetworkCreateRequest},
     query_parameters::{
         ListContainersOptionsBuilder, ListNetworksOptions, ListNetworksOptionsBuilder,
-        RemoveContainerOptionsBuilder,
+        ListVolumesOptions, RemoveContainerOptionsBuilder, RemoveVolumeOptions,
     },
 };
 use futures_util::future::join_all;
 use rand::seq::SliceRandom;
 
-use super::engine::{LABEL, docker_error};
+use super::engine::{LABEL, docker_error, volumes_of};
 use crate::host::{HostError, machine::blocking, net};
 use crate::images::fnv;
 
@@ -165,7 +165,7 @@ pub struct Removed {
     pub networks: usize,
 }
 
-/// Removes every container and network that carries the run's label, and the containers' volumes.
+/// Removes every container and network that carries the run's label, and the run's volumes.
 pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
     let mut removed = Removed::default();
     let label = format!("{LABEL}={run_id}");
@@ -190,6 +190,7 @@ pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostEr
             .map_err(|e| docker_error("removing a container", &e))?;
         removed.containers += 1;
     }
+    remove_volumes(docker, run_id).await?;
     let mine = ListNetworksOptionsBuilder::default()
         .filters(&filters)
         .build();
@@ -204,6 +205,19 @@ pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostEr
         removed.networks += 1;
     }
     Ok(removed)
+}
+
+async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), HostError> {
+    let failed = |e| docker_error("the run's volumes", &e);
+    let all = docker.list_volumes(None::<ListVolumesOptions>).await;
+    let prefix = volumes_of(run_id);
+    for volume in all.map_err(failed)?.volumes.into_iter().flatten() {
+        if volume.name.starts_with(&prefix) {
+            let went = docker.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
+            went.await.or_else(gone).map_err(failed)?;
+        }
+    }
+    Ok(())
 }
 
 /// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although nobody waits for it.

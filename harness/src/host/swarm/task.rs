@@ -94,7 +94,7 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
             "PidMode": "host",
             "Mounts": [
                 { "Type": "bind", "Source": SOCKET, "Target": SOCKET },
-                { "Type": "volume", "Target": SCRATCH },
+                docker::volume(&brief.run_id, "agent", SCRATCH),
             ],
             "NetworkMode": brief.name(),
         },
