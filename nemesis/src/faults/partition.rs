@@ -148,7 +148,7 @@ async fn cut(
         .iter()
         .flat_map(|a| ends.iter().filter(move |b| a != *b).map(|b| (*a, *b)))
         .collect();
-    let before = probe.datagrams(&all).await?;
+    let before = probe.datagrams(&all, &BTreeSet::new()).await?;
 
     let mut held = Held {
         table,
@@ -246,7 +246,7 @@ impl Held {
     async fn proof(&self) -> Result<Receipt, Reason> {
         let all: BTreeSet<Link> = self.before.union(&self.links).copied().collect();
         let (during, tcp) = tokio::join!(
-            self.probe.datagrams(&all),
+            self.probe.datagrams(&all, &self.links),
             self.probe.connections(&self.links)
         );
         let (during, tcp) = (during?, tcp?);
@@ -310,7 +310,8 @@ impl Handle for Held {
                 Err(r) => return Receipt::indeterminate(r),
             }
         }
-        let after = match self.probe.datagrams(&self.links).await {
+        let never = &self.links - &self.before;
+        let after = match self.probe.datagrams(&self.links, &never).await {
             Ok(after) => after,
             Err(r) => return Receipt::indeterminate(r),
         };

@@ -87,6 +87,10 @@ impl End {
         }
     }
 
+    pub fn is_far(&self) -> bool {
+        matches!(self.sockets, Sockets::Far { .. })
+    }
+
     /// One that has arrived, without waiting.
     pub fn receive(&self) -> Option<Datagram> {
         match &self.sockets {

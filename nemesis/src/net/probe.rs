@@ -18,6 +18,8 @@ use crate::receipt::Reason;
 pub type Link = (ProcId, ProcId);
 
 const DATAGRAMS: u32 = 3;
+/// Further ones, each with a wait of its own, where an agent passes them on: it may be kept from running.
+const BY_AGENTS: u32 = 4;
 
 /// Ends of all links that are to be probed.
 pub struct Probe {
@@ -44,19 +46,23 @@ impl Probe {
         Ok((end(a)?, end(b)?))
     }
 
-    /// Sends datagrams over all links at once and sees which arrive.
+    /// Sends datagrams over all links at once and sees which arrive. Those over `cut` are not expected to.
     ///
     /// # Errors
     /// When a socket fails in another way than losing packets.
-    pub async fn datagrams(&self, links: &BTreeSet<Link>) -> Result<BTreeSet<Link>, Reason> {
-        let until = Instant::now() + WAIT;
+    pub async fn datagrams(&self, links: &BTreeSet<Link>, cut: &BTreeSet<Link>) -> Result<BTreeSet<Link>, Reason> {
+        let far = self.ends.values().any(End::is_far);
         let mut from = BTreeMap::new();
         for (id, end) in &self.ends {
             from.insert(end.udp, *id);
             end.drain();
         }
         let mut passed = BTreeSet::new();
-        for round in 0..DATAGRAMS {
+        for round in 0..DATAGRAMS + BY_AGENTS {
+            let overdue = far && links.difference(cut).any(|l| !passed.contains(l));
+            if round >= DATAGRAMS && !overdue {
+                break;
+            }
             for (a, b) in links.iter().filter(|l| !passed.contains(*l)) {
                 if let (Some(a), Some(b)) = (self.ends.get(a), self.ends.get(b)) {
                     a.send(Datagram {
@@ -67,14 +73,11 @@ impl Probe {
                     .await?;
                 }
             }
-            let pause = if round + 1 == DATAGRAMS {
-                until
-            } else {
-                Instant::now() + WAIT / 8
-            };
+            let eighths = if round + 1 < DATAGRAMS { 1 } else { 6 };
+            let pause = Instant::now() + WAIT / 8 * eighths;
             while passed.len() < links.len() && Instant::now() < pause {
-                self.collect(&from, links, &mut passed);
                 sleep(Duration::from_millis(2)).await;
+                self.collect(&from, links, &mut passed);
             }
         }
         Ok(passed)
