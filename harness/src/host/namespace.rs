@@ -43,7 +43,7 @@ pub fn mode() -> Option<&'static Mode> {
     MODE.get()
 }
 
-/// Moves this process into fresh network and mount namespaces; without privilege, into a user namespace
+/// Moves this process into fresh network, mount and IPC namespaces; without privilege, into a user namespace
 /// first. For the local host, to be called from `main` while there is one thread.
 pub fn enter_run_namespace() -> &'static Mode {
     MODE.get_or_init(|| {
@@ -58,7 +58,7 @@ pub fn enter_run_namespace() -> &'static Mode {
 }
 
 fn enter() -> Mode {
-    let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
+    let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
     if unshare(flags).is_ok() {
         private_mounts();
         return Mode::Root;

@@ -66,6 +66,8 @@ impl System for Postgres {
             ("port", PORT.to_string()),
             ("unix_socket_directories", String::new()),
             ("hba_file", format!("{data}/pg_hba.conf")),
+            // Ends with the run's namespace; a killed server would leave files in /dev/shm.
+            ("dynamic_shared_memory_type", "sysv".into()),
             ("max_connections", "300".into()),
             (
                 "idle_session_timeout",

@@ -264,6 +264,8 @@ pub fn postgres() -> Option<Server> {
         .arg("-D")
         .arg(&data)
         .args(["-F", "-h", "127.0.0.1", "-p", &port.to_string()]);
+    // It is killed, and would leave files in /dev/shm.
+    server.arg("--dynamic_shared_memory_type=mmap");
     server.arg("-k").arg(dir.path());
     let server = run(server, port, dir)?;
     until_ready("postgres", || {
