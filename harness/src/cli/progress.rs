@@ -54,7 +54,7 @@ pub fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
                     .load(Ordering::Relaxed)
                     .min(length.as_millis() as u64),
             );
-            let note = progress.note.lock().map(|n| n.clone()).unwrap_or_default();
+            let note = progress.note.lock().clone();
             let note = if note.is_empty() {
                 note
             } else {

@@ -20,7 +20,7 @@ use super::{
     Site, Unit, UnitId,
     command::Where,
     docker::{self, Exec, Seats, docker_error},
-    machine::{Machine, lock},
+    machine::{Machine},
     proc,
     register::Registration,
     running::{self, Containers, Network},
@@ -379,6 +379,6 @@ impl Host for Attached {
         for node in by_address(&self.nodes) {
             mend(&self.engine, &node.container, &self.machine.options.run_id).await?;
         }
-        lock(&self.machine.register).remove()
+        self.machine.register.lock().remove()
     }
 }

@@ -13,7 +13,7 @@ use tokio::{process::Child, time::Instant};
 
 use super::{
     HostError, NodeSpec, RunAs, UnitId,
-    machine::{Machine, blocking, lock},
+    machine::{Machine, blocking},
     spawn::{self, Launch},
 };
 
@@ -106,7 +106,7 @@ impl Disk {
         };
         let mut layer = spawn::launch(id, launch).await?;
         if let Some(pid) = layer.id().and_then(|pid| i32::try_from(pid).ok()) {
-            lock(&machine.register).child(pid)?;
+            machine.register.lock().child(pid)?;
         }
         let until = Instant::now() + SOON;
         while Control::open(seen).is_err() {

@@ -24,7 +24,7 @@ use super::{
     command::Where,
     data,
     disk::Disk,
-    machine::{KILL_WITHIN, Machine, blocking, lock},
+    machine::{KILL_WITHIN, Machine, blocking},
     namespace::{self, Mode},
     net,
     register::Registration,
@@ -258,7 +258,7 @@ impl Host for Local {
         if let NetMode::Bridge { bridge, .. } = self.machine.site.net.clone() {
             blocking(move || net::remove_link(&bridge)).await?;
         }
-        lock(&self.machine.register).remove()?;
+        self.machine.register.lock().remove()?;
         lost.map_or(Ok(()), |id| Err(Disk::lost(id, &self.logs())))
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::{Mutex};
 use super::{
     HostError, HostOptions, NetMode, Process, ProcessSpec, RunAs, Site, Unit, UnitId,
     namespace::NetNs,
@@ -49,7 +50,7 @@ impl Machine {
     }
 
     pub fn scratch(&self) -> PathBuf {
-        lock(&self.register).scratch.clone()
+        self.register.lock().scratch.clone()
     }
 
     /// A namespace for the unit, with its address; None where there is no bridge.
@@ -80,17 +81,17 @@ impl Machine {
 
     /// Remembers a unit, so that stopping ends it.
     pub fn note(&self, unit: &Arc<Unit>) -> Result<(), HostError> {
-        lock(&self.units).push(Arc::clone(unit));
+        self.units.lock().push(Arc::clone(unit));
         self.note_pid(unit)
     }
 
     pub fn unit(&self, id: UnitId) -> Option<Arc<Unit>> {
-        lock(&self.units).iter().find(|u| u.id() == id).cloned()
+        self.units.lock().iter().find(|u| u.id() == id).cloned()
     }
 
     pub fn note_pid(&self, unit: &Unit) -> Result<(), HostError> {
         match unit.pid() {
-            Some(pid) => lock(&self.register).child(pid),
+            Some(pid) => self.register.lock().child(pid),
             None => Ok(()),
         }
     }
@@ -137,7 +138,7 @@ impl Machine {
 
     /// Kills every unit, and whatever else carries the run's mark.
     pub async fn kill_everything(&self) -> Result<(), HostError> {
-        let units = std::mem::take(&mut *lock(&self.units));
+        let units = std::mem::take(&mut *self.units.lock());
         let mut left = Vec::new();
         for unit in units {
             if let Some(pid) = unit.pid() {
@@ -160,17 +161,13 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        for unit in lock(&self.units).iter() {
+        for unit in self.units.lock().iter() {
             for pid in unit.pids() {
                 let pid = nix::unistd::Pid::from_raw(pid);
                 let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
             }
         }
     }
-}
-
-pub(super) fn lock<T>(m: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs `f` where it may block.

@@ -9,7 +9,7 @@ use super::{
     DataFate, Host, HostError, HostOptions, NodeSpec, Process, ProcessSpec, Ran, Site, Unit,
     UnitId,
     local::Local,
-    machine::{blocking, lock},
+    machine::{blocking},
     register::Undo,
     relay,
 };
@@ -114,11 +114,11 @@ impl Host for Remote {
     }
 
     fn owe(&self, undo: Undo) -> Result<(), HostError> {
-        lock(&self.local.machine.register).owe(undo)
+        self.local.machine.register.lock().owe(undo)
     }
 
     fn undone(&self, command: &[String]) -> Result<(), HostError> {
-        lock(&self.local.machine.register).undone(command)
+        self.local.machine.register.lock().undone(command)
     }
 
     fn logs(&self) -> PathBuf {

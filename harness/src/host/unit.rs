@@ -4,9 +4,10 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use fencepost_nemesis::{Members, Proc, ProcId, far::Agent};
 use tokio::{
     process::{ChildStdin, ChildStdout},
@@ -60,8 +61,7 @@ impl Unit {
             self.far
                 .as_ref()?
                 .1
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
+                .lock(),
         )
     }
 
@@ -101,7 +101,7 @@ impl Unit {
     }
 
     pub(crate) fn set_pid(&self, pid: Option<i32>) {
-        *self.main.lock().unwrap_or_else(PoisonError::into_inner) = pid.and_then(Born::of);
+        *self.main.lock() = pid.and_then(Born::of);
     }
 
     #[must_use]
@@ -125,15 +125,14 @@ impl Unit {
     #[must_use]
     pub fn netns(&self) -> Option<PathBuf> {
         let path = self.netns_path.lock();
-        path.unwrap_or_else(PoisonError::into_inner).clone()
+        path.clone()
     }
 
     /// Of a container that is not ours: it is another one after each start.
     pub(crate) fn set_netns(&self, path: PathBuf) {
         *self
             .netns_path
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(path);
+            .lock() = Some(path);
     }
 
     pub(crate) fn namespace(&self) -> Option<&Arc<NetNs>> {
@@ -149,7 +148,7 @@ impl Unit {
     /// The main process, by the pid that this machine's `/proc` shows; None while it is down, or elsewhere.
     #[must_use]
     pub fn pid(&self) -> Option<i32> {
-        let main = *self.main.lock().unwrap_or_else(PoisonError::into_inner);
+        let main = *self.main.lock();
         main.filter(|m| m.lives()).map(|m| m.pid)
     }
 

@@ -1,9 +1,10 @@
 //! The run as faults see it: its processes, and what its system can do.
 
+use parking_lot::{Mutex};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc};
 use std::time::Duration;
 
 use fencepost_nemesis::env::{Admin, LeaderHint, Membership, Promote, ServerClock, TransferLeader};
@@ -46,7 +47,7 @@ impl RunEnv {
     /// The nodes that have ended without a fault's doing.
     pub fn dead_nodes(&self) -> Vec<usize> {
         // Held throughout: a node that a fault starts again is alive before it is no longer noted as down.
-        let down = self.down.lock().unwrap_or_else(PoisonError::into_inner);
+        let down = self.down.lock();
         let dead =
             |(n, u): &(usize, &Arc<Unit>)| u.proc(None).is_none() && !down.contains(&(*n as u32));
         self.nodes
@@ -142,7 +143,6 @@ impl Restart for RunEnv {
             ProcId::Node(n) => {
                 self.down
                     .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
                     .insert(n);
                 let host = self.host.clone();
                 tokio::spawn(async move { host.expect_kill(n as usize).await });
@@ -181,7 +181,6 @@ impl Restart for RunEnv {
             .map_err(|e| e.to_string())?;
         self.down
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .remove(&n);
         self.node(n as usize).ok_or_else(gone)
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc};
 
+use parking_lot::{Mutex};
 use fencepost_nemesis::Proc;
 use fencepost_workloads::protocol::Init;
 
@@ -42,7 +43,6 @@ impl Launcher {
         let units = self
             .units
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .clone();
         units.into_iter().filter_map(|unit| unit?.proc(None))
     }
@@ -77,7 +77,6 @@ impl Launcher {
         if let Some(place) = self
             .units
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .get_mut(worker)
         {
             *place = Some(unit);

@@ -1,8 +1,9 @@
 //! What the lock under test promises: as its service does, but for what its worker says of it, and last of all but for
 //! what the scenario says. The checks rest on that, and what is asked of the lock.
 
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{OnceLock};
 
+use parking_lot::{Mutex};
 use fencepost_history::RunFile;
 use fencepost_workloads::protocol::Promises;
 
@@ -46,7 +47,7 @@ impl Promised {
         }
         fits(&self.scenario, &facts).map_err(|e| {
             let why = e.to_string();
-            let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut refused = self.refused.lock();
             refused.get_or_insert_with(|| why.clone());
             why
         })
@@ -56,7 +57,6 @@ impl Promised {
     pub fn refusal(&self) -> Option<String> {
         self.refused
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 

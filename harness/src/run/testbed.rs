@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex};
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
 use fencepost_workloads::protocol::{self, Endpoint, Init, StoreConf, SystemConf};

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc};
 use std::time::Duration;
 
+use parking_lot::{Mutex};
 use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
 
@@ -83,8 +84,7 @@ impl Station {
     fn place(&self, id: ProcId) -> Result<(NetNs, IpAddr), Reason> {
         let mut known = self
             .namespaces
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+            .lock();
         if let Some(place) = known.get(&id) {
             return Ok(place.clone());
         }

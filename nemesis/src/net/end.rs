@@ -4,9 +4,9 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex};
 use futures_util::future::join_all;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,6 @@ impl End {
             Sockets::Near(near) => near.receive(),
             Sockets::Far { received, .. } => received
                 .lock()
-                .unwrap_or_else(PoisonError::into_inner)
                 .try_recv()
                 .ok(),
         }

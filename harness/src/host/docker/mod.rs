@@ -24,7 +24,7 @@ use super::{
     command::Where,
     data,
     disk::Disk,
-    machine::{KILL_WITHIN, Machine, blocking, lock},
+    machine::{KILL_WITHIN, Machine, blocking},
     namespace::{self, NetNs},
     register::Registration,
     spawn,
@@ -369,7 +369,7 @@ impl Host for Docker {
         if self.inside.is_none() {
             network::remove_run(&self.engine, &self.machine.options.run_id).await?;
         }
-        lock(&self.machine.register).remove()?;
+        self.machine.register.lock().remove()?;
         lost.map_or(Ok(()), |id| Err(Disk::lost(id, &self.logs())))
     }
 }

@@ -8,10 +8,11 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc, Mutex},
+    sync::{Arc},
     time::Duration,
 };
 
+use parking_lot::{Mutex};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bollard::query_parameters::InspectContainerOptions;
 use fencepost_nemesis::{
@@ -37,7 +38,6 @@ use super::{
 use crate::host::{
     Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId, data,
     docker::{self, DATA, Docker, Inside, docker_error},
-    machine::lock,
 };
 
 /// Bytes of one log in one answer.
@@ -159,7 +159,7 @@ impl Agent {
             Call::StartProcess(spec) => {
                 host.make_room(spec.id).await?;
                 let started = worker.insert(host.start_process(spec).await?);
-                lock(&self.exits).insert(started.unit.id(), started.exit.clone());
+                self.exits.lock().insert(started.unit.id(), started.exit.clone());
                 self.here.note(started.unit.clone()).into()
             }
             Call::Ended(id, pid) => self.ended(id, pid).await.into(),
@@ -187,7 +187,7 @@ impl Agent {
     }
 
     async fn ended(&self, id: UnitId, pid: i32) -> Option<i32> {
-        let exit = lock(&self.exits).get(&id).cloned();
+        let exit = self.exits.lock().get(&id).cloned();
         if let Some(mut exit) = exit {
             return exit
                 .wait_for(Option::is_some)
@@ -226,12 +226,12 @@ impl Here {
     /// Answers its pid; 0 where it has ended already.
     fn note(&self, unit: Arc<Unit>) -> i32 {
         let pid = unit.pid().unwrap_or(0);
-        lock(&self.units).insert(unit.id(), unit);
+        self.units.lock().insert(unit.id(), unit);
         pid
     }
 
     fn pid(&self, id: UnitId) -> Option<i32> {
-        lock(&self.units).get(&id)?.pid()
+        self.units.lock().get(&id)?.pid()
     }
 }
 
@@ -241,7 +241,7 @@ impl Env for Here {
     }
 
     fn procs(&self) -> Vec<Proc> {
-        lock(&self.units)
+        self.units.lock()
             .values()
             .filter_map(|unit| unit.proc(None))
             .collect()

@@ -7,10 +7,11 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     process::ExitStatus,
-    sync::{Arc, Mutex},
+    sync::{Arc},
     time::Duration,
 };
 
+use parking_lot::{Mutex};
 use async_trait::async_trait;
 use fencepost_history::run::MachineFacts;
 use futures_util::future::{join_all, try_join_all};
@@ -24,7 +25,7 @@ use super::{
     ProcessSpec, Ran, Site, Unit, UnitId,
     command::Where,
     docker,
-    machine::{Machine, lock},
+    machine::{Machine},
     register::Registration,
 };
 use crate::images::{self, Image};
@@ -128,7 +129,7 @@ impl Swarm {
 
     fn node(&self, index: usize) -> Result<(Arc<Unit>, NodeSpec), HostError> {
         let id = UnitId::Node(index);
-        lock(&self.nodes)
+        self.nodes.lock()
             .get(&index)
             .cloned()
             .ok_or(HostError::NoSuchUnit { id })
@@ -147,7 +148,7 @@ impl Swarm {
             .map(|(_, id)| id.clone())
             .collect();
         clear::after_run(&self.engine, &self.brief, &dismissed).await?;
-        lock(&self.machine.register).remove()?;
+        self.machine.register.lock().remove()?;
         match self.lost() {
             Some(_) => Ok(()),
             None => stopped.into_iter().collect(),
@@ -174,7 +175,7 @@ impl Host for Swarm {
             &unit,
             peer.call(Call::StartNode(index, spec.clone())).await?,
         );
-        lock(&self.nodes).insert(index, (unit.clone(), spec));
+        self.nodes.lock().insert(index, (unit.clone(), spec));
         Ok(unit)
     }
 
@@ -194,7 +195,7 @@ impl Host for Swarm {
         change(&mut spec);
         self.at_node::<()>(index, Call::AmendNode(index, spec.clone()))
             .await?;
-        lock(&self.nodes).insert(index, (unit, spec));
+        self.nodes.lock().insert(index, (unit, spec));
         Ok(())
     }
 
@@ -216,7 +217,7 @@ impl Host for Swarm {
             spec.program = images::OURSELVES.into();
         }
         // Told later, the end of the one before would be taken for this one's.
-        let before = lock(&self.exits).remove(&id);
+        let before = self.exits.lock().remove(&id);
         if let Some(mut exit) = before {
             let _ = timeout(call::SILENCE, exit.changed()).await;
         }
@@ -230,7 +231,7 @@ impl Host for Swarm {
         tokio::spawn(async move { agent.unless_lost(pipes::carry(wire, asked, said)).await });
         let unit = self.unit(id, id.file_name(), peer);
         let exit = peer.watch(&unit, pid);
-        lock(&self.exits).insert(id, exit.clone());
+        self.exits.lock().insert(id, exit.clone());
         Ok(Process {
             exit,
             unit,

@@ -7,10 +7,11 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use fencepost_nemesis::{
     Reason,
@@ -23,7 +24,7 @@ use tokio::{
 };
 
 use super::call::{Call, SILENCE};
-use crate::host::{HostError, Unit, machine::lock};
+use crate::host::{HostError, Unit};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
@@ -66,7 +67,7 @@ impl Peer {
 
     /// When it was last known to be there, and why it was given up.
     pub fn lost(&self) -> Option<(Instant, &Reason)> {
-        Some((*lock(&self.heard), self.lost.get()?))
+        Some((*self.heard.lock(), self.lost.get()?))
     }
 
     /// Fetches what is new in its logs, or gives it up. Answers whether there was anything.
@@ -78,14 +79,14 @@ impl Peer {
         let more: BTreeMap<String, String> = match answer.unwrap_or_else(silent) {
             Ok(more) => more,
             Err(why) => {
-                if lock(&self.stay).take().is_some() {
+                if self.stay.lock().take().is_some() {
                     self.lost.get_or_init(|| why);
                 }
                 self.agent.give_up();
                 return false;
             }
         };
-        *lock(&self.heard) = sent;
+        *self.heard.lock() = sent;
         for (name, text) in &more {
             let bytes = BASE64_STANDARD.decode(text).unwrap_or_default();
             *fetched.entry(name.clone()).or_default() += bytes.len() as u64;
@@ -124,7 +125,7 @@ impl Peer {
     pub async fn dismiss(&self) -> Result<(), HostError> {
         let stopped = self.call(Call::Stop).await;
         while self.beat().await && stopped.is_ok() {}
-        *lock(&self.stay) = None;
+        *self.stay.lock() = None;
         stopped
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc};
 use std::time::Duration;
 
+use parking_lot::{Mutex};
 use fencepost_history::names;
 use fencepost_workloads::protocol::{Answer, OpName};
 use hdrhistogram::Histogram;
@@ -203,9 +204,7 @@ pub struct Progress {
 
 impl Progress {
     pub fn set_note(&self, text: String) {
-        if let Ok(mut note) = self.note.lock() {
-            *note = text;
-        }
+        *self.note.lock() = text;
     }
 
     pub fn set(&self, figures: &Figures, phase: u8, elapsed: Duration) {

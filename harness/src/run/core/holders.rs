@@ -1,7 +1,8 @@
 //! Who holds and who waits for each lock, as acknowledged so far. Read by faults that hit the holder or a waiter.
 
+use parking_lot::{Mutex};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc};
 
 #[derive(Debug)]
 pub struct Holders {
@@ -33,10 +34,8 @@ impl Holders {
         &self.locks
     }
 
-    fn with<T: Default>(&self, key: &Arc<str>, f: impl FnOnce(&mut Lock) -> T) -> T {
-        let Ok(mut state) = self.state.lock() else {
-            return T::default();
-        };
+    fn with<T>(&self, key: &Arc<str>, f: impl FnOnce(&mut Lock) -> T) -> T {
+        let mut state = self.state.lock();
         if let Some(lock) = state.get_mut(key) {
             return f(lock);
         }
@@ -74,7 +73,7 @@ impl Holders {
     }
 
     fn find(&self, lock: Option<&str>, f: impl Fn(&Lock) -> Option<u32>) -> Option<u32> {
-        let state = self.state.lock().ok()?;
+        let state = self.state.lock();
         match lock {
             Some(l) => f(state.get(l)?),
             None => {
