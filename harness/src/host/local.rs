@@ -25,7 +25,7 @@ use super::{
     data,
     disk::Disk,
     machine::{KILL_WITHIN, Machine, blocking},
-    namespace::{self, Mode},
+    namespace::{self, Isolation},
     net,
     register::Registration,
     spawn::{self, Launch},
@@ -322,8 +322,8 @@ fn hint(package: Option<&str>) -> String {
 
 fn loopback_reason() -> Option<String> {
     match namespace::mode() {
-        Some(Mode::Root | Mode::User) => None,
-        Some(Mode::Loopback { reason }) => Some(reason.clone()),
+        Some(Isolation::Root | Isolation::User) => None,
+        Some(Isolation::Loopback { reason }) => Some(reason.clone()),
         None => Some("this process entered no namespace of its own".into()),
     }
 }

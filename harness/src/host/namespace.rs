@@ -19,7 +19,7 @@ use super::HostError;
 
 /// What [`enter_run_namespace`] achieved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Mode {
+pub enum Isolation {
     /// Namespaces of our own by privilege.
     Root,
     /// Namespaces of our own inside a user namespace, as its root.
@@ -29,7 +29,7 @@ pub enum Mode {
 }
 
 static REAL_UID: OnceLock<u32> = OnceLock::new();
-static MODE: OnceLock<Mode> = OnceLock::new();
+static MODE: OnceLock<Isolation> = OnceLock::new();
 
 /// The user who started this process, also inside the user namespace (where `getuid` says 0).
 #[must_use]
@@ -39,17 +39,17 @@ pub fn real_uid() -> u32 {
 
 /// What [`enter_run_namespace`] said, if it was called.
 #[must_use]
-pub fn mode() -> Option<&'static Mode> {
+pub fn mode() -> Option<&'static Isolation> {
     MODE.get()
 }
 
 /// Moves this process into fresh network, mount and IPC namespaces; without privilege, into a user namespace
 /// first. For the local host, to be called from `main` while there is one thread.
-pub fn enter_run_namespace() -> &'static Mode {
+pub fn enter_run_namespace() -> &'static Isolation {
     MODE.get_or_init(|| {
         let _before_any_user_namespace = real_uid();
         if std::env::var_os("FENCEPOST_NO_NAMESPACES").is_some() {
-            return Mode::Loopback {
+            return Isolation::Loopback {
                 reason: "FENCEPOST_NO_NAMESPACES is set".into(),
             };
         }
@@ -57,11 +57,11 @@ pub fn enter_run_namespace() -> &'static Mode {
     })
 }
 
-fn enter() -> Mode {
+fn enter() -> Isolation {
     let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
     if unshare(flags).is_ok() {
         private_mounts();
-        return Mode::Root;
+        return Isolation::Root;
     }
     let (uid, gid) = (getuid(), getgid());
     let user = unshare(flags | CloneFlags::CLONE_NEWUSER)
@@ -78,9 +78,9 @@ fn enter() -> Mode {
     match user {
         Ok(()) => {
             private_mounts();
-            Mode::User
+            Isolation::User
         }
-        Err(reason) => Mode::Loopback { reason },
+        Err(reason) => Isolation::Loopback { reason },
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn how() -> Option<Drop> {
         return None;
     }
     Some(match super::namespace::mode() {
-        Some(super::namespace::Mode::User) => Drop::NestedUser { map: c"1000 0 1" },
+        Some(super::namespace::Isolation::User) => Drop::NestedUser { map: c"1000 0 1" },
         _ => Drop::To {
             uid: NOBODY,
             gid: NOBODY,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fencepost_workloads::locks::client::param;
 
-use super::core::{Kind, Settings, Story};
+use super::core::{Kind, Settings, StoryClients};
 use super::options::Options;
 use super::promised::Promised;
 use crate::scenario::{Mode, Scenario, longest};
@@ -15,7 +15,7 @@ pub fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Path) -> S
     let s = &options.scenario;
     let ttl = s.ttl();
     let nanos = |span| longest(span, ttl).as_nanos() as i64;
-    let story = (!s.story.lock.is_empty()).then(|| Story {
+    let story = (!s.story.lock.is_empty()).then(|| StoryClients {
         lock: s.story.lock.as_str().into(),
         rivals: s.story.rivals as usize,
         writes: s.story.writes,

@@ -33,7 +33,7 @@ pub struct Scenario {
     pub lease: Lease,
     pub load: Load,
     pub store: Store,
-    pub story: Story,
+    pub story: StoryTable,
     pub params: serde_json::Map<String, serde_json::Value>,
     pub faults: Vec<Plan>,
     #[serde(alias = "fail-fast")]
@@ -114,7 +114,7 @@ impl Default for Kind {
 /// Clients set aside to contend for one lock, so that a takeover surely happens.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Story {
+pub struct StoryTable {
     pub lock: String,
     pub rivals: u32,
     pub writes: NonZeroU32,
@@ -152,7 +152,7 @@ impl Default for Scenario {
             lease: Lease::default(),
             load: Load::default(),
             store: Store::default(),
-            story: Story::default(),
+            story: StoryTable::default(),
             params: serde_json::Map::new(),
             faults: Vec::new(),
             fail_fast: false,
@@ -196,9 +196,9 @@ impl Default for Store {
     }
 }
 
-impl Default for Story {
+impl Default for StoryTable {
     fn default() -> Self {
-        Story {
+        StoryTable {
             lock: String::new(),
             rivals: 1,
             writes: NonZeroU32::MIN,

@@ -1,10 +1,16 @@
 //! What the faults have in common that ask a service to change itself, by its [`Admin`] capability.
 
+use std::time::Duration;
+
+use fencepost_history::FaultKind;
+use tokio::time::Instant;
 use async_trait::async_trait;
 use serde_json::{Map, Value};
 
+use super::rolling;
+use crate::order::Order;
 use crate::env::{Abilities, Admin, Env};
-use crate::fault::{Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
@@ -20,6 +26,44 @@ pub fn suits(service: Abilities) -> Result<(), Reason> {
 pub fn admin(env: &dyn Env) -> Result<&dyn Admin, Reason> {
     env.admin()
         .ok_or_else(|| Reason(format!("this system {CANNOT}")))
+}
+
+/// A fault that is nothing but a request to the service.
+#[async_trait]
+pub trait Request: Send + Sync {
+    /// Asks, and reads the change back before `end`.
+    async fn ask(env: &dyn Env, order: &Order, targets: &[Proc], end: Instant) -> Installed;
+}
+
+#[async_trait]
+impl<R: Request> Fault for R {
+    fn place(&self) -> Place {
+        Place::Controller
+    }
+
+    fn kind(&self) -> FaultKind {
+        FaultKind::Failover
+    }
+
+    fn time_per_target(&self) -> Duration {
+        rolling::EACH
+    }
+
+    fn suits(&self, service: Abilities) -> Result<(), Reason> {
+        suits(service)
+    }
+
+    fn reaches(&self, _all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
+        rolling::only_nodes(targets)
+    }
+
+    fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
+        admin(env).map(drop)
+    }
+
+    async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed {
+        R::ask(env, order, targets, Instant::now() + rolling::EACH).await
+    }
 }
 
 /// The server for the try of this number: all that run in turn, since only one of them may take the request.

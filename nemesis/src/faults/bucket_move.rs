@@ -3,20 +3,17 @@
 //!
 //! Proof: how many buckets each group keeps, before and once none is on its way.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
 use rand::RngExt;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::administered::{self, admin, via};
-use super::rolling::{self, until};
-use crate::env::{Abilities, Env};
-use crate::fault::{Fault, Installed, Place};
+use super::administered::{Request, admin, for_good, via};
+use super::rolling::until;
+use crate::env::{Env};
+use crate::fault::Installed;
 use crate::order::Order;
-use crate::process::{Proc, ProcId};
+use crate::process::Proc;
 use crate::receipt::Reason;
 
 pub const ABOUT: &str = "move all buckets of names to one group, or spread them again";
@@ -26,35 +23,11 @@ pub const ABOUT: &str = "move all buckets of names to one group, or spread them 
 pub struct BucketMove {}
 
 #[async_trait]
-impl Fault for BucketMove {
-    fn place(&self) -> Place {
-        Place::Controller
-    }
-
-    fn kind(&self) -> FaultKind {
-        FaultKind::Failover
-    }
-
-    fn time_per_target(&self) -> Duration {
-        rolling::EACH
-    }
-
-    fn suits(&self, service: Abilities) -> Result<(), Reason> {
-        administered::suits(service)
-    }
-
-    fn reaches(&self, _all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
-        rolling::only_nodes(targets)
-    }
-
-    fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
-        admin(env).map(drop)
-    }
-
-    async fn install(&self, env: &dyn Env, order: &Order, _targets: &[Proc]) -> Installed {
-        let drawn = order.rng().random::<u32>() as usize;
-        administered::for_good(shift(env, drawn, Instant::now() + rolling::EACH).await)
-    }
+impl Request for BucketMove {
+async fn ask(env: &dyn Env, order: &Order, _targets: &[Proc], end: Instant) -> Installed {
+let drawn = order.rng().random::<u32>() as usize;
+for_good(shift(env, drawn, end).await)
+}
 }
 
 async fn shift(env: &dyn Env, drawn: usize, end: Instant) -> Result<[Vec<u64>; 2], Reason> {

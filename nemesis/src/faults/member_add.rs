@@ -2,17 +2,14 @@
 //!
 //! Proof: they had no vote before, and each lists itself as a voter afterwards.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::administered::{self, admin, via};
-use super::rolling::{self, until};
-use crate::env::{Abilities, Env, Member};
-use crate::fault::{Fault, Installed, Place};
+use super::administered::{Request, admin, for_good, via};
+use super::rolling::until;
+use crate::env::{Env, Member};
+use crate::fault::Installed;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
@@ -24,34 +21,10 @@ pub const ABOUT: &str = "add servers that wait for it to their cluster";
 pub struct MemberAdd {}
 
 #[async_trait]
-impl Fault for MemberAdd {
-    fn place(&self) -> Place {
-        Place::Controller
-    }
-
-    fn kind(&self) -> FaultKind {
-        FaultKind::Failover
-    }
-
-    fn time_per_target(&self) -> Duration {
-        rolling::EACH
-    }
-
-    fn suits(&self, service: Abilities) -> Result<(), Reason> {
-        administered::suits(service)
-    }
-
-    fn reaches(&self, _all: &[ProcId], targets: &[ProcId]) -> Result<(), Reason> {
-        rolling::only_nodes(targets)
-    }
-
-    fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
-        admin(env).map(drop)
-    }
-
-    async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
-        administered::for_good(add(env, &Proc::ids(targets), Instant::now() + rolling::EACH).await)
-    }
+impl Request for MemberAdd {
+async fn ask(env: &dyn Env, _order: &Order, targets: &[Proc], end: Instant) -> Installed {
+for_good(add(env, &Proc::ids(targets), end).await)
+}
 }
 
 async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {

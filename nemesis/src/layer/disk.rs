@@ -74,7 +74,7 @@ impl Disk {
         let Handle::Control(answer) = &*open else {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
         };
-        let said = serde_json::to_vec(&self.obey(command)?)?;
+        let said = serde_json::to_vec(&self.carry_out(command)?)?;
         *answer.lock() = said;
         Ok(())
     }
@@ -90,7 +90,7 @@ impl Disk {
         Ok(from.take(size as usize).copied().collect())
     }
 
-    fn obey(&self, command: Command) -> io::Result<Answer> {
+    fn carry_out(&self, command: Command) -> io::Result<Answer> {
         let met = match command {
             Command::Put { id, rule } => self.rules.put(id, rule),
             Command::Ask { id } => self.rules.met(&id),

@@ -22,7 +22,7 @@ pub fn rows(run: &Run) -> Option<Sequence> {
     if clients.is_empty() {
         return None;
     }
-    let it = Story {
+    let it = Excerpt {
         run,
         clients,
         first,
@@ -97,14 +97,14 @@ fn clients(run: &Run) -> Vec<(u64, String)> {
     clients.into_iter().map(|(p, who)| (p, name(who))).collect()
 }
 
-struct Story<'a> {
+struct Excerpt<'a> {
     run: &'a Run,
     clients: Vec<(u64, String)>,
     first: u64,
     last: u64,
 }
 
-impl Story<'_> {
+impl Excerpt<'_> {
     fn client(&self, process: u64, grant: Option<u64>) -> Option<usize> {
         // After an answer of unknown outcome a client goes on under another process.
         let held = self.run.scan.close.grant(grant).map(|g| g.process);

@@ -403,7 +403,7 @@ pub(super) fn can_plug() -> Result<(), HostError> {
         hint: "run as root (CAP_NET_ADMIN, CAP_SYS_ADMIN and CAP_SYS_PTRACE), or use --on local"
             .into(),
     };
-    if namespace::mode().is_some_and(|m| !matches!(m, namespace::Mode::Loopback { .. })) {
+    if namespace::mode().is_some_and(|m| !matches!(m, namespace::Isolation::Loopback { .. })) {
         return Err(refused("this process is in a namespace of its own".into()));
     }
     NetNs::create().map(|_| ()).map_err(|e| {

@@ -44,7 +44,7 @@ pub struct Settings {
     pub calm: i64,
     /// Longest time that a service may take to grant again once every fault is healed.
     pub recovery: i64,
-    pub story: Option<Story>,
+    pub story: Option<StoryClients>,
     /// Where the standard error of workers goes, for messages.
     pub log_dir: std::path::PathBuf,
 }
@@ -69,7 +69,7 @@ pub struct Kind {
 
 /// Clients set aside for one lock: one of worker 0, one each of the next workers.
 #[derive(Clone, Debug)]
-pub struct Story {
+pub struct StoryClients {
     pub lock: Arc<str>,
     pub rivals: usize,
     /// Under one grant.

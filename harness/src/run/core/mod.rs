@@ -36,7 +36,7 @@ use fencepost_history::{Event, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use tokio::sync::mpsc as tokio_mpsc;
 
-pub use api::{Command, CoreHandle, Ending, Kind, Settings, Story};
+pub use api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
 pub use clients::clients_of_each;
 pub use figures::{Figures, Progress};
 pub use holders::Holders;
