@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use fencepost_workloads::stores::{self, store::Home};
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_nemesis::{Target, Targets};
@@ -46,7 +47,7 @@ pub fn outline(options: &Options) -> Result<String, RunError> {
         "start",
         &format!("{} workers: {worker}", s.workers),
     );
-    if s.store.kind == "witness" {
+    if stores::find(&s.store.kind).is_ok_and(|store| store.home == Home::Witness) {
         line(&mut text, "start", "the store: fencepost witness");
     }
     for command in commands(&s.system) {

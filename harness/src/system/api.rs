@@ -194,3 +194,11 @@ where
 pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
     e.into().root_cause().to_string()
 }
+
+/// A lock service that takes code: its name, what it is, how to make it from parameters.
+pub struct SystemEntry {
+    pub name: &'static str,
+    pub about: &'static str,
+    pub make: fn(Params) -> Result<Box<dyn System>, SystemError>,
+}
+

@@ -11,6 +11,7 @@ use fencepost_nemesis::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::SystemEntry;
 use super::{
     ClientInit, Facts, Params, Service, System, SystemError, addr, cluster::Cluster, http, servers,
     until_ready, voting,
@@ -43,7 +44,13 @@ impl Default for Etcd {
     }
 }
 
-pub(super) fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "etcd",
+    about: "etcd, three or five nodes; its lock service, fence = create revision",
+    make,
+};
+
+fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("etcd", params, |s: &Etcd| s.nodes)?;
     Ok(Box::new(Etcd { client, ..made }))
 }

@@ -23,9 +23,9 @@ mod settings_tests;
 mod which;
 mod zookeeper;
 
-pub use api::{ClientInit, Endpoint, Facts, Params, Service, System, SystemError};
+pub use api::{ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError};
 pub(crate) use api::{addr, client_params, odd, params, servers, until_ready, voting};
 pub use common::is_of_disk;
 pub use described::{Definition, Promises};
-pub use registry::{SYSTEMS, SystemEntry, all, open};
+pub use registry::{SYSTEMS, all, open};
 pub use which::{FileError, Which};

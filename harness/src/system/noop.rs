@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use serde::Deserialize;
 
+use super::SystemEntry;
 use super::{ClientInit, Facts, Params, Service, System, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
@@ -15,7 +16,13 @@ struct Noop {
     client: Params,
 }
 
-pub(super) fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "noop",
+    about: "no servers; measures the harness itself",
+    make,
+};
+
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "noop");
     let _: Noop = super::params("noop", params)?;
     Ok(Box::new(Noop { client }))

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use fencepost_nemesis::{ProcId, env::ServerClock};
 use serde::Deserialize;
 
+use super::SystemEntry;
 use super::{
     ClientInit, Endpoint, Facts, Params, Service, System, SystemError, api::cause, client_params,
     until_ready,
@@ -32,7 +33,13 @@ impl Default for Postgres {
     }
 }
 
-pub(super) fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "postgres",
+    about: "PostgreSQL; advisory and row locks that end with the connection",
+    make,
+};
+
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "postgres");
     let made: Postgres = super::params("postgres", params)?;
     Ok(Box::new(Postgres { client, ..made }))

@@ -17,6 +17,7 @@ use fencepost_nemesis::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::SystemEntry;
 use super::{
     ClientInit, Facts, Params, Service, System, SystemError, addr, api::odd, cluster::Cluster,
     http, servers, until_ready, voting,
@@ -55,7 +56,13 @@ impl Default for Raftlock {
     }
 }
 
-pub(super) fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "raftlock",
+    about: "our own lock service, embedded: nothing to install",
+    make,
+};
+
+fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("raftlock", params, |s: &Raftlock| s.nodes)?;
     odd("raftlock", made.founders())?;
     Ok(Box::new(Raftlock { client, ..made }))

@@ -15,6 +15,7 @@ use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::Deserialize;
 
+use super::SystemEntry;
 use super::{
     ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
     cluster::Cluster, until_ready,
@@ -45,7 +46,13 @@ struct Redis {
     client: Params,
 }
 
-pub(super) fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "redis",
+    about: "one Redis server; SET NX PX, fence by INCR",
+    make,
+};
+
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redis");
     let made: Redis = super::params("redis", params)?;
     Ok(Box::new(Redis { client, ..made }))

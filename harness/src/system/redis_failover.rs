@@ -11,6 +11,7 @@ use fencepost_nemesis::{
 };
 use serde::Deserialize;
 
+use super::SystemEntry;
 use super::{
     ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
     redis::{self, Aof, Clock, PORT},
@@ -58,7 +59,13 @@ impl Default for Failover {
     }
 }
 
-pub(super) fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "redis-failover",
+    about: "Redis primary, two replicas, three sentinels with a quorum of two",
+    make,
+};
+
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redis-failover");
     let made: Failover = super::params("redis-failover", params)?;
     Ok(Box::new(Failover { client, ..made }))

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use serde::Deserialize;
 
+use super::SystemEntry;
 use super::{
     ClientInit, Facts, Params, Service, System, SystemError, client_params,
     cluster::Cluster,
@@ -32,7 +33,13 @@ impl Default for Redlock {
     }
 }
 
-pub(super) fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "redlock",
+    about: "five independent Redis masters and the Redlock algorithm; no fence",
+    make,
+};
+
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redlock");
     let made: Redlock = super::params("redlock", params)?;
     super::odd("redlock", made.nodes)?;

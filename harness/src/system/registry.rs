@@ -1,59 +1,17 @@
 //! Every lock service by name.
 
-use super::{
-    Params, System, SystemError, common, described, etcd, files, noop, postgres, raftlock, redis,
-    redis_failover, redlock, zookeeper,
-};
-
-/// One line: name, what it is, how to make it from parameters.
-pub struct SystemEntry {
-    pub name: &'static str,
-    pub about: &'static str,
-    pub make: fn(Params) -> Result<Box<dyn System>, SystemError>,
-}
+use super::{Params, System, SystemEntry, SystemError, common, described, files};
 
 /// The lock services that take code; the others are files of `scenarios/systems/`.
 pub const SYSTEMS: &[SystemEntry] = &[
-    SystemEntry {
-        name: "raftlock",
-        about: "our own lock service, embedded: nothing to install",
-        make: raftlock::make,
-    },
-    SystemEntry {
-        name: "redis",
-        about: "one Redis server; SET NX PX, fence by INCR",
-        make: redis::make,
-    },
-    SystemEntry {
-        name: "redis-failover",
-        about: "Redis primary, two replicas, three sentinels with a quorum of two",
-        make: redis_failover::make,
-    },
-    SystemEntry {
-        name: "redlock",
-        about: "five independent Redis masters and the Redlock algorithm; no fence",
-        make: redlock::make,
-    },
-    SystemEntry {
-        name: "etcd",
-        about: "etcd, three or five nodes; its lock service, fence = create revision",
-        make: etcd::make,
-    },
-    SystemEntry {
-        name: "zookeeper",
-        about: "ZooKeeper, three nodes, tickTime 200 ms; the lock recipe, fence = czxid",
-        make: zookeeper::make,
-    },
-    SystemEntry {
-        name: "postgres",
-        about: "PostgreSQL; advisory and row locks that end with the connection",
-        make: postgres::make,
-    },
-    SystemEntry {
-        name: "noop",
-        about: "no servers; measures the harness itself",
-        make: noop::make,
-    },
+    super::raftlock::ENTRY,
+    super::redis::ENTRY,
+    super::redis_failover::ENTRY,
+    super::redlock::ENTRY,
+    super::etcd::ENTRY,
+    super::zookeeper::ENTRY,
+    super::postgres::ENTRY,
+    super::noop::ENTRY,
 ];
 
 /// Name and description of every lock service that can be run by name.

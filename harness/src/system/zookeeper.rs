@@ -15,6 +15,7 @@ use tokio::{
 };
 use zookeeper_client::{Client, EnsembleUpdate};
 
+use super::SystemEntry;
 use super::{
     ClientInit, Facts, Params, Service, System, SystemError, cluster::Cluster, servers,
     until_ready, voting,
@@ -54,7 +55,13 @@ impl Default for ZooKeeper {
     }
 }
 
-pub(super) fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
+pub(super) const ENTRY: SystemEntry = SystemEntry {
+    name: "zookeeper",
+    about: "ZooKeeper, three nodes, tickTime 200 ms; the lock recipe, fence = czxid",
+    make,
+};
+
+fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
     Ok(Box::new(ZooKeeper { client, ..made }))
 }
