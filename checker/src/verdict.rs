@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 pub use fencepost_history::Expected;
+use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
 use crate::exit;
 use crate::tried::Tried;
 
-/// Answer of one check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Verdict {
-    Holds,
-    Violated,
-    Unknown,
+words! {
+    /// Answer of one check.
+    Verdict {
+        Holds = "holds",
+        Violated = "violated",
+        Unknown = "unknown",
+    }
 }
 
 /// One step of a story, in words, tied to the event that it rests on.
@@ -58,16 +59,6 @@ fn is_true(b: &bool) -> bool {
     *b
 }
 
-impl Verdict {
-    pub fn word(self) -> &'static str {
-        match self {
-            Verdict::Holds => "holds",
-            Verdict::Violated => "violated",
-            Verdict::Unknown => "unknown",
-        }
-    }
-}
-
 impl CheckResult {
     /// Whether the answer is one that the scenario allows.
     pub fn as_expected(&self) -> bool {
@@ -81,64 +72,18 @@ impl CheckResult {
     }
 }
 
-/// Checks in the order in which their violations are told: causes before their damage, and whoever can mend it first.
-/// The service's fault, the client's, what no lease can prevent; safety before liveness.
-const TOLD_FIRST: &[&str] = &[
-    "double-holder.service",
-    "fence-monotonic",
-    "owner-only",
-    "double-holder.client",
-    "unheld-write",
-    "stale-fence-accepted",
-    "lost-update",
-    "lease-overrun",
-    "double-holder.limit",
-    "linearizable",
-    "double-holder",
-    "servers-run-on",
-    "reentrant",
-    "freed-in-time",
-    "deadlock",
-    "fair",
-    "herd",
-    "available",
-    "lost-early",
-];
-
-/// Violated checks, the one that is told first first: unexpected before expected before tolerated, those with a story
-/// before those without. Terminal, summary, report and outcome all tell by this order.
-pub fn told<'a>(
-    checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
-) -> Vec<(&'a str, &'a CheckResult)> {
-    let wanted = |c: &CheckResult| match c.expected {
-        Expected::Holds | Expected::NotViolated => 0,
-        Expected::Violated => 1,
-        Expected::Any => 2,
-    };
-    let rank = |name: &str| {
-        let at = TOLD_FIRST.iter().position(|n| *n == name);
-        at.unwrap_or(TOLD_FIRST.len())
-    };
-    let violated = checks
-        .into_iter()
-        .filter(|(_, c)| c.verdict == Verdict::Violated);
-    let mut told: Vec<_> = violated.collect();
-    told.sort_by_key(|(name, c)| (wanted(c), c.story.is_empty(), rank(name), *name));
-    told
-}
-
-/// How a run came out, over all its checks (docs/outcomes.md has the precedence).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Outcome {
-    AsExpected,
-    Violated,
-    Malformed,
-    HarnessFailure,
-    Interrupted,
-    FaultNotApplied,
-    NotSeen,
-    Unknown,
+words! {
+    /// How a run came out, over all its checks (docs/outcomes.md has the precedence).
+    Outcome {
+        AsExpected = "as-expected",
+        Violated = "violated",
+        Malformed = "malformed",
+        HarnessFailure = "harness-failure",
+        Interrupted = "interrupted",
+        FaultNotApplied = "fault-not-applied",
+        NotSeen = "not-seen",
+        Unknown = "unknown",
+    }
 }
 
 impl Outcome {
@@ -176,70 +121,30 @@ pub struct VerdictFile {
 }
 
 impl VerdictFile {
+    /// As far as it can be read: a member or a check's answer of the wrong type costs only itself, and is named.
+    pub fn salvage(mut json: serde_json::Value) -> (VerdictFile, Vec<String>) {
+        let checks = json.as_object_mut().and_then(|all| all.remove("checks"));
+        let (checks, mut odd) = salvage(BTreeMap::new(), &checks.unwrap_or_default());
+        let least = VerdictFile {
+            format: 1,
+            outcome: Outcome::Unknown,
+            exit_code: exit::UNKNOWN,
+            reason: String::new(),
+            checks: BTreeMap::new(),
+            warnings: Vec::new(),
+            events: 0,
+            tried: Vec::new(),
+        };
+        let (file, more) = salvage(least, &json);
+        odd.extend(more);
+        (VerdictFile { checks, ..file }, odd)
+    }
+
     /// The text of `verdict.json`, newline included.
     pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string_pretty(self)
             .expect("invariant: a verdict has string keys and finite numbers only");
         text.push('\n');
         text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::checks::result_names;
-
-    fn violated(expected: Expected) -> CheckResult {
-        CheckResult {
-            verdict: Verdict::Violated,
-            expected,
-            reason: String::new(),
-            evidence: vec![1],
-            story: Vec::new(),
-            count: 1,
-            exercised: 1,
-            applicable: true,
-        }
-    }
-
-    #[test]
-    fn causes_are_told_before_damage_and_what_nobody_expected_before_all() {
-        let any = violated(Expected::Any);
-        let unexpected = violated(Expected::NotViolated);
-        let checks = [
-            ("available", &unexpected),
-            ("lost-update", &unexpected),
-            ("double-holder.client", &unexpected),
-            ("double-holder.service", &any),
-            ("double-holder.limit", &violated(Expected::Violated)),
-        ];
-        let names: Vec<&str> = told(checks).into_iter().map(|(n, _)| n).collect();
-        let wanted = [
-            "double-holder.client",
-            "lost-update",
-            "available",
-            "double-holder.limit",
-            "double-holder.service",
-        ];
-        assert_eq!(names, wanted);
-        assert!(told([("x", &result_that_holds())]).is_empty());
-    }
-
-    fn result_that_holds() -> CheckResult {
-        CheckResult {
-            verdict: Verdict::Holds,
-            ..violated(Expected::Any)
-        }
-    }
-
-    #[test]
-    fn every_check_has_its_place() {
-        for name in result_names().filter(|n| *n != "coverage") {
-            assert!(
-                TOLD_FIRST.contains(&name),
-                "{name} has no place in TOLD_FIRST"
-            );
-        }
     }
 }

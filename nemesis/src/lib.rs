@@ -31,6 +31,6 @@ pub use env::Env;
 pub use fault::{Fault, Handle, Installed};
 pub use order::Order;
 pub use process::{Members, Proc, ProcId};
-pub use receipt::{Reason, Receipt, Status};
+pub use receipt::{Reason, Receipt};
 pub use runner::{Nemesis, Report};
 pub use target::{Target, Targets};

@@ -2,22 +2,9 @@
 
 use std::fmt;
 
+use fencepost_history::body::FaultStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-
-/// How an attempt to install or heal a fault came out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Status {
-    /// The effect was seen on every target.
-    Installed,
-    /// The effect was seen to be gone.
-    Healed,
-    /// Nothing was attempted, for the reason given.
-    Skipped,
-    /// Attempted, and its effect (or its end) was not seen on every target.
-    Indeterminate,
-}
 
 /// Why something cannot be done: one lower-case line with a hint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +34,7 @@ impl<E: std::error::Error> From<E> for Reason {
 /// target where there are several.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Receipt {
-    pub status: Status,
+    pub status: FaultStatus,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
     #[serde(default)]
@@ -56,22 +43,22 @@ pub struct Receipt {
 
 impl Receipt {
     pub fn installed() -> Self {
-        Self::with(Status::Installed, None)
+        Self::with(FaultStatus::Installed, None)
     }
 
     pub fn healed() -> Self {
-        Self::with(Status::Healed, None)
+        Self::with(FaultStatus::Healed, None)
     }
 
     pub fn skipped(reason: impl Into<Reason>) -> Self {
-        Self::with(Status::Skipped, Some(reason.into()))
+        Self::with(FaultStatus::Skipped, Some(reason.into()))
     }
 
     pub fn indeterminate(reason: impl Into<Reason>) -> Self {
-        Self::with(Status::Indeterminate, Some(reason.into()))
+        Self::with(FaultStatus::Indeterminate, Some(reason.into()))
     }
 
-    fn with(status: Status, reason: Option<Reason>) -> Self {
+    fn with(status: FaultStatus, reason: Option<Reason>) -> Self {
         Receipt {
             status,
             reason,

@@ -15,7 +15,7 @@ use crate::fault::{Fault, Handle};
 use crate::faults::elsewhere;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 use crate::{registry, resolve};
 
 /// Longest time that one install or heal may take before it is called indeterminate.
@@ -52,12 +52,7 @@ pub struct Report {
 
 impl Report {
     fn result(mut self, receipt: Receipt) -> Self {
-        self.status = match receipt.status {
-            Status::Installed => FaultStatus::Installed,
-            Status::Healed => FaultStatus::Healed,
-            Status::Skipped => FaultStatus::Skipped,
-            Status::Indeterminate => FaultStatus::Indeterminate,
-        };
+        self.status = receipt.status;
         self.reason = receipt.reason;
         self.receipt = receipt.evidence;
         self

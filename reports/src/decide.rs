@@ -1,31 +1,37 @@
 //! Which lock when: the runs of a matrix, a line a service, as a design review asks.
 
+use fencepost_checker::checks::{self};
+use fencepost_checker::verdict::Verdict;
 use fencepost_history::run::Facts;
 
 use crate::link;
-use crate::row::{Row, UNFIT};
+use crate::row::{Came, Row};
 use crate::words::{ms, span};
 
 /// What a lock promises; a violation of any other check is a limit of leases, or of the store.
 const PROMISED: [&str; 6] = [
-    "double-holder.service",
-    "fence-monotonic",
-    "owner-only",
-    "unheld-write",
-    "lost-update",
-    "linearizable",
+    checks::DOUBLE_HOLDER_SERVICE,
+    checks::FENCE_MONOTONIC,
+    checks::OWNER_ONLY,
+    checks::UNHELD_WRITE,
+    checks::LOST_UPDATE,
+    checks::LINEARIZABLE,
 ];
 
 /// What a service promises and did not keep in this run.
 pub fn broken(row: &Row) -> Vec<&str> {
-    let violated = |name: &&str| row.checks.get(*name).is_some_and(|a| a == "violated");
+    let violated = |name: &&str| {
+        row.checks
+            .get(*name)
+            .is_some_and(|a| *a == Verdict::Violated)
+    };
     PROMISED.into_iter().filter(violated).collect()
 }
 
 /// Whether a run says anything of the service: what must be put to the test was, and held.
 pub fn kept(row: &Row) -> bool {
-    let held = |name: &&str| row.checks.get(*name).is_some_and(|a| a == "holds");
-    row.outcome == "as-expected" && broken(row).is_empty() && PROMISED.iter().any(held)
+    let held = |name: &&str| row.checks.get(*name).is_some_and(|a| *a == Verdict::Holds);
+    row.outcome == Came::WELL && broken(row).is_empty() && PROMISED.iter().any(held)
 }
 
 /// One service.
@@ -85,7 +91,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
             .find_map(|r| Some(needs(r.promises.as_ref()?, r.servers)))
             .unwrap_or_default(),
     };
-    for row in mine().filter(|r| r.outcome != UNFIT) {
+    for row in mine().filter(|r| r.outcome != Came::UNFIT) {
         let told = (row.fault.clone(), link::report(&row.run));
         match (broken(row).is_empty(), kept(row)) {
             (false, _) => it.breaks.push(told),
@@ -148,15 +154,16 @@ fn needs(facts: &Facts, servers: Option<u64>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn row(fault: &str, outcome: &str, check: &str, answer: &str) -> Row {
-        let checks = [(check.to_owned(), answer.to_owned())].into();
+        let checks = [(check.to_owned(), answer.parse().unwrap())].into();
         let (system, run) = ("redis".into(), format!("redis-{fault}-{outcome}"));
         Row {
             system,
             fault: fault.into(),
-            outcome: outcome.into(),
+            outcome: Came::Judged(outcome.parse().unwrap()),
             run,
             checks,
             ..Row::default()

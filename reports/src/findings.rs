@@ -1,30 +1,28 @@
 //! What came of a run, and what its checks found, in a few sentences.
 
-use fencepost_checker::verdict::{Expected, Verdict};
+use fencepost_checker::verdict::{Expected, Outcome, Verdict};
 
 use crate::headline;
 use crate::load::Run;
-use crate::load::verdict::{Check, Verdicts};
+use crate::load::verdict::{Answers, Check};
 use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
 /// The outcome in a few words, and how good it is.
 pub fn outcome(run: &Run) -> (String, Tone) {
-    let Some(verdicts) = &run.verdicts else {
-        return ("Not judged yet".into(), Tone::Unsure);
-    };
-    let (words, tone) = outcome_of(&verdicts.outcome);
+    let (words, tone) = outcome_of(run.verdicts.as_ref().map(|v| v.outcome));
+    let checks = || run.verdicts.iter().flat_map(|v| &v.checks);
     let broken = |c: &Check, expected| {
         c.result.verdict == Verdict::Violated && c.result.expected == expected
     };
-    let any = |expected| verdicts.checks.iter().any(|c| broken(c, expected));
+    let any = |expected| checks().any(|c| broken(c, expected));
     // What the store refused did no harm.
     let harmless = headline::of(run).tone == Tone::Good;
     // A green mark beside what broke would be read as "nothing did".
     match tone {
-        Tone::Good if harmless => (words, tone),
+        Tone::Good if harmless => (words.into(), tone),
         Tone::Good if any(Expected::Violated) => ("Broken, as expected".into(), Tone::Plain),
         Tone::Good if any(Expected::Any) => ("Broken, as allowed".into(), Tone::Plain),
-        _ => (words, tone),
+        _ => (words.into(), tone),
     }
 }
 
@@ -34,14 +32,14 @@ pub fn finding(run: &Run) -> String {
         return "No verdict.json was found: judge this folder with `fencepost check`.".into();
     };
     let mut sentences = Vec::new();
-    let failure = run.meta.text("failure").unwrap_or_default();
+    let failure = run.facts.failure.as_deref().unwrap_or_default();
     // Without a violation to tell, the headline says what decided.
     let above = verdicts.told().is_none();
     if !(failure.is_empty() || above && verdicts.reason == failure) {
         let failure = clip(&plainly(failure), 600);
         sentences.push(format!("The run failed: {failure}."));
     }
-    if verdicts.outcome != "as-expected" && !verdicts.reason.is_empty() && !above {
+    if verdicts.outcome != Outcome::AsExpected && !verdicts.reason.is_empty() && !above {
         // The headline has told the rest.
         let (check, _) = verdicts
             .reason
@@ -53,7 +51,7 @@ pub fn finding(run: &Run) -> String {
     sentences.join(" ")
 }
 
-fn tally(verdicts: &Verdicts) -> String {
+fn tally(verdicts: &Answers) -> String {
     let names = |wanted: &dyn Fn(&Check) -> bool| -> Vec<&str> {
         let found = verdicts.checks.iter().filter(|c| wanted(c));
         found.map(|c| c.name.as_str()).collect()

@@ -13,31 +13,18 @@ use fencepost_checker::verdict::Verdict;
 /// that failed, or that nobody judged, is an error of its own.
 pub fn junit(run: &Run) -> Result<String, ReportError> {
     let mut report = Report::new("fencepost");
-    let mut suite = TestSuite::new(safe(run.meta.name()));
+    let mut suite = TestSuite::new(safe(run.name()));
     let length = run.scan.last.saturating_sub(run.scan.first.unwrap_or(0));
     suite.set_time(std::time::Duration::from_nanos(
         u64::try_from(length).unwrap_or(0),
     ));
-    for path in [
-        "system.name",
-        "system.version",
-        "host",
-        "store.kind",
-        "seed",
-        "run_id",
-        "fencepost",
-    ] {
-        if let Some(value) = run.meta.get(path) {
-            let value = value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_string);
-            suite.add_property(Property::new(path, safe(&value)));
-        }
+    for (path, value) in run.properties() {
+        suite.add_property(Property::new(path, safe(&value)));
     }
-    if let Some(command) = run.meta.command() {
+    if let Some(command) = run.command() {
         suite.add_property(Property::new("command", safe(&command)));
     }
-    let class = safe(&format!("fencepost.{}", run.meta.name()));
+    let class = safe(&format!("fencepost.{}", run.name()));
     match &run.verdicts {
         Some(verdicts) => {
             for check in &verdicts.checks {
@@ -52,7 +39,7 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
             ));
         }
     }
-    if let Some(failure) = run.meta.text("failure") {
+    if let Some(failure) = run.facts.failure.as_deref() {
         suite.add_test_case(error("run", &class, failure));
     }
     report.add_test_suite(suite);
@@ -84,7 +71,7 @@ fn case(check: &Check, class: &str) -> TestCase {
     let r = &check.result;
     let status = if !check.as_expected() {
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-        let found = r.verdict.word();
+        let found = r.verdict.name();
         let wanted = expected_word(r.expected);
         status.set_message(safe(&format!("{found}, expected {wanted}: {}", r.reason)));
         status.set_type(found);

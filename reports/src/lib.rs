@@ -36,6 +36,7 @@ use std::path::Path;
 pub use error::ReportError;
 pub use headline::Lines;
 pub use load::Pass;
+pub use row::{Came, Not};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
 /// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`

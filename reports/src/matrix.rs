@@ -8,13 +8,14 @@
 use std::iter;
 
 use askama::Template;
+use fencepost_checker::verdict::Verdict;
 use serde::Deserialize;
 
 use crate::ReportError;
 use crate::decide::{Choice, broken, choices, kept};
 use crate::link;
 use crate::page::CSS;
-pub use crate::row::{Row, UNFIT};
+use crate::row::{Came, Row};
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
 
 /// What `fencepost matrix` wrote.
@@ -88,8 +89,8 @@ pub fn page(matrix: &Matrix) -> Result<String, ReportError> {
             cells: faults.iter().map(cell).collect(),
         }
     });
-    let count = |outcome: &str| matrix.rows.iter().filter(|r| r.outcome == outcome).count();
-    let (good, unfit) = (count("as-expected"), count(UNFIT));
+    let count = |outcome| matrix.rows.iter().filter(|r| r.outcome == outcome).count();
+    let (good, unfit) = (count(Came::WELL), count(Came::UNFIT));
     let choices = choices(&matrix.rows);
     let whole = |c: &&Choice| c.breaks.is_empty() && !c.bears.is_empty();
     let page = Page {
@@ -117,7 +118,7 @@ fn violated(row: &Row) -> Vec<&str> {
     let all = row
         .checks
         .iter()
-        .filter(|(_, answer)| *answer == "violated");
+        .filter(|(_, answer)| **answer == Verdict::Violated);
     all.map(|(name, _)| name.as_str()).collect()
 }
 
@@ -132,7 +133,7 @@ fn label(row: &Row) -> String {
 /// What a reader must know beside the mark: of a promise that was kept, nothing more.
 fn said(row: &Row, kept: bool) -> String {
     let violated = violated(row);
-    if row.outcome == UNFIT {
+    if row.outcome == Came::UNFIT {
         row.reason.clone()
     } else if kept {
         String::new()
@@ -150,8 +151,11 @@ fn cell(row: &Row) -> Cell {
     let kept = kept(row);
     let (tone, truth) = match (broken(row).as_slice(), kept) {
         ([], true) => (Tone::Good, "kept".to_owned()),
-        ([], false) if row.outcome == "as-expected" => (Tone::Unsure, "not put to the test".into()),
-        ([], false) => (outcome_of(&row.outcome).1, row.outcome.replace('-', " ")),
+        ([], false) if row.outcome == Came::WELL => (Tone::Unsure, "not put to the test".into()),
+        ([], false) => (
+            outcome_of(row.outcome.judged()).1,
+            row.outcome.name().replace('-', " "),
+        ),
         ([..], _) => (Tone::Bad, "broken".into()),
     };
     let outage = row
@@ -169,7 +173,7 @@ fn cell(row: &Row) -> Cell {
 }
 
 fn detail(row: &Row) -> Detail {
-    let answers = |wanted: &str| row.checks.values().filter(|a| *a == wanted).count();
+    let answers = |wanted: Verdict| row.checks.values().filter(|a| **a == wanted).count();
     let time = |value: Option<f64>| value.map_or("–".into(), ms);
     let long = |value: Option<f64>| value.map_or("–".into(), |v| span((v * 1e6) as i64));
     Detail {
@@ -177,15 +181,15 @@ fn detail(row: &Row) -> Detail {
         fault: row.fault.clone(),
         scenario: label(row),
         href: link::report(&row.run),
-        class: outcome_of(&row.outcome).1.class(),
-        outcome: row.outcome.replace('-', " "),
+        class: outcome_of(row.outcome.judged()).1.class(),
+        outcome: row.outcome.name().replace('-', " "),
         violated: iter::once(violated(row).join(", "))
             .filter(|v| !v.is_empty())
             .chain(row.undemanded.iter().cloned())
             .collect::<Vec<_>>()
             .join("; "),
-        held: answers("holds"),
-        unknown: answers("unknown"),
+        held: answers(Verdict::Holds),
+        unknown: answers(Verdict::Unknown),
         figures: [
             time(row.acquire_p50_ms),
             time(row.acquire_p99_ms),

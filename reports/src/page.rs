@@ -76,7 +76,7 @@ pub fn page(run: &Run) -> Result<String, ReportError> {
     let page = Page {
         css: CSS,
         js: JS,
-        name: &clip(run.meta.name(), 120),
+        name: &clip(run.name(), 120),
         subject: clip(&subject(run), 300),
         headline: said.what,
         how: said.how,
@@ -128,21 +128,20 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
 /// `on redis 8.0.2, store that checks no fencing tokens, local host`.
 pub fn subject(run: &Run) -> String {
     let mut parts = Vec::new();
-    parts.extend(run.meta.system().map(|s| format!("on {s}")));
-    if let Some(kind) = run.meta.text("store.kind") {
-        let store = match kind {
+    parts.extend(run.system().map(|s| format!("on {s}")));
+    if !run.facts.store.kind.is_empty() {
+        let store = match run.facts.store.kind.as_str() {
             "witness" => "store".to_owned(),
             kind => format!("{kind} store"),
         };
-        let tokens = match run.meta.flag("store.fenced") {
-            Some(true) if run.facts.system.fence => " that checks fencing tokens",
-            Some(true) => " that checks fencing tokens, of which this lock has none",
-            Some(false) => " that checks no fencing tokens",
-            None => "",
+        let tokens = match run.facts.store.fenced {
+            true if run.facts.system.fence => " that checks fencing tokens",
+            true => " that checks fencing tokens, of which this lock has none",
+            false => " that checks no fencing tokens",
         };
         parts.push(store + tokens);
     }
-    parts.extend(run.meta.text("host").map(|h| format!("{h} host")));
+    parts.extend(run.facts.host.map(|h| format!("{h} host")));
     parts.join(", ")
 }
 
@@ -156,10 +155,8 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let applied = scan.faults.iter().filter(|f| f.applied()).count();
     let known = scan.faults.len() as u64 + scan.more_faults;
     facts.push(("faults applied", format!("{applied} of {}", count(known))));
-    if let Some(seed) = run.meta.get("seed") {
-        facts.push(("seed", clip(&seed.to_string(), 40)));
-    }
-    if let Some(code) = run.verdicts.as_ref().and_then(|v| v.exit_code) {
+    facts.extend(run.seed().map(|seed| ("seed", seed)));
+    if let Some(code) = run.verdicts.as_ref().map(|v| v.outcome.exit_code()) {
         facts.push(("exit code", code.to_string()));
     }
     facts

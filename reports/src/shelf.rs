@@ -1,6 +1,7 @@
 //! Pages about many run folders, for `fencepost serve`: the list of all, and some beside each other.
 
 use askama::Template;
+use fencepost_checker::verdict::Outcome;
 
 use crate::ReportError;
 use crate::link::escaped;
@@ -18,8 +19,8 @@ pub struct Listed {
     pub seed: String,
     /// RFC 3339.
     pub started: String,
-    /// One word from docs/outcomes.md; empty where nobody has judged it.
-    pub outcome: String,
+    /// `None` where nobody has judged it.
+    pub outcome: Option<Outcome>,
     /// What its report says first.
     pub says: String,
     /// Whether there is a report to lead to.
@@ -30,10 +31,10 @@ impl Listed {
     /// Whether every word is somewhere in what the list shows of it.
     pub fn fits(&self, words: &str) -> bool {
         let all = [
+            self.outcome.map_or("", Outcome::name),
             &self.path,
             &self.name,
             &self.system,
-            &self.outcome,
             &self.says,
             &self.started,
         ];
@@ -62,7 +63,7 @@ struct Row<'a> {
     href: String,
     class: &'static str,
     mark: &'static str,
-    outcome: String,
+    outcome: &'static str,
 }
 
 /// The list of runs that fit the words asked for; `more`: there are others that were not looked at.
@@ -76,11 +77,7 @@ pub fn list(
     more: bool,
 ) -> Result<String, ReportError> {
     let rows = all.iter().filter(|l| l.fits(asked)).map(|it| {
-        let (outcome, tone) = outcome_of(&it.outcome);
-        let outcome = match it.outcome.is_empty() {
-            true => "Not judged yet".to_owned(),
-            false => outcome,
-        };
+        let (outcome, tone) = outcome_of(it.outcome);
         Row {
             it,
             href: escaped(&it.path),
@@ -136,7 +133,7 @@ struct Cells<'a> {
 /// When the template cannot be filled in.
 pub fn beside(it: &Beside) -> Result<String, ReportError> {
     let heads = it.runs.iter().map(|run| {
-        let (said, tone) = outcome_of(&run.outcome);
+        let (said, tone) = outcome_of(run.outcome);
         Head {
             run,
             href: escaped(&run.path),
@@ -167,7 +164,7 @@ mod tests {
             path: path.into(),
             says: says.into(),
             seed: "7".into(),
-            outcome: "violated".into(),
+            outcome: Some(Outcome::Violated),
             ..Listed::default()
         }
     }
@@ -175,6 +172,7 @@ mod tests {
     #[test]
     fn the_list_has_what_fits_every_word() {
         let all = [
+            self.outcome.map_or("", Outcome::name),
             run("redis-a", "Two clients held one lock"),
             run("etcd-b", "<script>"),
         ];

@@ -96,7 +96,7 @@ pub fn summary(run: &Run) -> Result<String, ReportError> {
             md(r.text) + &shown.unwrap_or_default()
         }),
         mark: tone.mark(),
-        name: md(&clip(run.meta.name(), 120)),
+        name: md(&clip(run.name(), 120)),
         outcome: md(&outcome),
         subject: md(&clip(&subject(run), 300)),
         finding: md(&finding(run)),
@@ -114,7 +114,7 @@ pub fn summary(run: &Run) -> Result<String, ReportError> {
             .take(MAX_NOTES)
             .map(|n| md(&clip(n, 600)))
             .collect(),
-        command: printable(&run.meta.command().unwrap_or_default().replace('\n', " ")).into_owned(),
+        command: printable(&run.command().unwrap_or_default().replace('\n', " ")).into_owned(),
     };
     Ok(text.render()?)
 }
@@ -130,7 +130,7 @@ fn row(check: &Check) -> String {
     if r.evidence.len() > MAX_INDEXES {
         evidence.push(format!("and {} more", r.evidence.len() - MAX_INDEXES));
     }
-    let answer = r.verdict.word();
+    let answer = r.verdict.name();
     let answer = if check.as_expected() {
         answer.to_string()
     } else {

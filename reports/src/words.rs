@@ -1,5 +1,7 @@
 //! Times, counts and outcomes in plain words.
 
+use fencepost_checker::verdict::Outcome;
+
 /// Nanoseconds as seconds, to the millisecond: `4.207 s`.
 pub fn seconds(ns: i64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
@@ -109,25 +111,18 @@ impl Tone {
     }
 }
 
-/// An outcome's own word in a few, and how good it is.
-pub fn outcome_of(word: &str) -> (String, Tone) {
-    let known = [
-        ("as-expected", "As expected", Tone::Good),
-        ("violated", "Violated unexpectedly", Tone::Bad),
-        ("malformed", "The history is malformed", Tone::Bad),
-        ("harness-failure", "The harness failed", Tone::Bad),
-        ("interrupted", "Interrupted", Tone::Unsure),
-        (
-            "fault-not-applied",
-            "A fault did not take hold",
-            Tone::Unsure,
-        ),
-        ("not-seen", "An expected violation was not seen", Tone::Bad),
-        ("unknown", "Nothing can be said", Tone::Unsure),
-    ];
-    match known.iter().find(|(name, ..)| *name == word) {
-        Some((_, text, tone)) => ((*text).into(), *tone),
-        None => (clip(&word.replace('-', " "), 60), Tone::Unsure),
+/// An outcome in a few words, and how good it is; `None`: there is no verdict.
+pub fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
+    match outcome {
+        Some(Outcome::AsExpected) => ("As expected", Tone::Good),
+        Some(Outcome::Violated) => ("Violated unexpectedly", Tone::Bad),
+        Some(Outcome::Malformed) => ("The history is malformed", Tone::Bad),
+        Some(Outcome::HarnessFailure) => ("The harness failed", Tone::Bad),
+        Some(Outcome::Interrupted) => ("Interrupted", Tone::Unsure),
+        Some(Outcome::FaultNotApplied) => ("A fault did not take hold", Tone::Unsure),
+        Some(Outcome::NotSeen) => ("An expected violation was not seen", Tone::Bad),
+        Some(Outcome::Unknown) => ("Nothing can be said", Tone::Unsure),
+        None => ("Not judged yet", Tone::Unsure),
     }
 }
 

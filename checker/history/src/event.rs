@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::value::Value;
+use crate::words;
 
 /// What kind of event a line is, as in Jepsen.
 ///
@@ -47,4 +48,34 @@ pub struct Event {
     pub value: Value,
     /// Why an operation failed or is unknown; may accompany an ok.
     pub error: Option<Arc<str>>,
+}
+
+words! {
+    /// Errors with a meaning of their own (docs/worker-protocol.md).
+    Refusal {
+        /// Another held the lock until the wait was over.
+        Busy = "busy",
+        /// The service says that the grant is over.
+        NotHeld = "not-held",
+        /// The store has seen a higher fence.
+        StaleFence = "stale-fence",
+        /// The store has another value than the one that was read.
+        Conflict = "conflict",
+        /// The client's own check kept it from asking.
+        Deadline = "deadline",
+    }
+}
+
+impl Refusal {
+    /// Whether `error` says this. It may go on, for people: `stale-fence: 3 < 4`.
+    pub fn is(self, error: &str) -> bool {
+        error.starts_with(self.name())
+    }
+}
+
+impl Event {
+    /// Whether its error is this refusal.
+    pub fn says(&self, refusal: Refusal) -> bool {
+        self.error.as_deref().is_some_and(|e| refusal.is(e))
+    }
 }

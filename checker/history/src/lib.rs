@@ -23,11 +23,11 @@ pub mod write;
 
 pub use body::{Body, F};
 pub use error::{ReadError, Warning};
-pub use event::{Event, EventType, Process};
+pub use event::{Event, EventType, Process, Refusal};
 pub use fault::{FaultKind, Serves, UnknownKind};
 pub use printable::{hostile, printable};
 pub use read::{History, Reader, Reading, Record, Shape, read_bytes, read_file, read_path};
-pub use run::{Expected, HostKind, Mode, RunFile, Status, Workload};
+pub use run::{Expected, HostKind, Mode, RunFile, Status, Workload, salvage};
 pub use stamp::Stamp;
 pub use strange::Strange;
 pub use value::Value;

@@ -24,5 +24,10 @@ pub const CLOSE: &str = F::Close.name();
 /// How the `error` of an operation begins that ended because its worker did, broke the protocol or hung.
 pub const WORKER_GONE: &str = "its worker ";
 
+/// Whether an operation ended with its worker: that says nothing of the service.
+pub fn worker_gone(error: Option<&str>) -> bool {
+    error.is_some_and(|e| e.starts_with(WORKER_GONE))
+}
+
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";

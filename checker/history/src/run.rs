@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::stamp;
-use crate::words::words;
+use crate::words;
 
 /// The file as docs/history-format.md describes it, without `scenario`. What a file lacks has the value that claims least.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -227,17 +228,7 @@ impl RunFile {
     pub fn salvage(json: &serde_json::Value) -> (RunFile, Vec<String>) {
         let mut json = json.clone();
         drop_nulls(&mut json);
-        let Some(members) = json.as_object_mut() else {
-            return Default::default();
-        };
-        let mut odd = Vec::new();
-        members.retain(|name, value| {
-            let alone = serde_json::json!({ name.as_str(): value });
-            let fits = serde_json::from_value::<RunFile>(alone).is_ok();
-            odd.extend((!fits).then(|| name.clone()));
-            fits
-        });
-        (serde_json::from_value(json).unwrap_or_default(), odd)
+        salvage(RunFile::default(), &json)
     }
 
     /// Part of a lease that is not counted on, in nanoseconds: 1 % of the TTL + 5 ms + the server's granularity.
@@ -259,6 +250,24 @@ impl Facts {
             ..Facts::default()
         }
     }
+}
+
+/// `least` with those members of the object `json` that fit it, and the names of the others.
+pub fn salvage<T: Serialize + DeserializeOwned>(
+    least: T,
+    json: &serde_json::Value,
+) -> (T, Vec<String>) {
+    let blank = serde_json::to_value(&least).unwrap_or_default();
+    let (mut all, mut odd) = (blank.clone(), Vec::new());
+    for (name, value) in json.as_object().into_iter().flatten() {
+        let mut alone = blank.clone();
+        alone[name] = value.clone();
+        match T::deserialize(&alone) {
+            Ok(_) => all[name] = alone[name].take(),
+            Err(_) => odd.push(name.clone()),
+        }
+    }
+    (T::deserialize(&all).unwrap_or(least), odd)
 }
 
 /// A null says as little as an absent member.

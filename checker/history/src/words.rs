@@ -1,6 +1,7 @@
 //! Words that a file may hold, as types: each is written here and nowhere else.
 
 /// An enum whose variants are words.
+#[macro_export]
 macro_rules! words {
     ($(#[$about:meta])* $name:ident { $($(#[$of:meta])* $variant:ident = $word:literal),* $(,)? }) => {
         $(#[$about])*
@@ -47,4 +48,3 @@ macro_rules! words {
         }
     };
 }
-pub(crate) use words;

@@ -7,13 +7,15 @@
 
 use std::collections::BTreeMap;
 
+use fencepost_history::Refusal;
 use fencepost_history::body::Phase;
+use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, RunFile};
 
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::serving::Serving;
-use super::tally::{Tally, fails, worker_gone};
+use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What};
 
@@ -196,8 +198,8 @@ impl Available {
 
 /// Right answers of a store or a lock, and of a client that has noticed its loss (docs/worker-protocol.md).
 fn refusal(error: &str) -> bool {
-    let known = ["stale-fence", "conflict", "deadline", "not-held"];
-    known.iter().any(|word| error.starts_with(word)) || error.contains("expired")
+    let mut known = Refusal::ALL.iter().filter(|r| **r != Refusal::Busy);
+    known.any(|r| r.is(error)) || error.contains("expired")
 }
 
 impl Check for Available {

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use fencepost_history::Refusal;
 use fencepost_history::{EventType, Value};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -65,8 +66,7 @@ struct Index {
 impl Crossings {
     pub fn event(&mut self, cx: &Cx<'_>) {
         if let What::Done(op, kind) = &cx.seen.what {
-            let refused =
-                *kind == EventType::Fail && cx.event.error.as_deref() != Some("stale-fence");
+            let refused = *kind == EventType::Fail && !cx.event.says(Refusal::StaleFence);
             if !refused {
                 self.consider(cx.fold, op, Some(cx.seen.now), *kind == EventType::Info);
             }

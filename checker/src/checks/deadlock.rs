@@ -4,6 +4,7 @@
 //! The circle closes when the last of them asks. Whether the others waited still is certain once one of these acquires is
 //! answered: refused after its whole wait, or granted since a hold ran out. Until then nothing may have touched them.
 
+use fencepost_history::Refusal;
 use fencepost_history::{EventType, RunFile};
 use hashbrown::HashMap;
 
@@ -98,11 +99,7 @@ impl Deadlock {
 
     /// An acquire was answered: circles that it was part of are over, and were some if it had waited in vain till then.
     fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
-        let busy = cx
-            .event
-            .error
-            .as_deref()
-            .is_some_and(|e| e.starts_with("busy"));
+        let busy = cx.event.says(Refusal::Busy);
         let now = cx.seen.now;
         // A lock that avoids deadlocks refuses at once; one that polls gives up a little before its wait is over.
         let waited = kind == EventType::Ok || (busy && now.time - op.invoke.time >= nanos(op) / 2);

@@ -31,9 +31,9 @@ pub const ENTRY: Entry = Entry {
     }),
 };
 
-const SERVICE: &str = "double-holder.service";
-const CLIENT: &str = "double-holder.client";
-const LIMIT: &str = "double-holder.limit";
+pub const SERVICE: &str = "double-holder.service";
+pub const CLIENT: &str = "double-holder.client";
+pub const LIMIT: &str = "double-holder.limit";
 pub const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
 /// Pairs that were told already, above which forgotten grants are looked for among them.

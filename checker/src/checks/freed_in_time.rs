@@ -9,7 +9,9 @@
 //! On services without leases too: a lock that surely nobody holds is refused again and again ([`Refused`]). And where
 //! readers share it: it is refused to writers only ([`Barred`]).
 
+use fencepost_history::Refusal;
 use fencepost_history::body::{Body, Phase};
+use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, FaultKind, RunFile};
 use hashbrown::{HashMap, HashSet};
@@ -17,7 +19,7 @@ use hashbrown::{HashMap, HashSet};
 use super::barred::Barred;
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::refused::Refused;
-use super::tally::{fails, worker_gone};
+use super::tally::fails;
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
 
@@ -156,12 +158,7 @@ impl FreedInTime {
     fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let now = cx.seen.now;
         let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
-        let busy = kind == EventType::Fail
-            && cx
-                .event
-                .error
-                .as_deref()
-                .is_some_and(|e| e.starts_with("busy"));
+        let busy = kind == EventType::Fail && cx.event.says(Refusal::Busy);
         if (granted.is_some() || busy)
             && !self.held_by_other(cx, op.key)
             && let Some(k) = self.keys.get(&op.key)

@@ -2,6 +2,7 @@
 //! promised end *and* after another owner's later conflicting grant was ok: the damage that only a fence
 //! prevents. Without such a grant it is late, not violated.
 
+use fencepost_history::Refusal;
 use fencepost_history::{EventType, RunFile};
 
 use super::crossing::{Crossing, Crossings, successor};
@@ -36,7 +37,7 @@ struct LeaseOverrun {
 impl LeaseOverrun {
     fn done(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let accepted = kind == EventType::Ok;
-        let refused = kind == EventType::Fail && cx.event.error.as_deref() == Some("stale-fence");
+        let refused = kind == EventType::Fail && cx.event.says(Refusal::StaleFence);
         if !matches!(op.f, F::Write | F::Add) || !(accepted || refused) {
             return;
         }

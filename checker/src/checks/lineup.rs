@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{Event, RunFile};
 
-use super::{Answers, CHECKS, Check, Cx, Entry, Finding, New};
+use super::registry::CHECKS;
+use super::{Answers, Check, Cx, Entry, Finding, New};
 use crate::fold::{Fold, Seen};
 use crate::store::StoreOp;
 use crate::verdict::CheckResult;

@@ -6,6 +6,7 @@
 //! proves nothing where the service had refused to prolong the grant, or another was granted the lock meanwhile: a release
 //! that does not look at the owner says so of the other's lock.
 
+use fencepost_history::Refusal;
 use fencepost_history::RunFile;
 use fencepost_history::body::Body;
 use fencepost_history::stamp::millis;
@@ -25,7 +26,7 @@ pub const ENTRY: Entry = Entry {
 /// Clients stop a margin before the end; none is as wide as this part of a lease.
 const LEFT: i64 = 4;
 /// The reason of who was told by the service (docs/worker-protocol.md).
-const TOLD: &str = "not-held";
+const TOLD: &str = Refusal::NotHeld.name();
 /// Losses that wait for their release, at most: the others are forgotten.
 const WAITING: usize = 4096;
 

@@ -31,6 +31,7 @@ mod serving;
 mod stale_fence;
 mod tally;
 mod together;
+mod told;
 mod unheld_write;
 
 pub use check::{Answers, Check, Cx, Entry, New};
@@ -39,4 +40,5 @@ pub use finding::{Finding, Findings, plural, unknown};
 pub use linearizable::pictured;
 pub use lineup::{Lineup, Results};
 pub use order::shortest_cycle;
-pub use registry::{CHECKS, result_names};
+pub use registry::*;
+pub use told::told;

@@ -2,6 +2,7 @@
 //!
 //! That it is free before it was given back as often as it was taken is seen by `double-holder`.
 
+use fencepost_history::Refusal;
 use fencepost_history::{EventType, RunFile};
 
 use super::finding::{Findings, Otherwise, not_applicable, plural};
@@ -43,11 +44,7 @@ impl Reentrant {
         let Some(held) = cx.fold.live_of(op.key).find(mine) else {
             return;
         };
-        let busy = cx
-            .event
-            .error
-            .as_deref()
-            .is_some_and(|e| e.starts_with("busy"));
+        let busy = cx.event.says(Refusal::Busy);
         match kind {
             EventType::Ok => self.entered += 1,
             EventType::Fail if busy && held.certain_at(now) => {

@@ -1,11 +1,7 @@
 //! The checks by name.
 
 use super::check::Entry;
-use super::{
-    available, coverage, deadlock, double_holder, fair, fence_monotonic, freed_in_time, herd,
-    lease_overrun, linearizable, lost_early, lost_update, owner_only, reentrant, servers,
-    stale_fence, unheld_write,
-};
+use super::double_holder;
 
 /// Every name that `expect` may use: the checks, and the classes of those that have some.
 pub fn result_names() -> impl Iterator<Item = &'static str> {
@@ -13,26 +9,38 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
-/// Every check.
-pub const CHECKS: &[Entry] = &[
-    double_holder::ENTRY,
-    lease_overrun::ENTRY,
-    stale_fence::ENTRY,
-    fence_monotonic::ENTRY,
-    lost_update::ENTRY,
-    unheld_write::ENTRY,
-    owner_only::ENTRY,
-    linearizable::ENTRY,
-    freed_in_time::ENTRY,
-    fair::ENTRY,
-    herd::ENTRY,
-    reentrant::ENTRY,
-    deadlock::ENTRY,
-    available::ENTRY,
-    lost_early::ENTRY,
-    servers::ENTRY,
-    coverage::ENTRY,
-];
+/// The line of one check: how other code names it, and its file.
+macro_rules! checks {
+    ($($name:ident => $module:ident,)*) => {
+        /// Every check.
+        pub const CHECKS: &[Entry] = &[$(super::$module::ENTRY),*];
+        $(pub const $name: &str = super::$module::ENTRY.name;)*
+    };
+}
+
+checks! {
+    DOUBLE_HOLDER => double_holder,
+    LEASE_OVERRUN => lease_overrun,
+    STALE_FENCE_ACCEPTED => stale_fence,
+    FENCE_MONOTONIC => fence_monotonic,
+    LOST_UPDATE => lost_update,
+    UNHELD_WRITE => unheld_write,
+    OWNER_ONLY => owner_only,
+    LINEARIZABLE => linearizable,
+    FREED_IN_TIME => freed_in_time,
+    FAIR => fair,
+    HERD => herd,
+    REENTRANT => reentrant,
+    DEADLOCK => deadlock,
+    AVAILABLE => available,
+    LOST_EARLY => lost_early,
+    SERVERS_RUN_ON => servers,
+    COVERAGE => coverage,
+}
+
+pub const DOUBLE_HOLDER_SERVICE: &str = double_holder::SERVICE;
+pub const DOUBLE_HOLDER_CLIENT: &str = double_holder::CLIENT;
+pub const DOUBLE_HOLDER_LIMIT: &str = double_holder::LIMIT;
 
 #[cfg(test)]
 mod tests {

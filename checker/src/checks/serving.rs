@@ -1,6 +1,7 @@
 //! What must go on while a fault holds, where its plan says so (`serves`): acquires of workers that no fault
 //! touches are answered, and some are granted once no lease can stand any more that began before.
 
+use fencepost_history::Refusal;
 use fencepost_history::stamp::{millis, nanos};
 use fencepost_history::{EventType, RunFile, Serves};
 
@@ -121,7 +122,7 @@ impl Serving {
             if !touched {
                 w.tally.count(op, now, fails(kind, error).then_some(error));
                 w.granted += u64::from(kind == EventType::Ok);
-                if error.is_some_and(|e| e.starts_with("busy")) {
+                if error.is_some_and(|e| Refusal::Busy.is(e)) {
                     w.busy = w.busy.max(refused_after(op, now));
                 }
             }

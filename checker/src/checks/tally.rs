@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fencepost_history::EventType;
+use fencepost_history::Refusal;
 
 use super::check::Cx;
 use super::finding::{Finding, plural};
@@ -70,15 +71,10 @@ impl Tally {
     }
 }
 
-/// Whether an operation ended with its worker: that says nothing of the service.
-pub(super) fn worker_gone(error: Option<&str>) -> bool {
-    error.is_some_and(|e| e.starts_with(fencepost_history::names::WORKER_GONE))
-}
-
 /// Whether an acquire that ended so was not answered.
 pub(super) fn fails(kind: EventType, error: Option<&str>) -> bool {
     match kind {
-        EventType::Fail => !error.is_some_and(|e| e.starts_with("busy") || e.contains("expired")),
+        EventType::Fail => !error.is_some_and(|e| Refusal::Busy.is(e) || e.contains("expired")),
         EventType::Info => true,
         _ => false,
     }

@@ -2,6 +2,7 @@
 
 use std::hash::BuildHasher;
 
+use fencepost_history::Refusal;
 use fencepost_history::{EventType, RunFile, Value};
 
 use super::finding::{Findings, holds_if, plural};
@@ -66,7 +67,7 @@ impl Check for UnheldWrite {
         let What::Done(op, kind) = &cx.seen.what else {
             return;
         };
-        let reached = *kind == EventType::Ok || cx.event.error.as_deref() == Some("stale-fence");
+        let reached = *kind == EventType::Ok || cx.event.says(Refusal::StaleFence);
         match op.f {
             F::Write | F::Add if reached => self.written(cx, op),
             F::Acquire => self

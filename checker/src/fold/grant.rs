@@ -47,7 +47,8 @@ pub struct Grant {
     /// held until released.
     pub promised: Option<i64>,
     /// From then on its worker goes on past its lease: nobody does before the answer + TTL, since the lease may have begun
-    /// as late as that, unless a later grant was answered sooner; a renewal's end is its promised end.
+    /// as late as that, unless a later grant was answered sooner (`Fold::made_by`), or took over from a holder that a fault
+    /// held (`Fold::taken_over_by`); a renewal's end is its promised end.
     pub passed: Option<i64>,
     /// Sent and answer of the renewal that `promised` rests on.
     pub renewed: Option<(Stamp, Stamp)>,

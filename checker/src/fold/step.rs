@@ -1,5 +1,6 @@
 //! How each event moves the fold.
 
+use fencepost_history::Refusal;
 use fencepost_history::body::{Body, Call, Claim, Granted, Phase, PointState, Told, worker_named};
 use fencepost_history::stamp::nanos;
 use fencepost_history::{Event, EventType, FaultKind, Process, Value};
@@ -94,8 +95,8 @@ impl Fold {
             (F::Release, _) => self.released(&op, seen),
             _ => {}
         }
-        let reached = e.kind == EventType::Ok
-            || (e.kind == EventType::Fail && e.error.as_deref() == Some("stale-fence"));
+        let reached =
+            e.kind == EventType::Ok || (e.kind == EventType::Fail && e.says(Refusal::StaleFence));
         if let (true, F::Read | F::Write | F::Add | F::Renew, Some(id)) = (reached, op.f, op.grant)
         {
             self.believed(id, op.act, How::Acted, seen);

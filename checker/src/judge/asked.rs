@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use fencepost_history::Refusal;
 use fencepost_history::{Event, EventType, names};
 
 /// Texts of errors that are counted one by one.
@@ -28,8 +29,8 @@ impl Asked {
             (EventType::Ok, names::ACQUIRE) => self.served = true,
             (EventType::Fail | EventType::Info, names::ACQUIRE) if !self.faulted => {
                 let error = event.error.as_deref().unwrap_or("no answer");
-                self.served = error.starts_with("busy");
-                if error.starts_with(names::WORKER_GONE) {
+                self.served = Refusal::Busy.is(error);
+                if names::worker_gone(Some(error)) {
                     return;
                 }
                 self.refused += 1;

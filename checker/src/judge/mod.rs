@@ -8,11 +8,13 @@ mod outcome;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fencepost_history::Refusal;
 use fencepost_history::body::{Body, FaultStatus, Phase, Told};
 use fencepost_history::{
     Event, EventType, F, ReadError, Reader, RunFile, Status, Warning, read_path,
 };
 
+use crate::checks::{self};
 use crate::checks::{Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::store::{LogEnd, StoreOp, read_store};
@@ -241,9 +243,8 @@ impl Judging {
         self.events += 1;
         self.last = Some(event.index);
         if F::of(&event.f).is_some_and(F::changes) {
-            let stale = |e: &str| e.starts_with("stale-fence");
             self.acknowledged += u64::from(event.kind == EventType::Ok);
-            self.told_refused += u64::from(event.error.as_deref().is_some_and(stale));
+            self.told_refused += u64::from(event.says(Refusal::StaleFence));
         }
         Ok(())
     }
@@ -346,7 +347,7 @@ impl Judging {
         };
         let (mut checks, fold) = self.lineup.into_parts();
         if let Some(why) = lacks {
-            let rests_on_it = checks.get_mut(STALE_FENCE);
+            let rests_on_it = checks.get_mut(checks::STALE_FENCE_ACCEPTED);
             if let Some(check) = rests_on_it.filter(|c| c.verdict == Verdict::Holds) {
                 *check = unknown(why.clone());
             }
@@ -390,9 +391,6 @@ fn known_kind(told: &Told) -> Result<(), String> {
         Err(unknown) => Err(unknown.to_string()),
     }
 }
-
-/// The check that rests on the store's log alone.
-const STALE_FENCE: &str = "stale-fence-accepted";
 
 fn of_store(source: io::Error) -> JudgeError {
     JudgeError::Read {

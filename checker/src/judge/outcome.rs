@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{RunFile, Status};
 
-use crate::verdict::{CheckResult, Expected, Outcome, Verdict, told};
+use crate::checks::told;
+use crate::checks::{self};
+use crate::verdict::{CheckResult, Expected, Outcome, Verdict};
 
-const OVERALL: &str = "double-holder";
+const OVERALL: &str = checks::DOUBLE_HOLDER;
 
 /// What else decides: how the recording and the faults went.
 #[derive(Default)]
@@ -32,7 +34,8 @@ pub fn expected(run: &RunFile, name: &str) -> Expected {
 }
 
 fn is_class(name: &str) -> bool {
-    name.starts_with("double-holder.")
+    name.split_once('.')
+        .is_some_and(|(whole, _)| whole == OVERALL)
 }
 
 fn class_named(run: &RunFile) -> bool {
@@ -44,7 +47,7 @@ pub fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
     for (name, expected) in &run.expect {
         let result = checks
             .entry(name.clone())
-            .or_insert_with(|| crate::checks::unknown("there is no such check"));
+            .or_insert_with(|| checks::unknown("there is no such check"));
         result.expected = *expected;
     }
     for (name, result) in checks.iter_mut() {
@@ -93,7 +96,7 @@ pub fn decide(
         return (Outcome::NotSeen, why);
     }
     let vacuous = find(Verdict::Unknown, &[Expected::Holds, Expected::Violated]).or_else(|| {
-        let c = checks.get("coverage")?;
+        let c = checks.get(checks::COVERAGE)?;
         (c.verdict == Verdict::Unknown && c.expected != Expected::Any)
             .then(|| format!("coverage: {}", c.reason))
     });
@@ -108,19 +111,19 @@ pub fn decide(
 
 /// Where no acquire ever worked, that accuses the set-up and not the service.
 pub fn not_of_the_service(why: &str, checks: &mut BTreeMap<String, CheckResult>) {
-    if let Some(result) = checks.get_mut("available") {
-        *result = crate::checks::unknown(why);
+    if let Some(result) = checks.get_mut(checks::AVAILABLE) {
+        *result = checks::unknown(why);
     }
 }
 
 /// Checks whose violations are the service's, where the client is one that is known.
 const OF_THE_SERVICE: &[&str] = &[
-    "double-holder.service",
-    "fence-monotonic",
-    "fair",
-    "freed-in-time",
-    "linearizable",
-    "owner-only",
+    checks::DOUBLE_HOLDER_SERVICE,
+    checks::FENCE_MONOTONIC,
+    checks::FAIR,
+    checks::FREED_IN_TIME,
+    checks::LINEARIZABLE,
+    checks::OWNER_ONLY,
 ];
 
 /// With a client of somebody else's it is the lock that is broken, and nobody knows from here which part of it.

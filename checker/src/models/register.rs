@@ -1,5 +1,6 @@
 //! Registers: plain, compare-and-set, fenced; and how events spell their operations.
 
+use fencepost_history::Refusal;
 use fencepost_history::{Event, EventType, Strange, Value};
 
 use super::fences::Fences;
@@ -262,7 +263,7 @@ impl Family for RegFamily {
         let stale = event
             .error
             .as_deref()
-            .is_some_and(|e| e.trim_start_matches(':') == "stale-fence");
+            .is_some_and(|e| Refusal::StaleFence.is(e.trim_start_matches(':')));
         match (event.kind, op.call) {
             (EventType::Info, _) => {}
             (EventType::Ok, RegCall::Read) => {

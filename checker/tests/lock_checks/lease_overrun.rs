@@ -69,7 +69,11 @@ fn only_who_was_held_at_a_point_is_said_to_be_let_go() {
 
 #[test]
 fn a_write_that_the_store_refused_has_reached_it() {
-    for (error, count) in [("stale-fence", 1), ("deadline", 0)] {
+    for (error, count) in [
+        ("stale-fence", 1),
+        ("stale-fence: 1 < 2", 1),
+        ("deadline", 0),
+    ] {
         let s = in_flight().t(1100).grant(1, "b", 2).fail(0, error);
         let s = s
             .log("read", "b", 2, "", true)

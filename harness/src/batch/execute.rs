@@ -6,8 +6,8 @@ use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
-use fencepost_checker::judge;
 use fencepost_checker::verdict::Outcome;
+use fencepost_reports::{Pass, render_after};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Command;
@@ -139,13 +139,12 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
 
 /// The row of a run whose controller was killed, if a violation can be seen in what it left: seen once is seen.
 pub fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
-    let verdict = judge::judge(dir).ok()?;
+    let (verdict, pass) = Pass::judge(dir).ok()?;
     (verdict.outcome == Outcome::Violated).then(|| {
         // The folder is evidence now: its report is written as after any run.
         let text = verdict.to_json();
         let written = std::fs::write(dir.join("verdict.json"), text).map_err(|e| e.to_string());
-        let written =
-            written.and_then(|()| fencepost_reports::render(dir).map_err(|e| e.to_string()));
+        let written = written.and_then(|()| render_after(dir, pass).map_err(|e| e.to_string()));
         let mut row = Row::judged(planned, &verdict);
         row.reason += " (its run was killed before its end)";
         row.reason

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::run::Facts;
 use fencepost_reports::summary::first_of;
@@ -65,7 +66,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     (row.promises, row.servers) = (Some(ran.system), ran.nodes);
     // Of a set, every element that is missing is one lost update.
     if ran.scenario.load.workload == Workload::Set {
-        let lost = verdict.checks.get("lost-update");
+        let lost = verdict.checks.get(checks::LOST_UPDATE);
         row.figures.updates = lost.map(|check| Updates {
             acknowledged: check.exercised,
             lost: check.count,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use fencepost_checker::judge::history_of;
 use fencepost_history::body::{Action, Body, FaultStatus, Phase};
 use fencepost_history::{Event, Reader};
 
@@ -20,7 +21,7 @@ pub struct Gaps {
 /// Reads them from a run folder; a history that ends early tells what it can.
 pub fn read(dir: &Path) -> Gaps {
     let mut scan = Scan::default();
-    if let Ok(reader) = Reader::open(&dir.join("history.jsonl")) {
+    if let Ok(reader) = Reader::open(&history_of(dir)) {
         for record in reader {
             let Ok(record) = record else { break };
             scan.event(&record.event);

@@ -6,30 +6,12 @@ use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::run::Facts;
+pub use fencepost_reports::{Came, Not};
 use serde::{Deserialize, Serialize};
 
 use super::figures::Figures;
 use super::limits::Measured;
 use super::plan::Planned;
-
-/// How a run came out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum Came {
-    Judged(Outcome),
-    Not(Not),
-}
-
-/// Why there is no verdict, although nothing failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Not {
-    /// The service does not offer what the scenario needs.
-    #[serde(rename = "not-applicable")]
-    Applicable,
-    /// The time of all runs was over before, or they were interrupted.
-    #[serde(rename = "not-run")]
-    Run,
-}
 
 /// One row of `matrix.json` or `ci.json`. What a run cannot say is null or absent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -129,13 +111,9 @@ impl Row {
 
     /// In one word, as the JSON has it; `over-limit` where only a limit was passed.
     pub fn word(&self) -> String {
-        let came = serde_json::to_value(self.outcome).unwrap_or_default();
-        let came = came.as_str().unwrap_or("?").to_owned();
         match self.code() {
-            Some(exit::OVER_LIMIT) if self.outcome == Came::Judged(Outcome::AsExpected) => {
-                "over-limit".into()
-            }
-            _ => came,
+            Some(exit::OVER_LIMIT) if self.outcome == Came::WELL => "over-limit".into(),
+            _ => self.outcome.name().into(),
         }
     }
 

@@ -11,6 +11,7 @@ use fencepost_reports::words::clip;
 
 use super::lost;
 use super::noise::Compared;
+use super::row::Came;
 use super::row::{Row, exit_code};
 use super::table::{HEADER, groups};
 
@@ -123,8 +124,8 @@ pub fn tally(rows: &[Row]) -> String {
     for row in rows {
         *words.entry(row.word()).or_default() += 1;
     }
-    let good = words.remove("as-expected").unwrap_or_default();
-    let unfit = words.remove("not-applicable").unwrap_or_default();
+    let good = words.remove(Came::WELL.name()).unwrap_or_default();
+    let unfit = words.remove(Came::UNFIT.name()).unwrap_or_default();
     let mut text = format!("{good} of {} runs came out as expected", rows.len() - unfit);
     for (word, n) in words {
         text += &format!(", {n} {word}");

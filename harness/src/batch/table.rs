@@ -6,6 +6,7 @@ use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
 
 use super::figures::Figures;
+use super::row::Came;
 use super::row::Row;
 
 /// Columns of [`Group::cells`].
@@ -111,9 +112,9 @@ impl Group<'_> {
         let one = |(word, seeds): (String, Vec<String>)| {
             let more = if seeds.len() > NAMED { ", …" } else { "" };
             let named = seeds[..seeds.len().min(NAMED)].join(", ");
-            match word.as_str() {
-                "as-expected" => format!("{} {word}", seeds.len()),
-                _ => format!("{} {word} (seed {named}{more})", seeds.len()),
+            match word == Came::WELL.name() {
+                true => format!("{} {word}", seeds.len()),
+                false => format!("{} {word} (seed {named}{more})", seeds.len()),
             }
         };
         words.into_iter().map(one).collect::<Vec<_>>().join(", ")

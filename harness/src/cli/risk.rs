@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use fencepost_checker::checks::{self};
 use fencepost_checker::exit;
+use fencepost_checker::judge::history_of;
 use fencepost_history::Reader;
 use fencepost_history::body::{Action, Body, FaultStatus};
 use fencepost_nemesis::schedule::Span;
@@ -171,7 +173,8 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
                 Ok(verdict) => {
                     // Without fences the store's order shows nothing, and what came past another's grant counts.
                     let check = |name: &str| verdict.checks.get(name).filter(|c| c.applicable);
-                    let stale = check("stale-fence-accepted").or_else(|| check("lease-overrun"));
+                    let stale = check(checks::STALE_FENCE_ACCEPTED)
+                        .or_else(|| check(checks::LEASE_OVERRUN));
                     cell.stale += stale.map_or(0, |c| c.count);
                     cell.paused += stops(&dir);
                     cell.runs.push(row.planned.run.clone());
@@ -204,7 +207,7 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
 
 /// How many faults took hold in a run.
 fn stops(dir: &Path) -> u64 {
-    let Ok(history) = Reader::open(&dir.join("history.jsonl")) else {
+    let Ok(history) = Reader::open(&history_of(dir)) else {
         return 0;
     };
     let took = |body: Body| match body {

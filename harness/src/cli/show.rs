@@ -4,8 +4,9 @@ use std::path::Path;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
+use fencepost_checker::checks::told;
 use fencepost_checker::exit;
-use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile, told};
+use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
 use fencepost_reports::Lines;
 use serde_json::json;
 
@@ -106,12 +107,7 @@ pub fn verdict(file: &VerdictFile) {
     for warning in &file.warnings {
         println!("warning: {warning}");
     }
-    let outcome = serde_json::to_value(file.outcome).unwrap_or_default();
-    println!(
-        "outcome: {}: {}",
-        outcome.as_str().unwrap_or("?"),
-        file.reason
-    );
+    println!("outcome: {}: {}", file.outcome, file.reason);
 }
 
 /// The violated check that is told first, if it has a story.
@@ -135,7 +131,7 @@ fn verdicts(file: &VerdictFile) -> Table {
         };
         table.add_row([
             name.as_str(),
-            c.verdict.word(),
+            c.verdict.name(),
             expectation(c.expected),
             met,
             c.reason.as_str(),
@@ -146,10 +142,8 @@ fn verdicts(file: &VerdictFile) -> Table {
 
 fn expectation(e: Expected) -> &'static str {
     match e {
-        Expected::Holds => "holds",
-        Expected::Violated => "violated",
-        Expected::Any => "any",
         Expected::NotViolated => "",
+        named => named.name(),
     }
 }
 

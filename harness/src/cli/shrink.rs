@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use fencepost_checker::checks::told;
 use fencepost_checker::exit;
-use fencepost_checker::verdict::{Verdict, told};
+use fencepost_checker::verdict::Verdict;
 use fencepost_nemesis::schedule::Span;
 
 use super::process::{block_on, fail};

@@ -20,7 +20,7 @@ use super::{
     Site, Unit, UnitId,
     command::Where,
     docker::{self, Exec, Seats, docker_error},
-    machine::{Machine},
+    machine::Machine,
     proc,
     register::Registration,
     running::{self, Containers, Network},

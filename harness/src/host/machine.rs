@@ -2,11 +2,10 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use parking_lot::{Mutex};
 use super::{
     HostError, HostOptions, NetMode, Process, ProcessSpec, RunAs, Site, Unit, UnitId,
     namespace::NetNs,
@@ -15,6 +14,7 @@ use super::{
     register::Registration,
     spawn::{self, Launch, RUN_VAR},
 };
+use parking_lot::Mutex;
 
 /// How long a killed process may take to go: only one in uninterruptible sleep takes longer.
 pub(super) const KILL_WITHIN: Duration = Duration::from_secs(5);

@@ -7,11 +7,7 @@ use async_trait::async_trait;
 
 use super::{
     DataFate, Host, HostError, HostOptions, NodeSpec, Process, ProcessSpec, Ran, Site, Unit,
-    UnitId,
-    local::Local,
-    machine::{blocking},
-    register::Undo,
-    relay,
+    UnitId, local::Local, machine::blocking, register::Undo, relay,
 };
 
 pub struct Remote {

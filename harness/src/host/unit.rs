@@ -4,11 +4,11 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc},
+    sync::Arc,
 };
 
-use parking_lot::{Mutex, MutexGuard};
 use fencepost_nemesis::{Members, Proc, ProcId, far::Agent};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     process::{ChildStdin, ChildStdout},
     sync::watch,
@@ -57,12 +57,7 @@ impl Unit {
     }
 
     fn far_pid(&self) -> Option<MutexGuard<'_, Option<i32>>> {
-        Some(
-            self.far
-                .as_ref()?
-                .1
-                .lock(),
-        )
+        Some(self.far.as_ref()?.1.lock())
     }
 
     pub(crate) fn runs_far(&self, pid: i32) {
@@ -130,9 +125,7 @@ impl Unit {
 
     /// Of a container that is not ours: it is another one after each start.
     pub(crate) fn set_netns(&self, path: PathBuf) {
-        *self
-            .netns_path
-            .lock() = Some(path);
+        *self.netns_path.lock() = Some(path);
     }
 
     pub(crate) fn namespace(&self) -> Option<&Arc<NetNs>> {

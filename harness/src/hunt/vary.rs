@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{Target, Targets};
@@ -27,9 +28,9 @@ const NODES: [Target; 6] = [
 const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
 /// What no lease can prevent: a fault that lasts longer, or comes at another moment, may well show it.
-const LIMITS: [&str; 2] = ["double-holder.limit", "lease-overrun"];
+const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
 /// The damage of that where the store checks no fence.
-const DAMAGE: [&str; 2] = ["stale-fence-accepted", "lost-update"];
+const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
 /// The same scenario with faults at other times, on others, for other lengths. A seed gives one answer. What was demanded
 /// of the faults as they were written, and of nothing else, is demanded no more.
@@ -53,8 +54,8 @@ pub fn vary(s: &Scenario, seed: u64) -> Scenario {
         *span = stretched(span, factor(&mut rng));
     }
     // The whole would hold the limits against it.
-    if let Some(wanted) = varied.expect.remove("double-holder") {
-        for class in ["double-holder.service", "double-holder.client"] {
+    if let Some(wanted) = varied.expect.remove(checks::DOUBLE_HOLDER) {
+        for class in [checks::DOUBLE_HOLDER_SERVICE, checks::DOUBLE_HOLDER_CLIENT] {
             varied.expect.entry(class.into()).or_insert(wanted);
         }
     }

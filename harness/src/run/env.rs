@@ -1,10 +1,10 @@
 //! The run as faults see it: its processes, and what its system can do.
 
-use parking_lot::{Mutex};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_nemesis::env::{Admin, LeaderHint, Membership, Promote, ServerClock, TransferLeader};
@@ -141,9 +141,7 @@ impl Restart for RunEnv {
         match id {
             ProcId::Worker(w) => self.core.tell(Command::ExpectExit { worker: w as usize }),
             ProcId::Node(n) => {
-                self.down
-                    .lock()
-                    .insert(n);
+                self.down.lock().insert(n);
                 let host = self.host.clone();
                 tokio::spawn(async move { host.expect_kill(n as usize).await });
             }
@@ -179,9 +177,7 @@ impl Restart for RunEnv {
             .restart_node(n as usize, fate)
             .await
             .map_err(|e| e.to_string())?;
-        self.down
-            .lock()
-            .remove(&n);
+        self.down.lock().remove(&n);
         self.node(n as usize).ok_or_else(gone)
     }
 }

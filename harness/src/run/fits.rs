@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
@@ -44,20 +45,20 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
     if s.reenters() && !facts.reentrant {
         return lacks("locks that their holder may take once more", "reentrant");
     }
-    for check in ["lease-overrun", "double-holder.limit"] {
+    for check in [checks::LEASE_OVERRUN, checks::DOUBLE_HOLDER_LIMIT] {
         if !facts.lease && expects(check, &[Expected::Violated]) {
             return unfit(format!(
                 "has no lease: a hold ends with its connection, so that `{check}` cannot come out as expected"
             ));
         }
     }
-    let stale = "stale-fence-accepted";
+    let stale = checks::STALE_FENCE_ACCEPTED;
     if !facts.fence && expects(stale, &[Expected::Violated, Expected::Holds]) {
         return unfit(format!(
             "grants no fence, so that `{stale}` cannot come out as expected"
         ));
     }
-    if !facts.fifo && expects("fair", &[Expected::Violated, Expected::Holds]) {
+    if !facts.fifo && expects(checks::FAIR, &[Expected::Violated, Expected::Holds]) {
         return unfit("promises no order of waiters, which `fair` would judge".into());
     }
     if facts.lease && s.shortest_ttl() < Duration::from_millis(facts.min_ttl_ms) {
@@ -89,16 +90,16 @@ fn demanded(s: &Scenario, check: &str) -> bool {
 pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if !facts.fence {
-        let mut rests_on_fences = vec!["fence-monotonic"];
-        rests_on_fences.extend(s.store.fenced.then_some("lost-update"));
+        let mut rests_on_fences = vec![checks::FENCE_MONOTONIC];
+        rests_on_fences.extend(s.store.fenced.then_some(checks::LOST_UPDATE));
         rests_on_fences.retain(|check| demanded(s, check));
         tolerate(s, &rests_on_fences, "it grants no fence", &mut why);
     }
     if !facts.lease {
-        let mut rests_on_leases = vec!["lease-overrun"];
-        rests_on_leases.extend((!facts.ends_with_connection).then_some("freed-in-time"));
+        let mut rests_on_leases = vec![checks::LEASE_OVERRUN];
+        rests_on_leases.extend((!facts.ends_with_connection).then_some(checks::FREED_IN_TIME));
         // Nobody goes on with a lock that ran out, to release it late.
-        rests_on_leases.extend((!s.story.again).then_some("owner-only"));
+        rests_on_leases.extend((!s.story.again).then_some(checks::OWNER_ONLY));
         rests_on_leases.retain(|check| demanded(s, check));
         let reason = "it has no lease: a hold ends with its connection";
         why.extend(undemanded(s, &rests_on_leases, reason));
@@ -110,12 +111,12 @@ pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let death = shortest_death(s).filter(|_| !facts.durable);
     let failover = facts.asynchronous && s.faults.iter().any(may_promote);
     if death.is_some() || failover {
-        let mut forgotten = vec!["fence-monotonic", "linearizable"];
+        let mut forgotten = vec![checks::FENCE_MONOTONIC, checks::LINEARIZABLE];
         // A release that was forgotten may be repeated.
-        forgotten.extend(s.story.again.then_some("owner-only"));
+        forgotten.extend(s.story.again.then_some(checks::OWNER_ONLY));
         // What is forgotten while every lease runs out is given to nobody twice.
         let within_a_lease = failover || death.is_some_and(|down| down < s.ttl());
-        forgotten.extend(within_a_lease.then_some("double-holder.service"));
+        forgotten.extend(within_a_lease.then_some(checks::DOUBLE_HOLDER_SERVICE));
         forgotten.retain(|check| s.expect.get(*check) != Some(&Expected::Any));
         let reason = match failover {
             true => {
@@ -134,7 +135,7 @@ pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
 pub fn undelay(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if facts.lease && facts.lock_delay_ms == 0 {
-        let mut kept_back = vec!["lease-overrun", "lost-update"];
+        let mut kept_back = vec![checks::LEASE_OVERRUN, checks::LOST_UPDATE];
         kept_back.retain(|check| demanded(s, check));
         tolerate(s, &kept_back, "it has no lock-delay", &mut why);
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc};
+use std::sync::Arc;
 
-use parking_lot::{Mutex};
 use fencepost_nemesis::Proc;
 use fencepost_workloads::protocol::Init;
+use parking_lot::Mutex;
 
 use super::core::{Command, CoreHandle};
 use crate::host::{Host, Process, ProcessSpec, Unit, UnitId};
@@ -40,10 +40,7 @@ impl Launcher {
 
     /// Every worker that runs.
     pub fn procs(&self) -> impl Iterator<Item = Proc> + use<> {
-        let units = self
-            .units
-            .lock()
-            .clone();
+        let units = self.units.lock().clone();
         units.into_iter().filter_map(|unit| unit?.proc(None))
     }
 
@@ -74,11 +71,7 @@ impl Launcher {
         let link = pipes
             .and_then(|(i, o)| Link::new(i, o))
             .map_err(|e| format!("worker:{worker}: {e}"))?;
-        if let Some(place) = self
-            .units
-            .lock()
-            .get_mut(worker)
-        {
+        if let Some(place) = self.units.lock().get_mut(worker) {
             *place = Some(unit);
         }
         let mut init = self.init.clone();

@@ -1,11 +1,11 @@
 //! What the lock under test promises: as its service does, but for what its worker says of it, and last of all but for
 //! what the scenario says. The checks rest on that, and what is asked of the lock.
 
-use std::sync::{OnceLock};
+use std::sync::OnceLock;
 
-use parking_lot::{Mutex};
 use fencepost_history::RunFile;
 use fencepost_workloads::protocol::Promises;
+use parking_lot::Mutex;
 
 use super::fits::fits;
 use crate::scenario::Scenario;
@@ -55,9 +55,7 @@ impl Promised {
 
     /// Why the scenario does not fit the lock, once a worker has spoken.
     pub fn refusal(&self) -> Option<String> {
-        self.refused
-            .lock()
-            .clone()
+        self.refused.lock().clone()
     }
 
     /// The lease in ms that a cycle asks for, if it wants so many; `None` where the lock has no lease.

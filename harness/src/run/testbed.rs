@@ -2,16 +2,16 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex};
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
 use fencepost_workloads::protocol::{self, Endpoint, Init, StoreConf, SystemConf};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::core::{Core, CoreHandle, Holders, Progress, Wiring, clients_of_each};

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use fencepost_checker::verdict::Outcome;
 use fencepost_history::RunFile;
 use fencepost_reports::shelf::{self, Beside, Listed};
 use fencepost_reports::summary::first_of;
@@ -91,7 +92,7 @@ impl Shelf {
         for name in names {
             let cells = rows
                 .iter()
-                .map(|r| r.checks.get(name).map_or("–", |v| v.word()).to_owned());
+                .map(|r| r.checks.get(name).map_or("–", |v| v.name()).to_owned());
             it.rows.push((name.clone(), cells.collect()));
         }
         let mut figure = |name: &str, unit: &str, of: &dyn Fn(&Row) -> Option<f64>| {
@@ -164,8 +165,7 @@ fn listed(dir: &Path, path: &str) -> Listed {
         started: run.started,
         outcome: json("verdict.json")["outcome"]
             .as_str()
-            .unwrap_or_default()
-            .into(),
+            .and_then(Outcome::of),
         says: first_of(&says).unwrap_or_default(),
         report: dir.join("report.html").is_file(),
     }

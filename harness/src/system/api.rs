@@ -201,4 +201,3 @@ pub struct SystemEntry {
     pub about: &'static str,
     pub make: fn(Params) -> Result<Box<dyn System>, SystemError>,
 }
-

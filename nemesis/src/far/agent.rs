@@ -1,11 +1,11 @@
 //! The way to an agent: JSON lines, one conversation at a time on each connection.
 
 use std::net::SocketAddr;
-use std::sync::{Arc};
+use std::sync::Arc;
 use std::{fmt, io};
 
-use parking_lot::{Mutex, MutexGuard};
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;
+use fencepost_history::body::FaultStatus;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Map, Value};
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::Proc;
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 
 /// The same fault by the agents of its targets; the fault itself where it needs none.
 pub fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault> {
@@ -197,7 +198,7 @@ async fn talk(
 /// Proven only where both are.
 pub(super) fn both(mut one: Receipt, other: Receipt) -> Receipt {
     if one.status != other.status {
-        one.status = Status::Indeterminate;
+        one.status = FaultStatus::Indeterminate;
     }
     one.reason = one.reason.or(other.reason);
     merge(&mut one.evidence, other.evidence);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc};
+use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::agent::{Agent, Dial, Wire};
@@ -82,9 +82,7 @@ impl Station {
     }
 
     fn place(&self, id: ProcId) -> Result<(NetNs, IpAddr), Reason> {
-        let mut known = self
-            .namespaces
-            .lock();
+        let mut known = self.namespaces.lock();
         if let Some(place) = known.get(&id) {
             return Ok(place.clone());
         }

@@ -13,7 +13,7 @@ use super::*;
 use crate::process::Stat;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
-use crate::{Env, Members, Nemesis, Proc, ProcId, Reason, Receipt, Report, Status};
+use crate::{Env, FaultStatus, Members, Nemesis, Proc, ProcId, Reason, Receipt, Report};
 
 /// An agent's port is its index.
 #[derive(Default)]
@@ -167,6 +167,6 @@ fn receipts_add_up_and_the_weakest_counts() {
     let half = shares::both(gone(1), Receipt::skipped(Reason::new("no disk")));
     assert_eq!(
         (half.status, half.reason),
-        (Status::Indeterminate, Some(Reason::new("no disk")))
+        (FaultStatus::Indeterminate, Some(Reason::new("no disk")))
     );
 }

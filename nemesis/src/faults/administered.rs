@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use fencepost_history::FaultKind;
-use tokio::time::Instant;
 use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde_json::{Map, Value};
+use tokio::time::Instant;
 
 use super::rolling;
-use crate::order::Order;
 use crate::env::{Abilities, Admin, Env};
 use crate::fault::{Fault, Handle, Installed, Place};
+use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::administered::{Request, admin, for_good, via};
 use super::rolling::until;
-use crate::env::{Env};
+use crate::env::Env;
 use crate::fault::Installed;
 use crate::order::Order;
 use crate::process::Proc;
@@ -24,10 +24,10 @@ pub struct BucketMove {}
 
 #[async_trait]
 impl Request for BucketMove {
-async fn ask(env: &dyn Env, order: &Order, _targets: &[Proc], end: Instant) -> Installed {
-let drawn = order.rng().random::<u32>() as usize;
-for_good(shift(env, drawn, end).await)
-}
+    async fn ask(env: &dyn Env, order: &Order, _targets: &[Proc], end: Instant) -> Installed {
+        let drawn = order.rng().random::<u32>() as usize;
+        for_good(shift(env, drawn, end).await)
+    }
 }
 
 async fn shift(env: &dyn Env, drawn: usize, end: Instant) -> Result<[Vec<u64>; 2], Reason> {

@@ -9,9 +9,9 @@ use fencepost_testkit::needs::left_out;
 
 use super::tests::{N, have, install, possible};
 use super::*;
-use crate::receipt::Status;
 use crate::testing::{Started, TestEnv, block_on};
 use crate::vdso::image::Image;
+use fencepost_history::body::FaultStatus;
 
 /// Seconds that a program is ahead of us, as it says.
 type Ahead<'a> = &'a dyn Fn() -> i64;
@@ -26,14 +26,19 @@ fn rides_it_out(s: &Started, clock: &str, tells: Option<Ahead>) {
     block_on(async {
         for jump in [3600, -3600, 7200] {
             let mut done = install(&env, &p, json!({"jump_s": jump, "clock": clock})).await;
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             std::thread::sleep(Duration::from_millis(100));
             if let Some(ahead) = tells {
                 assert!((jump - 2..=jump + 2).contains(&ahead()), "{}", ahead());
             }
             true_before(neighbour.pid()).unwrap();
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
             assert_eq!(Image::of(p.root).unwrap(), code, "byte for byte");
             if let Some(ahead) = tells {
                 std::thread::sleep(Duration::from_millis(100));
@@ -135,7 +140,12 @@ fn a_static_go_program_tells_the_bent_time() {
     let code = Image::of(p.root).unwrap();
     let asked = block_on(async {
         let mut done = install(&env, &p, json!({"jump_s": 3600})).await;
-        assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+        assert_eq!(
+            done.receipt.status,
+            FaultStatus::Installed,
+            "{:?}",
+            done.receipt
+        );
         let asked = loop {
             let pong = b"HTTP/1.1 200 OK\r\nApi-Version: 1.41\r\nOstype: linux\r\nContent-Length: 0\r\n\r\n";
             conn.write_all(pong).unwrap();
@@ -146,7 +156,7 @@ fn a_static_go_program_tells_the_bent_time() {
             }
         };
         let healed = done.handle.as_mut().unwrap().heal(&env).await;
-        assert_eq!(healed.status, Status::Healed, "{healed:?}");
+        assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
         assert_eq!(Image::of(p.root).unwrap(), code, "byte for byte");
         asked
     });

@@ -2,9 +2,9 @@
 use std::process::{Command, Stdio};
 
 use super::*;
-use crate::receipt::Status;
 use crate::testing::{Started, TestEnv, block_on, order};
 use crate::vdso::image::Image;
+use fencepost_history::body::FaultStatus;
 
 pub(super) const N: ProcId = ProcId::Node(0);
 
@@ -62,19 +62,23 @@ fn every_shape_shows_and_heals_to_the_same_bytes() {
             let mut done = install(&env, &p, params.clone()).await;
             assert_eq!(
                 done.receipt.status,
-                Status::Installed,
+                FaultStatus::Installed,
                 "{params} {:?}",
                 done.receipt
             );
             let again = install(&env, &p, params.clone()).await;
-            assert_eq!(again.receipt.status, Status::Indeterminate, "bent already");
+            assert_eq!(
+                again.receipt.status,
+                FaultStatus::Indeterminate,
+                "bent already"
+            );
             let neighbour = Started::shell("sleep 600");
             std::thread::sleep(Duration::from_millis(30));
             true_before(neighbour.pid()).unwrap();
             let passed = bend::wall_now() - host.0 - host.1.elapsed().as_nanos() as i64;
             assert!(passed.abs() < 50_000_000, "the host keeps its time");
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{params} {healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{params} {healed:?}");
             for (pid, was) in pids.iter().zip(&before) {
                 assert_eq!(Image::of(*pid).unwrap(), *was, "{params}");
             }
@@ -104,7 +108,7 @@ fn a_patch_that_does_nothing_is_not_called_installed() {
         ));
         assert_eq!(
             done.receipt.status,
-            Status::Indeterminate,
+            FaultStatus::Indeterminate,
             "{params} {:?}",
             done.receipt
         );
@@ -132,7 +136,12 @@ fn forks_inherit_and_are_healed_and_drop_heals() {
     let env = TestEnv::of([p.clone()]);
     block_on(async {
         let done = install(&env, &p, json!({"jump_s": 3600})).await;
-        assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+        assert_eq!(
+            done.receipt.status,
+            FaultStatus::Installed,
+            "{:?}",
+            done.receipt
+        );
         let deadline = Instant::now() + Duration::from_secs(60);
         let bent = |pid: &i32| {
             let off = readback::clocks(*pid).map_or(0, |(wall, _)| wall - bend::wall_now());
@@ -164,10 +173,10 @@ fn killed_while_bent_heals_and_a_stopped_process_is_refused() {
     let env = TestEnv::of([p.clone()]);
     block_on(async {
         let mut done = install(&env, &p, json!({"jump_s": 3600})).await;
-        assert_eq!(done.receipt.status, Status::Installed);
+        assert_eq!(done.receipt.status, FaultStatus::Installed);
         drop(s);
         let healed = done.handle.as_mut().unwrap().heal(&env).await;
-        assert_eq!(healed.status, Status::Healed, "{healed:?}");
+        assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
 
         let s = Started::shell("sleep 600");
         let p = s.proc(N);

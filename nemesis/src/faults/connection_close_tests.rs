@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
-use crate::receipt::Status;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
+use fencepost_history::body::FaultStatus;
 
 /// The target, its peer, and one whose connections are not concerned.
 const IDS: [ProcId; 3] = [ProcId::Worker(0), ProcId::Node(0), ProcId::Worker(1)];
@@ -44,17 +44,21 @@ fn every_kind_shows_and_heals_and_spares_other_connections() {
             let Installed {
                 receipt, handle, ..
             } = fault.install(&env, &o, &rig.procs[..1]).await;
-            assert_eq!(receipt.status, Status::Installed, "{params} {receipt:?}");
+            assert_eq!(
+                receipt.status,
+                FaultStatus::Installed,
+                "{params} {receipt:?}"
+            );
             assert!(spared.carries(3000, 0, Direction::In).await, "{params}");
             let healed = handle.unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{params} {healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{params} {healed:?}");
             assert_eq!(rig.ns(0).run(nft::rules).unwrap(), before, "{params}");
         }
     });
 }
 
 /// The status of a fault that was asked for, where another is done, or none.
-async fn claimed(rig: &Rig, env: &TestEnv, asked: &Value, done: Option<Value>) -> Status {
+async fn claimed(rig: &Rig, env: &TestEnv, asked: &Value, done: Option<Value>) -> FaultStatus {
     let (asked, o) = fault(asked);
     let mut closing = asked
         .prepare(env.run_id(), &rig.procs, &o, &rig.procs[..1])
@@ -82,7 +86,7 @@ fn connections_that_stay_open_or_end_otherwise_are_not_called_installed() {
     let suppressed = every_kind().map(|asked| (asked, None));
     for (asked, done) in suppressed.into_iter().chain(otherwise) {
         let status = block_on(claimed(&rig, &env, &asked, done));
-        assert_eq!(status, Status::Indeterminate, "{asked}");
+        assert_eq!(status, FaultStatus::Indeterminate, "{asked}");
     }
 }
 

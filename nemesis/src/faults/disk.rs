@@ -200,8 +200,8 @@ mod tests {
 
     use super::*;
     use crate::env::DataDir;
-    use crate::receipt::Status;
     use crate::testing::{Started, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     struct Node(Proc);
 
@@ -251,11 +251,16 @@ mod tests {
         block_on(async {
             let before = free(&dir).unwrap();
             let mut done = Disk::default().install(&n, &o, &targets).await;
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             let e = fs::write(dir.join("more"), [1; 100]).unwrap_err();
             assert_eq!(e.raw_os_error(), Some(libc::ENOSPC));
             let healed = done.handle.as_mut().unwrap().heal(&n).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
             let _ = fs::remove_file(dir.join("more"));
             assert_eq!(free(&dir).unwrap(), before);
             drop(Disk::default().install(&n, &o, &targets).await);

@@ -3,6 +3,7 @@
 //! Proof: the bytes as they are read back.
 
 use async_trait::async_trait;
+use fencepost_history::body::FaultStatus;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -20,7 +21,7 @@ use crate::env::Env;
 use crate::fault::{Fault, Installed};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
 pub const ABOUT: &str = "flip bits in a node's files while it is down, or live";
@@ -115,7 +116,7 @@ async fn install(
     let mut down = Installed::nothing(Receipt::installed());
     if !fault.live {
         down = Kill::default().install(env, order, targets).await;
-        if down.receipt.status != Status::Installed {
+        if down.receipt.status != FaultStatus::Installed {
             return down;
         }
     }
@@ -334,7 +335,12 @@ mod tests {
         fault.available(&node, &o, &targets).unwrap();
         block_on(async {
             let mut done = fault.install(&node, &o, &targets).await;
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             assert!(!targets[0].alive());
             let flipped = &done.receipt.evidence["node:0"][0];
             assert_eq!(
@@ -345,7 +351,7 @@ mod tests {
             let now = log[flipped["offset"].as_u64().unwrap() as usize];
             assert_eq!((now ^ 0x11).count_ones(), 1);
             let healed = done.handle.as_mut().unwrap().heal(&node).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
         });
         assert!(node.procs()[0].alive());
     }
@@ -371,7 +377,7 @@ mod tests {
         let fault = corrupt(json!({ "live": true }));
         let nothing: Write = |_, _, _| Ok(());
         let done = block_on(install(&fault, &node, &o, &[s.proc(N)], nothing));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
         assert!(done.receipt.reason.unwrap().0.contains("as it was"));
     }
 }

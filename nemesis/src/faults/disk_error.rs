@@ -194,9 +194,9 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-    use crate::receipt::Status;
     use crate::testing::disk::Node;
     use crate::testing::{block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     fn failing(params: serde_json::Value) -> DiskError {
         serde_json::from_value(params).unwrap()
@@ -217,13 +217,18 @@ mod tests {
             let fault = failing(json!({}));
             fault.available(&node, &o, &targets).unwrap();
             let mut done = fault.install(&node, &o, &targets).await;
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             let mut log = File::options().append(true).open(&path).unwrap();
             assert!(is_eio(log.write_all(b" during")));
             assert!(is_eio(log.sync_all()));
             assert!(is_eio(fs::read(&path)));
             let healed = done.handle.as_mut().unwrap().heal(&node).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
             let failed = &healed.evidence["node:0"]["failed"];
             assert_eq!((&failed["write"], &failed["fsync"]), (&json!(1), &json!(1)));
             log.write_all(b" after").unwrap();
@@ -248,7 +253,12 @@ mod tests {
         });
         let fault = failing(json!({ "ops": ["fsync"], "once": true }));
         let done = block_on(fault.install(&node, &o, &targets));
-        assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+        assert_eq!(
+            done.receipt.status,
+            FaultStatus::Installed,
+            "{:?}",
+            done.receipt
+        );
         assert_eq!(done.receipt.evidence["node:0"]["failed"]["fsync"], 1);
         assert_eq!(syncs.join().unwrap(), 1);
     }
@@ -277,7 +287,7 @@ mod tests {
         let done = block_on(install(&failing(json!({})), &node, &o, &targets, |_, _| {
             Ok(())
         }));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
         assert!(done.receipt.reason.unwrap().0.contains("does not fail"));
     }
 }

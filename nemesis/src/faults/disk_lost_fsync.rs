@@ -155,9 +155,9 @@ mod tests {
     use super::*;
     use crate::layer::control::Control;
     use crate::layer::rule::Command;
-    use crate::receipt::Status;
     use crate::testing::disk::Node;
     use crate::testing::{block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     fn lying(honest: bool) -> DiskLostFsync {
         DiskLostFsync { honest }
@@ -189,13 +189,18 @@ mod tests {
             fs::write(node.data.join("log"), "before").unwrap();
             block_on(async {
                 let mut done = lying(honest).install(&node, &o, &targets).await;
-                assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+                assert_eq!(
+                    done.receipt.status,
+                    FaultStatus::Installed,
+                    "{:?}",
+                    done.receipt
+                );
                 drop(write(&node));
                 assert_eq!(text(), "before synced written");
                 cut(&node);
                 assert_eq!(text(), left);
                 let healed = done.handle.as_mut().unwrap().heal(&node).await;
-                assert_eq!(healed.status, Status::Healed, "{healed:?}");
+                assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
                 let lost = &healed.evidence["node:0"]["lost"];
                 assert_eq!(lost, &json!({ "files": 1, "bytes": bytes }));
             });
@@ -243,7 +248,7 @@ mod tests {
         let o = order("disk-lost-fsync", "node:0", json!({}));
         let targets = [node.proc.clone()];
         let done = block_on(install(&lying(false), &node, &o, &targets, |_, _| Ok(())));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
         assert!(done.receipt.reason.unwrap().0.contains("is safe"));
     }
 }

@@ -225,9 +225,9 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-    use crate::receipt::Status;
     use crate::testing::disk::{ID, Node};
     use crate::testing::{Started, TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     fn slow(params: serde_json::Value) -> DiskSlow {
         serde_json::from_value(params).unwrap()
@@ -252,13 +252,18 @@ mod tests {
         fault.available(&node, &o, &targets).unwrap();
         block_on(async {
             let mut done = fault.install(&node, &o, &targets).await;
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             let seen = &done.receipt.evidence["node:0"]["fsync"];
             assert!(seen["during_ms"].as_f64().unwrap() >= 400.0, "{seen}");
             let (written, synced) = takes(&node);
             assert!(synced >= Duration::from_millis(400) && written < synced);
             let healed = done.handle.as_mut().unwrap().heal(&node).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
             assert_eq!(healed.evidence["node:0"]["slowed"]["fsync"], 1);
             drop(fault.install(&node, &o, &targets).await);
             assert!(
@@ -275,7 +280,7 @@ mod tests {
         let fault = slow(json!({ "median_ms": 1000, "p99_ms": 2000 }));
         let targets = [node.proc.clone()];
         let done = block_on(install(&fault, &node, &o, &targets, |_, _| Ok(())));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
         let why = done.receipt.reason.unwrap().0;
         assert!(why.contains("as fast as before"), "{why}");
     }

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use async_trait::async_trait;
+use fencepost_history::body::FaultStatus;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 
 use crate::env::Env;
@@ -11,7 +12,7 @@ use crate::fault::{Handle, Installed};
 use crate::net::NetNs;
 use crate::net::probe::Link;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 
 /// Installs with `procs` as they are and, at the same time, with those that have one of `links` over IPv6 too, by their
 /// IPv6 addresses.
@@ -82,7 +83,7 @@ fn beside(addr: IpAddr) -> Result<Option<IpAddr>, Reason> {
 /// Proven only where both are.
 fn both(mut four: Receipt, six: Receipt) -> Receipt {
     if let (None, Some(why)) = (&four.reason, six.reason) {
-        four.status = Status::Indeterminate;
+        four.status = FaultStatus::Indeterminate;
         four.reason = Some(Reason(format!("over IPv6: {why}")));
     }
     four.proof("ipv6", six.evidence)
@@ -168,13 +169,17 @@ mod tests {
                 let Installed {
                     receipt, handle, ..
                 } = on_first(&env, fault, &params).await;
-                assert_eq!(receipt.status, Status::Installed, "{params} {receipt:?}");
+                assert_eq!(
+                    receipt.status,
+                    FaultStatus::Installed,
+                    "{params} {receipt:?}"
+                );
                 assert_ne!(receipt.evidence["ipv6"], json!({}), "{params}");
                 if params["how"] == "reset" {
                     assert_eq!(receipt.evidence["ipv6"]["tcp"], json!({"refused": 2}));
                 }
                 let healed = handle.unwrap().heal(&env).await;
-                assert_eq!(healed.status, Status::Healed, "{params} {healed:?}");
+                assert_eq!(healed.status, FaultStatus::Healed, "{params} {healed:?}");
                 assert_eq!(rig.ns(0).run(nft::rules).unwrap(), "", "{params}");
             }
         });
@@ -197,7 +202,7 @@ mod tests {
             ))
             .receipt
         };
-        assert_eq!(to(ProcId::Node(1)).status, Status::Indeterminate);
+        assert_eq!(to(ProcId::Node(1)).status, FaultStatus::Indeterminate);
         assert_eq!(to(ProcId::Worker(0)), Receipt::installed(), "no IPv6 there");
     }
 

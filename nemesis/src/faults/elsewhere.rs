@@ -126,9 +126,9 @@ impl Handle for Undo {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::receipt::Status;
     use crate::registry::build_fault;
     use crate::testing::{Started, TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     #[test]
     fn a_server_elsewhere_is_paused_by_its_owner() {
@@ -148,12 +148,12 @@ mod tests {
         fault.available(&env, &o, &[]).unwrap();
         let targets = [p.clone()];
         let mut done = block_on(fault.install(&env, &o, &targets));
-        assert_eq!(done.receipt.status, Status::Installed);
+        assert_eq!(done.receipt.status, FaultStatus::Installed);
         assert_eq!(done.receipt.evidence["node:0"]["answers"], false);
         // The process that stands for it here was not touched.
         assert!(!crate::process::Stat::of(p.root).unwrap().is_stopped());
         let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-        assert_eq!(healed.status, Status::Healed);
+        assert_eq!(healed.status, FaultStatus::Healed);
         env.elsewhere = Some(vec![Deed::Pause]);
         let why = of(&env).available(&env, &o, &[]).unwrap_err().0;
         assert_eq!(why, "there is no hook `resume`");

@@ -146,8 +146,8 @@ mod tests {
 
     use super::*;
     use crate::env::{Promote, TransferLeader};
-    use crate::receipt::Status;
     use crate::testing::{block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     struct Cluster {
         leader: Mutex<Option<ProcId>>,
@@ -216,10 +216,10 @@ mod tests {
         let o = order("failover", "leader", json!({}));
         fault.available(&c, &o, &[]).unwrap();
         let mut done = block_on(fault.install(&c, &o, &[]));
-        assert_eq!(done.receipt.status, Status::Installed);
+        assert_eq!(done.receipt.status, FaultStatus::Installed);
         assert_eq!(done.receipt.evidence["is"], "node:2");
         let healed = block_on(done.handle.as_mut().unwrap().heal(&c));
-        assert_eq!(healed.status, Status::Healed);
+        assert_eq!(healed.status, FaultStatus::Healed);
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
             None,
             Duration::from_millis(60),
         ));
-        assert_eq!(got.status, Status::Indeterminate);
+        assert_eq!(got.status, FaultStatus::Indeterminate);
         *c.leader.lock().unwrap() = Some(ProcId::Node(1));
         let other = changed(
             &c,
@@ -241,7 +241,7 @@ mod tests {
         );
         assert_eq!(
             block_on(other).status,
-            Status::Indeterminate,
+            FaultStatus::Indeterminate,
             "another one than asked for"
         );
     }
@@ -263,10 +263,10 @@ mod tests {
             json!({"to": "node:2"}),
             json!({"how": "promote"}),
         ] {
-            assert_eq!(made(unnamed).status, Status::Skipped);
+            assert_eq!(made(unnamed).status, FaultStatus::Skipped);
         }
         let receipt = made(json!({"how": "promote", "to": "node:2"}));
-        assert_eq!(receipt.status, Status::Installed);
+        assert_eq!(receipt.status, FaultStatus::Installed);
         assert_eq!(receipt.evidence["is"], "node:2");
     }
 
@@ -277,13 +277,13 @@ mod tests {
         let wait = Duration::from_millis(60);
         let to = Some(ProcId::Node(2));
         let nobody = block_on(changed(&c, None, to, wait));
-        assert_eq!(nobody.status, Status::Indeterminate);
+        assert_eq!(nobody.status, FaultStatus::Indeterminate);
         // The old primary came back instead.
         *c.leader.lock().unwrap() = Some(ProcId::Node(0));
         let old = block_on(changed(&c, None, to, wait));
-        assert_eq!(old.status, Status::Indeterminate);
+        assert_eq!(old.status, FaultStatus::Indeterminate);
         let healed = block_on(Moved.heal(&c));
-        assert_eq!(healed.status, Status::Healed, "somebody leads");
+        assert_eq!(healed.status, FaultStatus::Healed, "somebody leads");
     }
 
     #[test]

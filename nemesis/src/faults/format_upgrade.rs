@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;
+use fencepost_history::body::FaultStatus;
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::env::{Abilities, Env};
 use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 
 pub const ABOUT: &str =
     "start servers again with their next format, one after another, then put it in force";
@@ -63,7 +64,7 @@ impl Fault for FormatUpgrade {
 
     async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
         let mut done = rolling::roll(self.clone(), env, targets, rolling::EACH).await;
-        if done.receipt.status == Status::Installed
+        if done.receipt.status == FaultStatus::Installed
             && let Err(r) = raise(env, Instant::now() + rolling::EACH).await
         {
             done.receipt = Receipt::indeterminate(r);

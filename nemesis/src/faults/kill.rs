@@ -173,8 +173,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::fault::Fault;
-    use crate::receipt::Status;
     use crate::testing::{Started, TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     const N: ProcId = ProcId::Node(0);
 
@@ -194,10 +194,15 @@ mod tests {
             let o = order("kill", "node:0", serde_json::json!({}));
             fault.available(&env, &o, &targets).unwrap();
             let mut done = block_on(fault.install(&env, &o, &targets));
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             assert!(p.pids().unwrap().is_empty());
             let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
             let started = env.started.lock().unwrap();
             assert!(started.len() == 1 && started[0].1 == data);
             let seen = &healed.evidence["node:0"];
@@ -209,7 +214,7 @@ mod tests {
     fn a_signal_that_never_arrives_is_not_called_installed() {
         let s = Started::shell("sleep 600");
         let receipt = block_on(end_within(&[s.proc(N)], |_| {}, Duration::from_millis(50)));
-        assert_eq!(receipt.status, Status::Indeterminate);
+        assert_eq!(receipt.status, FaultStatus::Indeterminate);
         assert!(receipt.evidence.contains_key("left"));
     }
 
@@ -222,7 +227,7 @@ mod tests {
             old: vec![(N, p.root)],
             data: Some(Data::Kept),
         };
-        assert_eq!(block_on(down.heal(&env)).status, Status::Indeterminate);
+        assert_eq!(block_on(down.heal(&env)).status, FaultStatus::Indeterminate);
     }
 
     #[test]

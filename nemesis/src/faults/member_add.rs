@@ -22,9 +22,9 @@ pub struct MemberAdd {}
 
 #[async_trait]
 impl Request for MemberAdd {
-async fn ask(env: &dyn Env, _order: &Order, targets: &[Proc], end: Instant) -> Installed {
-for_good(add(env, &Proc::ids(targets), end).await)
-}
+    async fn ask(env: &dyn Env, _order: &Order, targets: &[Proc], end: Instant) -> Installed {
+        for_good(add(env, &Proc::ids(targets), end).await)
+    }
 }
 
 async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {

@@ -141,8 +141,9 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-    use crate::receipt::{Receipt, Status};
+    use crate::receipt::Receipt;
     use crate::testing::{TestEnv, block_on};
+    use fencepost_history::body::FaultStatus;
 
     /// Says yes to everything, and does what its fields say.
     struct Cluster {
@@ -201,23 +202,36 @@ mod tests {
     #[test]
     fn each_target_comes_back_empty_as_another_member() {
         let (done, healed, data) = replace_all(true, Some(true));
-        assert_eq!(done.status, Status::Installed, "{done:?}");
+        assert_eq!(done.status, FaultStatus::Installed, "{done:?}");
         assert_eq!(done.evidence["node:2"]["was"], "2");
         assert_eq!(done.evidence["node:2"]["is"], "12");
-        assert_eq!(healed.status, Status::Healed, "{healed:?}");
+        assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
         assert_eq!(data, vec![Data::Wiped; 3]);
     }
 
     #[test]
     fn a_change_that_the_servers_do_not_show_is_not_called_installed() {
         for (removes, adds, why, heal) in [
-            (false, None, "still lists member 0", Status::Healed),
-            (false, Some(true), "lists 2 members", Status::Indeterminate),
-            (true, None, "lists 0 members", Status::Indeterminate),
-            (true, Some(false), "without a vote", Status::Indeterminate),
+            (false, None, "still lists member 0", FaultStatus::Healed),
+            (
+                false,
+                Some(true),
+                "lists 2 members",
+                FaultStatus::Indeterminate,
+            ),
+            (true, None, "lists 0 members", FaultStatus::Indeterminate),
+            (
+                true,
+                Some(false),
+                "without a vote",
+                FaultStatus::Indeterminate,
+            ),
         ] {
             let (done, healed, data) = replace_all(removes, adds);
-            assert_eq!((done.status, healed.status), (Status::Indeterminate, heal));
+            assert_eq!(
+                (done.status, healed.status),
+                (FaultStatus::Indeterminate, heal)
+            );
             assert!(done.reason.unwrap().0.contains(why), "{why}");
             assert_eq!(data.len(), 1, "the other nodes are left alone");
         }

@@ -148,9 +148,10 @@ mod tests {
     use serde_json::json;
 
     use crate::env::{Data, Env};
-    use crate::receipt::{Receipt, Status};
+    use crate::receipt::Receipt;
     use crate::registry::build_fault;
     use crate::testing::{TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     /// The receipts of a fault on all nodes, which are 1.9.0 at first.
     fn run(env: &TestEnv, fault: &str, release: &str) -> (Receipt, Option<Receipt>) {
@@ -170,7 +171,7 @@ mod tests {
             ("node-downgrade", "1.9", "1.10.0"),
         ] {
             let (done, healed) = run(&env, fault, to);
-            assert_eq!(done.status, Status::Installed, "{done:?}");
+            assert_eq!(done.status, FaultStatus::Installed, "{done:?}");
             assert_eq!(done.evidence["node:1"]["was"], was);
             assert_eq!(healed.unwrap().evidence["node:1"], format!("{to}.0"));
         }
@@ -182,7 +183,7 @@ mod tests {
         for (fault, to) in [("node-upgrade", "2.0"), ("node-downgrade", "1.8")] {
             let (_running, env) = TestEnv::with_nodes(2);
             let (done, _) = run(&env, fault, to);
-            assert_eq!(done.status, Status::Indeterminate);
+            assert_eq!(done.status, FaultStatus::Indeterminate);
             assert!(done.reason.unwrap().0.contains("came back as 1.9.0"));
             assert_eq!(env.started_with().len(), 1, "the other is left alone");
         }
@@ -196,7 +197,7 @@ mod tests {
             ("node-upgrade", "1.8"),
             ("node-downgrade", "2"),
         ] {
-            assert_eq!(run(&env, fault, to).0.status, Status::Skipped);
+            assert_eq!(run(&env, fault, to).0.status, FaultStatus::Skipped);
         }
         assert!(env.procs()[0].alive());
     }

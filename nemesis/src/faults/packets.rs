@@ -4,6 +4,7 @@
 //! Proof: our own packets over one link of each target, before, during and after.
 
 use async_trait::async_trait;
+use fencepost_history::body::FaultStatus;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ use crate::net::queue::Running;
 use crate::net::{NetNs, nft};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt, Status};
+use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
 pub const ABOUT: &str = "delay, lose, double, reorder or slow packets; drop replies after apply";
@@ -300,7 +301,7 @@ impl Handle for Bent {
                 Err(r) => return Receipt::indeterminate(r),
             };
             receipt = self.whole_again(&shown).await;
-            if receipt.status == Status::Healed {
+            if receipt.status == FaultStatus::Healed {
                 break;
             }
         }

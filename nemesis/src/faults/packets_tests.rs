@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
-use crate::receipt::Status;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
+use fencepost_history::body::FaultStatus;
 
 const IDS: [ProcId; 2] = [ProcId::Node(0), ProcId::Worker(0)];
 
@@ -41,12 +41,12 @@ fn every_shape_shows_and_heals() {
             let mut done = fault.install(&env, &o, &targets).await;
             assert_eq!(
                 done.receipt.status,
-                Status::Installed,
+                FaultStatus::Installed,
                 "{shape} {:?}",
                 done.receipt
             );
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{shape} {healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{shape} {healed:?}");
             assert_eq!(rig.ns(1).run(nft::rules).unwrap(), before, "{shape}");
         }
     });
@@ -64,12 +64,12 @@ fn either_direction_shows_and_heals() {
             let mut done = fault.install(&env, &o, &targets).await;
             assert_eq!(
                 done.receipt.status,
-                Status::Installed,
+                FaultStatus::Installed,
                 "{direction} {:?}",
                 done.receipt
             );
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{direction} {healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{direction} {healed:?}");
             assert_eq!(rig.ns(1).run(nft::rules).unwrap(), before, "{direction}");
         }
     });
@@ -94,7 +94,7 @@ fn a_queue_that_gets_no_packets_is_not_called_installed() {
             .unwrap();
             assert_eq!(
                 done.receipt.status,
-                Status::Indeterminate,
+                FaultStatus::Indeterminate,
                 "{shape} {:?}",
                 done.receipt
             );

@@ -1,9 +1,9 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
 use crate::net::NetNs;
-use crate::receipt::Status;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
+use fencepost_history::body::FaultStatus;
 
 const IDS: [ProcId; 4] = [
     ProcId::Node(0),
@@ -78,7 +78,7 @@ fn cuts_prove_and_heal_for_every_shape() {
         for (target, params, links, tcp) in cases {
             let mut done = install(&env, target, params.clone()).await;
             let seen = &done.receipt;
-            assert_eq!(seen.status, Status::Installed, "{params} {seen:?}");
+            assert_eq!(seen.status, FaultStatus::Installed, "{params} {seen:?}");
             assert_eq!(
                 seen.evidence["cut"].as_array().unwrap().len(),
                 links,
@@ -87,7 +87,7 @@ fn cuts_prove_and_heal_for_every_shape() {
             assert_eq!(seen.evidence["tcp"][tcp], links, "{params} {seen:?}");
             assert_ne!(rules_of(&rig), before);
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{params} {healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{params} {healed:?}");
             assert_eq!(healed.evidence["pass_again"], links);
             assert_eq!(
                 rules_of(&rig),
@@ -172,7 +172,7 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
                 let receipt = done.await.unwrap().receipt;
                 assert_eq!(
                     receipt.status,
-                    Status::Indeterminate,
+                    FaultStatus::Indeterminate,
                     "{target} {params} {receipt:?}"
                 );
                 assert_ne!(receipt.evidence["still_pass"], json!([]), "{params}");
@@ -181,7 +181,7 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
             let mut done = install(&env, target, params.clone()).await;
             assert_eq!(
                 done.receipt.status,
-                Status::Installed,
+                FaultStatus::Installed,
                 "{target} {params} {:?}",
                 done.receipt
             );
@@ -189,7 +189,7 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
             assert_eq!(
                 healed.status,
-                Status::Healed,
+                FaultStatus::Healed,
                 "{target} {params} {healed:?}"
             );
             assert_eq!(rules_of(&rig), before, "{target} {params}");
@@ -217,7 +217,7 @@ fn rules_that_cut_more_than_was_asked_are_not_called_installed() {
     .unwrap();
     assert_eq!(
         done.receipt.status,
-        Status::Indeterminate,
+        FaultStatus::Indeterminate,
         "{:?}",
         done.receipt
     );
@@ -237,7 +237,7 @@ fn rules_that_do_nothing_are_not_called_installed() {
             .unwrap();
         assert_eq!(
             done.receipt.status,
-            Status::Indeterminate,
+            FaultStatus::Indeterminate,
             "{:?}",
             done.receipt
         );
@@ -249,7 +249,7 @@ fn rules_that_do_nothing_are_not_called_installed() {
         let again = cut("fencepost_t_f2".into(), procs, links, How::Drop, nft::apply)
             .await
             .unwrap();
-        assert_eq!(again.receipt.status, Status::Indeterminate);
+        assert_eq!(again.receipt.status, FaultStatus::Indeterminate);
         drop(again);
         drop(first);
         assert_eq!(rules_of(&rig), before);
@@ -290,7 +290,7 @@ fn dropping_heals_and_rules_changed_by_others_are_told() {
             .run(|| nft::apply("table inet other {\n}\n"))
             .unwrap();
         let healed = done.handle.as_mut().unwrap().heal(&env).await;
-        assert_eq!(healed.status, Status::Indeterminate);
+        assert_eq!(healed.status, FaultStatus::Indeterminate);
         assert_eq!(healed.evidence["rules_identical"], false);
     });
 }
@@ -369,9 +369,14 @@ fn faults_that_overlap_heal_in_any_order() {
         let worker = [rig.procs[3].clone()];
         let mut second = fault.install(&env, &o, &worker).await;
         for done in [&mut first, &mut second] {
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             let healed = done.handle.as_mut().unwrap().heal(&env).await;
-            assert_eq!(healed.status, Status::Healed, "{healed:?}");
+            assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
         }
         assert_eq!(rules_of(&rig), before);
     });
@@ -388,7 +393,12 @@ fn what_is_prepared_ahead_takes_effect_in_time() {
         let table = "fencepost_t_f1".into();
         let done = super::cut(table, &rig.procs, links, How::Drop, nft::apply, &order);
         let done = done.await.unwrap();
-        assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+        assert_eq!(
+            done.receipt.status,
+            FaultStatus::Installed,
+            "{:?}",
+            done.receipt
+        );
         let since = done.since.unwrap();
         assert!(since >= due, "in force before its time");
     });

@@ -214,8 +214,8 @@ mod tests {
 
     use super::*;
     use crate::process::ProcId;
-    use crate::receipt::Status;
     use crate::testing::{Started, TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     const W: ProcId = ProcId::Worker(0);
 
@@ -242,7 +242,12 @@ mod tests {
             let env = TestEnv::of([p.clone()]);
             let o = order("pause", "worker:0", serde_json::json!({}));
             let mut done = block_on(Pause {}.install(&env, &o, std::slice::from_ref(&p)));
-            assert_eq!(done.receipt.status, Status::Installed, "{:?}", done.receipt);
+            assert_eq!(
+                done.receipt.status,
+                FaultStatus::Installed,
+                "{:?}",
+                done.receipt
+            );
             let pids = p.pids().unwrap();
             assert_eq!(pids.len(), 3);
             assert!(pids.iter().all(|p| is_stopped(*p)));
@@ -253,7 +258,7 @@ mod tests {
                 "stopped already"
             );
             let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-            assert_eq!(healed.status, Status::Healed);
+            assert_eq!(healed.status, FaultStatus::Healed);
             assert!(!pids.iter().any(|p| is_stopped(*p)));
         }
     }
@@ -277,7 +282,7 @@ mod tests {
         busy.store(false, Ordering::Relaxed);
         spinning.into_iter().for_each(|one| one.join().unwrap());
         for receipt in stops {
-            assert_eq!(receipt.status, Status::Installed, "{receipt:?}");
+            assert_eq!(receipt.status, FaultStatus::Installed, "{receipt:?}");
         }
     }
 
@@ -299,7 +304,7 @@ mod tests {
     fn a_stop_that_never_arrives_is_not_called_installed() {
         let (_s, p) = family();
         let done = block_on(stop(std::slice::from_ref(&p), |_, _| {}));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
     }
 
     #[test]
@@ -312,9 +317,9 @@ mod tests {
         let (_s, p) = family();
         let env = TestEnv::of([p.clone()]);
         let mut done = block_on(stop(std::slice::from_ref(&p), deaf));
-        assert_eq!(done.receipt.status, Status::Installed);
+        assert_eq!(done.receipt.status, FaultStatus::Installed);
         let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-        assert_eq!(healed.status, Status::Indeterminate);
+        assert_eq!(healed.status, FaultStatus::Indeterminate);
     }
 
     #[test]
@@ -329,7 +334,7 @@ mod tests {
                 .is_err()
         );
         let done = block_on(stop(&[p], send));
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
     }
 
     #[test]
@@ -339,6 +344,6 @@ mod tests {
         let mut done = block_on(stop(&[p], send));
         drop(s);
         let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-        assert_eq!(healed.status, Status::Healed);
+        assert_eq!(healed.status, FaultStatus::Healed);
     }
 }

@@ -60,8 +60,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::process::ProcId;
-    use crate::receipt::Status;
     use crate::testing::{Started, TestEnv, block_on, order};
+    use fencepost_history::body::FaultStatus;
 
     fn taken(works: bool) -> Installed {
         let s = Started::shell("sleep 600");
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn a_copy_is_named_and_leaves_nothing_to_heal() {
         let done = taken(true);
-        assert_eq!(done.receipt.status, Status::Installed);
+        assert_eq!(done.receipt.status, FaultStatus::Installed);
         assert_eq!(done.receipt.evidence["copied"][0], "node:0");
         assert!(done.handle.is_none());
     }
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn a_copy_that_was_not_made_is_not_called_installed() {
         let done = taken(false);
-        assert_eq!(done.receipt.status, Status::Indeterminate);
+        assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
         assert!(done.receipt.reason.unwrap().0.contains("no snapshot"));
     }
 }

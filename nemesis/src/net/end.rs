@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use parking_lot::{Mutex};
 use futures_util::future::join_all;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -95,10 +95,7 @@ impl End {
     pub fn receive(&self) -> Option<Datagram> {
         match &self.sockets {
             Sockets::Near(near) => near.receive(),
-            Sockets::Far { received, .. } => received
-                .lock()
-                .try_recv()
-                .ok(),
+            Sockets::Far { received, .. } => received.lock().try_recv().ok(),
         }
     }
 

@@ -50,7 +50,11 @@ impl Probe {
     ///
     /// # Errors
     /// When a socket fails in another way than losing packets.
-    pub async fn datagrams(&self, links: &BTreeSet<Link>, cut: &BTreeSet<Link>) -> Result<BTreeSet<Link>, Reason> {
+    pub async fn datagrams(
+        &self,
+        links: &BTreeSet<Link>,
+        cut: &BTreeSet<Link>,
+    ) -> Result<BTreeSet<Link>, Reason> {
         let far = self.ends.values().any(End::is_far);
         let mut from = BTreeMap::new();
         for (id, end) in &self.ends {

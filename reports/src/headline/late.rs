@@ -77,6 +77,9 @@ impl<'a> Late<'a> {
     pub fn client(&self, last: i64) -> String {
         match self.fault {
             Some(fault) => format!("A client that {}", suffered(fault, last)),
+            None if self.held.ttl.is_none() => {
+                "A client that went on after it had lost its lock".into()
+            }
             None => "A client that went on past the end of its lease".into(),
         }
     }

@@ -6,6 +6,7 @@ mod late;
 pub mod remedy;
 mod twice;
 
+use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::FaultKind;
@@ -68,11 +69,11 @@ fn told(run: &Run) -> Headline {
 fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     let overran = matches!(
         check.name.as_str(),
-        "stale-fence-accepted"
-            | "lost-update"
-            | "lease-overrun"
-            | "double-holder.limit"
-            | "double-holder.client"
+        checks::STALE_FENCE_ACCEPTED
+            | checks::LOST_UPDATE
+            | checks::LEASE_OVERRUN
+            | checks::DOUBLE_HOLDER_LIMIT
+            | checks::DOUBLE_HOLDER_CLIENT
     );
     if let Some(late) = late.filter(|_| overran) {
         return match late.refused() && !damage(run) {
@@ -83,7 +84,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     let at = check.result.story.last();
     let when = at.map_or(String::new(), |s| format!("At {}: ", seconds(s.time)));
     let twice = match check.name.as_str() {
-        "double-holder.service" => twice::of(run),
+        checks::DOUBLE_HOLDER_SERVICE => twice::of(run),
         _ => None,
     };
     let what = match &twice {
@@ -94,7 +95,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     };
     let reason = || sentence(&format!("{when}{}", clip(&check.result.reason, 400)));
     let mut how = twice.map_or_else(reason, |t| t.how);
-    if check.name.starts_with("double-holder") {
+    if check.name.starts_with(checks::DOUBLE_HOLDER) {
         how.push_str(&often(run, check));
         how.push_str(&spared(run));
     }
@@ -123,7 +124,12 @@ fn often(run: &Run, check: &Check) -> String {
 /// Whether something was lost or overwritten.
 fn damage(run: &Run) -> bool {
     let mut checks = run.verdicts.iter().flat_map(|v| v.violated());
-    checks.any(|c| matches!(c.name.as_str(), "stale-fence-accepted" | "lost-update"))
+    checks.any(|c| {
+        matches!(
+            c.name.as_str(),
+            checks::STALE_FENCE_ACCEPTED | checks::LOST_UPDATE
+        )
+    })
 }
 
 fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
@@ -154,8 +160,12 @@ fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
         "ignored"
     };
     let ended = seconds(held_until(late.held).unwrap_or(late.held.end_time()));
+    let ended = match late.held.ttl {
+        Some(_) => format!("the lease of {writer} had ended at {ended}"),
+        None => format!("{writer} had lost its session, and the lock with it"),
+    };
     let how = format!(
-        "At {} the write of {writer}{} {verb} {newer}: the lease of {writer} had ended at {ended}{}.",
+        "At {} the write of {writer}{} {verb} {newer}: {ended}{}.",
         seconds(late.at().time),
         fence(late.held.fence),
         late.fault
@@ -226,30 +236,30 @@ fn broken(run: &Run, check: &str) -> String {
         (false, system) => system.to_owned(),
     };
     match check {
-        "double-holder.service" => format!("Two clients held one lock at once: {service} gave it away twice{}.", after(run)),
-        "double-holder.client" | "double-holder" => "A client went on using a lock that it no longer had, though nothing had held it up.".into(),
-        "double-holder.limit" => "A client still believed in its lock when another already had it: no lease can prevent that.".into(),
-        "fence-monotonic" => {
+        checks::DOUBLE_HOLDER_SERVICE => format!("Two clients held one lock at once: {service} gave it away twice{}.", after(run)),
+        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client went on using a lock that it no longer had, though nothing had held it up.".into(),
+        checks::DOUBLE_HOLDER_LIMIT => "A client still believed in its lock when another already had it: no lease can prevent that.".into(),
+        checks::FENCE_MONOTONIC => {
             let store = match run.store.refused {
                 0 => "a store that checks them would refuse the rightful holder",
                 _ => "the store, which checks them, refused who held the lock by right",
             };
             format!("Fencing tokens of {service} went backwards: {store}.")
         }
-        "owner-only" => format!("A client {} a lock that was not its own, and {service} let it.", wronged(run)),
-        "unheld-write" => "A client wrote without holding the lock.".into(),
-        "stale-fence-accepted" => "The store took an older holder's write after a newer one's: it checks no fencing tokens.".into(),
-        "lost-update" => "Acknowledged updates were lost: the lock did not keep its clients apart.".into(),
-        "lease-overrun" => "A client wrote after its lock had passed to another.".into(),
-        "linearizable" => format!("The answers of {service} contradict each other: no order of the calls explains them."),
-        "servers-run-on" => format!("A server of {service} ended by itself."),
-        "freed-in-time" => "A lock stayed taken although nobody held it any longer.".into(),
-        "fair" => "A client was overtaken in the queue of a service that promises first come, first served.".into(),
-        "reentrant" => "A client was refused a lock that it held itself.".into(),
-        "deadlock" => "Clients waited for each other's locks in a circle: each held one that another wanted.".into(),
-        "herd" => "Each hand-over wakes more waiters than one: the more clients wait, the slower the lock.".into(),
-        "available" => "The lock could not be had when it should have been.".into(),
-        "lost-early" => "A client gave up a lock that it still held, and its work with it.".into(),
+        checks::OWNER_ONLY => format!("A client {} a lock that was not its own, and {service} let it.", wronged(run)),
+        checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
+        checks::STALE_FENCE_ACCEPTED => "The store took an older holder's write after a newer one's: it checks no fencing tokens.".into(),
+        checks::LOST_UPDATE => "Acknowledged updates were lost: the lock did not keep its clients apart.".into(),
+        checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another.".into(),
+        checks::LINEARIZABLE => format!("The answers of {service} contradict each other: no order of the calls explains them."),
+        checks::SERVERS_RUN_ON => format!("A server of {service} ended by itself."),
+        checks::FREED_IN_TIME => "A lock stayed taken although nobody held it any longer.".into(),
+        checks::FAIR => "A client was overtaken in the queue of a service that promises first come, first served.".into(),
+        checks::REENTRANT => "A client was refused a lock that it held itself.".into(),
+        checks::DEADLOCK => "Clients waited for each other's locks in a circle: each held one that another wanted.".into(),
+        checks::HERD => "Each hand-over wakes more waiters than one: the more clients wait, the slower the lock.".into(),
+        checks::AVAILABLE => "The lock could not be had when it should have been.".into(),
+        checks::LOST_EARLY => "A client gave up a lock that it still held, and its work with it.".into(),
         other => format!("The check {} is violated.", clip(other, 60)),
     }
 }
@@ -302,7 +312,7 @@ fn noun(fault: &Told) -> String {
 /// What it cost, or did not.
 fn spared(run: &Run) -> String {
     let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
-    let Some(lost) = checks.find(|c| c.name == "lost-update") else {
+    let Some(lost) = checks.find(|c| c.name == checks::LOST_UPDATE) else {
         return String::new();
     };
     match (lost.result.verdict, lost.result.count) {
@@ -316,34 +326,27 @@ fn spared(run: &Run) -> String {
 /// No check with evidence was violated.
 fn held(run: &Run) -> Headline {
     let verdicts = run.verdicts.as_ref();
-    let outcome = verdicts.map_or("", |v| v.outcome.as_str());
+    let outcome = verdicts.map_or(Outcome::Unknown, |v| v.outcome);
     let reason = verdicts.map_or(String::new(), |v| sentence(&clip(&plainly(&v.reason), 400)));
-    let is = |o: Outcome| serde_json::to_value(o).is_ok_and(|v| v == outcome);
-    if !is(Outcome::AsExpected) {
-        let what = match () {
-            () if is(Outcome::NotSeen) => {
+    if outcome != Outcome::AsExpected {
+        let what = match outcome {
+            Outcome::NotSeen => {
                 "What this run was to show did not happen: it says nothing against the lock, nor for it."
             }
-            () if is(Outcome::FaultNotApplied) => {
+            Outcome::FaultNotApplied => {
                 "A fault did not take hold: this run says nothing of how the lock bears it."
             }
-            () if is(Outcome::HarnessFailure) => {
-                "The run itself failed: it says nothing of the lock."
-            }
-            () if is(Outcome::Interrupted) => {
-                "The run was interrupted: it says little of the lock."
-            }
-            () if is(Outcome::Malformed) => {
-                "The record of this run is damaged: it says little of the lock."
-            }
-            () => "This run put the lock to too little of a test to say anything of it.",
+            Outcome::HarnessFailure => "The run itself failed: it says nothing of the lock.",
+            Outcome::Interrupted => "The run was interrupted: it says little of the lock.",
+            Outcome::Malformed => "The record of this run is damaged: it says little of the lock.",
+            _ => "This run put the lock to too little of a test to say anything of it.",
         };
         let theirs = run.facts.foreign_worker;
         return Headline {
-            remedy: match () {
-                () if theirs && is(Outcome::HarnessFailure) => Some(remedy::WORKER),
-                () if theirs && is(Outcome::NotSeen) => Some(remedy::POINT),
-                () => None,
+            remedy: match outcome {
+                Outcome::HarnessFailure if theirs => Some(remedy::WORKER),
+                Outcome::NotSeen if theirs => Some(remedy::POINT),
+                _ => None,
             },
             ..Headline::new(Tone::Unsure, what, reason)
         };
@@ -357,7 +360,10 @@ fn held(run: &Run) -> Headline {
         let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
         checks.any(|c| c.name == name && c.result.verdict == Verdict::Holds)
     };
-    let what = match (safe("double-holder.service"), safe("lost-update")) {
+    let what = match (
+        safe(checks::DOUBLE_HOLDER_SERVICE),
+        safe(checks::LOST_UPDATE),
+    ) {
         (true, true) => {
             format!("The lock kept its clients apart {through}, and no update was lost.")
         }
@@ -390,7 +396,7 @@ fn spared_holders(run: &Run) -> bool {
         f.applied() && holds_up && !f.fault.workers.is_empty()
     };
     let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
-    let limit = checks.find(|c| c.name == "double-holder.limit");
+    let limit = checks.find(|c| c.name == checks::DOUBLE_HOLDER_LIMIT);
     let idle = limit.is_some_and(|c| c.result.verdict == Verdict::Unknown);
     idle && run.facts.system.lease && run.scan.faults.iter().any(|f| hits(&f))
 }

@@ -1,10 +1,12 @@
 //! What would have prevented a finding, and the scenario that shows it.
 
+use fencepost_checker::checks::{self};
 use fencepost_history::FaultKind;
+use fencepost_history::HostKind;
 
 use crate::load::Run;
+use crate::load::about::quote;
 use crate::load::cause::Cause;
-use crate::load::meta::quote;
 
 /// A remedy in one sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,13 +115,13 @@ impl Remedy {
         let mut command = format!("fencepost run {proof}");
         let fences = run.facts.system.fence && proof.starts_with("kleppmann-pause");
         // One that is described in a file is known by the file alone.
-        let built_in = run.meta.text("scenario.system");
-        if fences && let Some(system) = built_in.or_else(|| run.meta.option("--system")) {
+        let built_in = run.scenario["system"].as_str();
+        if fences && let Some(system) = built_in.or_else(|| run.option("--system")) {
             command += &format!(" --system {}", quote(system));
-            let worker = run.meta.option("--worker");
+            let worker = run.option("--worker");
             command += &worker.map_or(String::new(), |w| format!(" --worker {}", quote(w)));
         }
-        if let Some(host @ ("docker" | "swarm")) = run.meta.text("host") {
+        if let Some(host @ (HostKind::Docker | HostKind::Swarm)) = run.facts.host {
             command += &format!(" --on {host}");
         }
         Some(command)
@@ -139,33 +141,42 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
         checks.any(|c| c.name == name)
     };
     match check {
-        "double-holder.service" | "double-holder" | "linearizable" => match system {
-            _ if violated("owner-only") => Some(OWNER),
-            "redlock" if nodes(FaultKind::Clock) => Some(CLOCK),
-            "redlock" if nodes(FaultKind::Kill) => Some(RESTART),
-            "redis-failover" if nodes(FaultKind::Failover) || nodes(FaultKind::Cut) => Some(WAIT),
-            _ if nodes(FaultKind::Clock) => Some(CLOCK),
-            "redis" | "redis-failover" if nodes(FaultKind::Kill) => Some(KEEP),
-            _ => None,
-        },
-        "freed-in-time" => Cause::of(run).filter(Cause::orphaned).map(|_| LEASE),
-        "owner-only" => Some(OWNER),
-        "fence-monotonic" if run.scan.fold.faults.all.iter().any(|f| f.nodes) => Some(COUNTER),
-        "fence-monotonic" => Some(COUNT),
-        "double-holder.client" => Some(DEADLINE),
-        "unheld-write" => Some(UNKNOWN),
-        "deadlock" => Some(ORDER),
-        "fair" | "herd" => Some(QUEUE),
-        "reentrant" => Some(COUNTED),
-        "lost-early" => Some(AGAIN),
-        "available" if run.facts.nodes == Some(1) && nodes(FaultKind::Kill) => Some(MORE_SERVERS),
-        "stale-fence-accepted" | "lost-update" | "lease-overrun" | "double-holder.limit" => {
-            Some(if run.facts.system.fence {
-                FENCE
-            } else {
-                NO_FENCE
-            })
+        checks::DOUBLE_HOLDER_SERVICE | checks::DOUBLE_HOLDER | checks::LINEARIZABLE => {
+            match system {
+                _ if violated(checks::OWNER_ONLY) => Some(OWNER),
+                "redlock" if nodes(FaultKind::Clock) => Some(CLOCK),
+                "redlock" if nodes(FaultKind::Kill) => Some(RESTART),
+                "redis-failover" if nodes(FaultKind::Failover) || nodes(FaultKind::Cut) => {
+                    Some(WAIT)
+                }
+                _ if nodes(FaultKind::Clock) => Some(CLOCK),
+                "redis" | "redis-failover" if nodes(FaultKind::Kill) => Some(KEEP),
+                _ => None,
+            }
         }
+        checks::FREED_IN_TIME => Cause::of(run).filter(Cause::orphaned).map(|_| LEASE),
+        checks::OWNER_ONLY => Some(OWNER),
+        checks::FENCE_MONOTONIC if run.scan.fold.faults.all.iter().any(|f| f.nodes) => {
+            Some(COUNTER)
+        }
+        checks::FENCE_MONOTONIC => Some(COUNT),
+        checks::DOUBLE_HOLDER_CLIENT => Some(DEADLINE),
+        checks::UNHELD_WRITE => Some(UNKNOWN),
+        checks::DEADLOCK => Some(ORDER),
+        checks::FAIR | checks::HERD => Some(QUEUE),
+        checks::REENTRANT => Some(COUNTED),
+        checks::LOST_EARLY => Some(AGAIN),
+        checks::AVAILABLE if run.facts.nodes == Some(1) && nodes(FaultKind::Kill) => {
+            Some(MORE_SERVERS)
+        }
+        checks::STALE_FENCE_ACCEPTED
+        | checks::LOST_UPDATE
+        | checks::LEASE_OVERRUN
+        | checks::DOUBLE_HOLDER_LIMIT => Some(if run.facts.system.fence {
+            FENCE
+        } else {
+            NO_FENCE
+        }),
         _ => None,
     }
 }

@@ -1,9 +1,9 @@
 //! A run folder, read as far as it can be.
 
+pub mod about;
 pub mod cause;
 pub mod events;
 pub mod logs;
-pub mod meta;
 mod pass;
 mod run;
 pub mod store;
@@ -16,20 +16,22 @@ use std::time::SystemTime;
 
 use fencepost_checker::Report;
 use fencepost_checker::checks::pictured;
+use fencepost_checker::checks::{self};
 use fencepost_checker::judge::history_of;
-use fencepost_history::{Event, Process, RunFile, names};
+use fencepost_checker::verdict::VerdictFile;
+use fencepost_history::{Event, Process, RunFile, Status, names};
 
 use crate::ReportError;
 use crate::figures::Figures;
 use crate::focus;
 use crate::headline::remedy::PROVED;
 use crate::scan::Asked;
+use crate::words::clip;
 use logs::Log;
-use meta::Meta;
 pub use pass::Pass;
 pub use run::{Focus, Run};
 use story::Story;
-use verdict::Verdicts;
+use verdict::Answers;
 
 /// Evidence events shown per check, events shown in all, and events shown
 /// around the story.
@@ -45,11 +47,10 @@ impl Run {
         }
         let mut run = Run::default();
         if let Some((json, text)) = run.json(folder, "run.json") {
-            match RunFile::parse(&text) {
-                Ok(facts) => run.facts = facts,
-                Err(e) => run.notes.push(format!("About run.json: {e}.")),
-            }
-            run.meta = Meta::from(json);
+            let odd = RunFile::parse(&text).err();
+            run.notes
+                .extend(odd.map(|e| format!("About run.json: {}.", clip(&e, 400))));
+            run.describe(json);
         }
         run.read_verdicts(folder);
         let asked = run.asked();
@@ -58,7 +59,7 @@ impl Run {
         run.notes.extend(odd);
         let history = history_of(folder);
         let latency = run.json(folder, "latency.json").map(|(file, _)| file);
-        let target = run.meta.number("target_rate");
+        let target = Some(run.facts.target_rate).filter(|rate| *rate > 0.0);
         run.figures = Figures::new(&run.scan, target, latency.as_ref());
         run.story = run
             .verdicts
@@ -82,17 +83,13 @@ impl Run {
         let Some((file, _)) = self.json(folder, "verdict.json") else {
             return;
         };
-        let (verdicts, unreadable) = Verdicts::from_json(&file);
-        for name in unreadable {
-            self.notes.push(format!(
-                "The answer of check {name} in verdict.json is unreadable."
-            ));
-        }
-        for warning in file["warnings"].as_array().into_iter().flatten() {
-            self.notes
-                .extend(warning.as_str().map(|w| format!("The checks warn: {w}.")));
-        }
-        self.verdicts = Some(verdicts);
+        let (file, unreadable) = VerdictFile::salvage(file);
+        let odd = |name: &String| format!("In verdict.json, {} is unreadable.", clip(name, 80));
+        self.notes.extend(unreadable.iter().map(odd));
+        let warnings = file.warnings.iter();
+        self.notes
+            .extend(warnings.map(|w| format!("The checks warn: {w}.")));
+        self.verdicts = Some(Answers::of(file));
     }
 
     fn note_store(&mut self, folder: &Path) {
@@ -141,8 +138,8 @@ impl Run {
 
     /// The lock whose answers contradict each other, up to the last event that the check points at.
     fn contradicted(&self, history: &Path) -> Option<Box<Report>> {
-        let mut checks = self.verdicts.iter().flat_map(Verdicts::violated);
-        let check = checks.find(|c| c.name == "linearizable")?;
+        let mut checks = self.verdicts.iter().flat_map(Answers::violated);
+        let check = checks.find(|c| c.name == checks::LINEARIZABLE)?;
         let (first, last) = (
             check.result.evidence.first()?,
             check.result.evidence.last()?,
@@ -166,8 +163,8 @@ impl Run {
 
     fn read_logs(&self, folder: &Path) -> Vec<Log> {
         let steps = self.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
-        match (steps.clone().min(), steps.max(), self.meta.text("started")) {
-            (Some(from), Some(to), Some(started)) => logs::between(folder, started, from, to),
+        match (steps.clone().min(), steps.max()) {
+            (Some(from), Some(to)) => logs::between(folder, &self.facts.started, from, to),
             _ => Vec::new(),
         }
     }
@@ -185,16 +182,16 @@ impl Run {
                 }
             }
         }
-        for check in self.verdicts.iter().flat_map(Verdicts::violated) {
+        for check in self.verdicts.iter().flat_map(Answers::violated) {
             let story = check.result.story.iter().take(MAX_EVIDENCE);
             asked.moments.extend(story.map(|s| s.time));
         }
-        if let Some(told) = self.verdicts.as_ref().and_then(Verdicts::told) {
+        if let Some(told) = self.verdicts.as_ref().and_then(Answers::told) {
             let steps = told.result.story.iter().map(|s| s.index);
             asked.story = steps.chain(told.result.evidence.iter().copied()).collect();
             let stray = self.verdicts.iter().flat_map(|v| story::stray(v, told));
             asked.story.extend(stray);
-            asked.cause = told.name == "freed-in-time";
+            asked.cause = told.name == checks::FREED_IN_TIME;
         }
         asked
     }
@@ -224,9 +221,9 @@ impl Run {
     }
 
     fn note_status(&mut self) {
-        match self.meta.text("status") {
-            Some("interrupted") => self.notes.push("The run was interrupted; what it recorded until then is judged.".into()),
-            Some("running") => self.notes.push("run.json still says \"running\": the controller was stopped before the end of the run.".into()),
+        match self.facts.status {
+            Status::Interrupted => self.notes.push("The run was interrupted; what it recorded until then is judged.".into()),
+            Status::Running => self.notes.push("run.json still says \"running\": the controller was stopped before the end of the run.".into()),
             _ => {}
         }
         if self.scan.events == 0 {

@@ -6,20 +6,20 @@ use fencepost_checker::Report;
 use fencepost_history::{Event, RunFile};
 
 use super::logs::Log;
-use super::meta::Meta;
 use super::store::Store;
 use super::story::Story;
-use super::verdict::Verdicts;
+use super::verdict::Answers;
 use crate::figures::Figures;
 use crate::scan::Scan;
 
 /// Everything that panels are made of.
 #[derive(Default)]
 pub struct Run {
-    pub meta: Meta,
-    /// What verdicts rest on, of `run.json`.
+    /// `run.json`, as far as it can be read.
     pub facts: RunFile,
-    pub verdicts: Option<Verdicts>,
+    /// The resolved scenario in it, whose type is the harness's.
+    pub scenario: serde_json::Value,
+    pub verdicts: Option<Answers>,
     pub scan: Scan,
     pub store: Store,
     /// The story, when a check was violated.

@@ -1,9 +1,10 @@
 //! The story that the report tells, put together from those of the checks.
 
 use super::events::line_of;
-use super::verdict::{Check, Verdicts};
+use super::verdict::{Answers, Check};
 use crate::scan::Scan;
 use crate::words::clip;
+use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::{Step, Verdict};
 
 /// Steps that are told; a check's own story has about six.
@@ -24,7 +25,7 @@ impl Story {
     /// The story of the most telling violation, with the steps that other violations
     /// add to it: the same harm seen by several checks is one story. Of a check with
     /// evidence but no story the events are told.
-    pub fn tell(verdicts: &Verdicts, scan: &Scan) -> Option<Story> {
+    pub fn tell(verdicts: &Answers, scan: &Scan) -> Option<Story> {
         let told = verdicts.told()?;
         let mut checks = vec![told.name.clone()];
         // Several steps may rest on one event: an answer, and the lease that it began.
@@ -81,17 +82,21 @@ fn shares(check: &Check, story: &[Step]) -> bool {
     let ours = check.result.story.iter();
     let common = ours.filter(|s| story.iter().any(|t| t.index == s.index));
     // Who frees another's lock has no more to do with it than the grant that it ends.
-    let enough = if check.name == "owner-only" { 1 } else { 2 };
+    let enough = if check.name == checks::OWNER_ONLY {
+        1
+    } else {
+        2
+    };
     check.result.verdict == Verdict::Violated && common.count() >= enough
 }
 
 /// The release that freed the lock of this story under its holder, by somebody whose lock it was not.
-pub fn stray<'a>(verdicts: &'a Verdicts, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
+pub fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
     let story = &told.result.story;
     let indexes = story.iter().map(|s| s.index);
     let span = indexes.clone().min().zip(indexes.max());
     let checks = verdicts.violated();
-    let checks = checks.filter(move |c| c.name == "owner-only" && shares(c, story));
+    let checks = checks.filter(move |c| c.name == checks::OWNER_ONLY && shares(c, story));
     let steps = checks.flat_map(|c| c.result.story.iter().map(|s| s.index));
     steps.filter(move |i| span.is_some_and(|(from, to)| (from..=to).contains(i)))
 }
@@ -110,11 +115,15 @@ mod tests {
         json!({"verdict": "violated", "expected": "violated", "reason": "r", "evidence": evidence, "story": story})
     }
 
-    fn tell(checks: Value) -> Story {
-        let (verdicts, bad) =
-            Verdicts::from_json(&json!({"outcome": "as-expected", "checks": checks}));
+    fn answers(checks: Value) -> Answers {
+        let (file, bad) =
+            fencepost_checker::verdict::VerdictFile::salvage(json!({"checks": checks}));
         assert!(bad.is_empty());
-        Story::tell(&verdicts, &Scan::default()).unwrap()
+        Answers::of(file)
+    }
+
+    fn tell(checks: Value) -> Story {
+        Story::tell(&answers(checks), &Scan::default()).unwrap()
     }
 
     #[test]
@@ -145,8 +154,7 @@ mod tests {
         });
         let told: Vec<u64> = tell(checks.clone()).steps.iter().map(|s| s.index).collect();
         assert_eq!(told, [5, 7, 9]);
-        let (verdicts, _) =
-            Verdicts::from_json(&json!({"outcome": "as-expected", "checks": checks}));
+        let verdicts = answers(checks);
         let check = verdicts.told().unwrap();
         assert_eq!(stray(&verdicts, check).collect::<Vec<_>>(), [5, 7]);
     }

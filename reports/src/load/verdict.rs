@@ -1,16 +1,14 @@
 //! `verdict.json`: what the checks answered and what was expected of them.
 
-use fencepost_checker::verdict::{CheckResult, Expected, Verdict, told};
-use serde_json::Value;
+use fencepost_checker::checks::told;
+use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Verdict, VerdictFile};
 
 use crate::words::clip;
 
-/// The answers of a run.
-#[derive(Clone, Debug, Default)]
-pub struct Verdicts {
-    /// One word from docs/outcomes.md.
-    pub outcome: String,
-    pub exit_code: Option<i64>,
+/// A [`VerdictFile`] in the order and at the length in which it is shown.
+#[derive(Clone, Debug)]
+pub struct Answers {
+    pub outcome: Outcome,
     /// What decided the outcome.
     pub reason: String,
     /// What decides first: unexpected, then violated, holds, unknown; then by name.
@@ -40,28 +38,19 @@ impl Check {
     }
 }
 
-impl Verdicts {
-    /// The answers in `file`, and the names of checks that could not be read.
-    pub fn from_json(file: &Value) -> (Verdicts, Vec<String>) {
-        let mut unreadable = Vec::new();
-        let mut checks = Vec::new();
-        for (name, value) in file["checks"].as_object().into_iter().flatten() {
-            match serde_json::from_value(value.clone()) {
-                Ok(result) => checks.push(Check {
-                    name: clip(name, 80),
-                    result,
-                }),
-                Err(_) => unreadable.push(clip(name, 80)),
-            }
-        }
-        checks.sort_by(|a, b| (a.rank(), &a.name).cmp(&(b.rank(), &b.name)));
-        let verdicts = Verdicts {
-            outcome: file["outcome"].as_str().unwrap_or("unknown").to_string(),
-            exit_code: file["exit_code"].as_i64(),
-            reason: clip(file["reason"].as_str().unwrap_or(""), 600),
-            checks,
+impl Answers {
+    pub fn of(file: VerdictFile) -> Answers {
+        let check = |(name, result): (String, _)| Check {
+            name: clip(&name, 80),
+            result,
         };
-        (verdicts, unreadable)
+        let mut checks: Vec<Check> = file.checks.into_iter().map(check).collect();
+        checks.sort_by_key(Check::rank);
+        Answers {
+            outcome: file.outcome,
+            reason: clip(&file.reason, 600),
+            checks,
+        }
     }
 
     /// The check whose story the report tells first.
@@ -84,17 +73,15 @@ impl Verdicts {
 
 pub fn expected_word(expected: Expected) -> &'static str {
     match expected {
-        Expected::Holds => "holds",
-        Expected::Violated => "violated",
-        Expected::Any => "any",
         Expected::NotViolated => "not violated",
+        named => named.name(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn check(verdict: &str, expected: &str) -> Value {
         json!({"verdict": verdict, "expected": expected, "reason": "r", "evidence": [1]})
@@ -110,11 +97,12 @@ mod tests {
             "e-unexpected": check("violated", "not-violated"),
             "a-idle": check("unknown", "not-violated"),
         }});
-        let (verdicts, bad) = Verdicts::from_json(&file);
+        let (file, bad) = VerdictFile::salvage(file);
+        let verdicts = Answers::of(file);
         let names: Vec<&str> = verdicts.checks.iter().map(|c| c.name.as_str()).collect();
         let wanted = ["e-unexpected", "d-unmet", "b-expected", "a-holds", "a-idle"];
         assert_eq!(names, wanted);
-        assert_eq!(bad, ["c-bad"]);
+        assert_eq!(bad, ["c-bad", "outcome"]);
         assert_eq!(
             verdicts.told().map(|c| c.name.as_str()),
             Some("e-unexpected")

@@ -1,8 +1,6 @@
 //! The commands that repeat the run, and the versions of what took part.
 
 use askama::Template;
-use fencepost_history::RunFile;
-use serde_json::Value;
 
 use super::Panel;
 use crate::ReportError;
@@ -30,33 +28,10 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let meta = &run.meta;
-    let mut facts = Vec::new();
-    let mut add = |name: &str, value: Option<String>| {
-        if let Some(value) = value {
-            facts.push((name.to_string(), value));
-        }
-    };
-    let text = |path: &str| meta.get(path).map(scalar);
-    add("fencepost", text("fencepost"));
-    add("system", meta.system());
-    add("store", text("store.kind"));
-    add("host", text("host"));
-for (n, machine) in RunFile::salvage(&meta.json).0.machines.iter().enumerate() { add(&format!("engine:{n}"), Some(machine.to_string())); }
-    add("seed", text("seed"));
-    add("run", text("run_id"));
-    add("started", text("started"));
-    add("status", text("status"));
-    for (name, value) in meta.get("versions").and_then(Value::as_object).into_iter().flatten() {
-        add(name, Some(scalar(value)));
-    }
-    let command = meta.command().unwrap_or_default();
+    let mut facts: Vec<_> = run.properties().map(|(name, value)| (name.into(), value)).collect();
+    let machines = run.facts.machines.iter().enumerate();
+    facts.extend(machines.map(|(n, machine)| (format!("engine:{n}"), machine.to_string())));
+    facts.extend(run.facts.versions.clone());
+    let command = run.command().unwrap_or_default();
     Ok(Some(Body { command, facts }.render()?))
-}
-
-fn scalar(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
 }

@@ -1,5 +1,6 @@
 //! How much the answers weigh: rates of violations with their intervals, and what a check that holds could have shown.
 
+use fencepost_checker::checks::{self};
 use askama::Template;
 use fencepost_checker::verdict::Verdict;
 
@@ -34,7 +35,7 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let checks = || run.verdicts.iter().flat_map(|v| &v.checks).filter(|c| c.name != "coverage" && c.name != "double-holder");
+    let checks = || run.verdicts.iter().flat_map(|v| &v.checks).filter(|c| c.name != checks::COVERAGE && c.name != checks::DOUBLE_HOLDER);
     let grants = run.scan.grants();
     let seen: Vec<_> = checks().filter(|c| c.result.verdict == Verdict::Violated).map(|c| violated(c, grants)).collect();
     let held = checks().filter(|c| c.result.verdict == Verdict::Holds && c.result.exercised > 0);
@@ -42,7 +43,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     if seen.is_empty() && held.is_empty() {
         return Ok(None);
     }
-    let takeovers = checks().find(|c| c.name == "lease-overrun").map_or(0, |c| c.result.exercised);
+    let takeovers = checks().find(|c| c.name == checks::LEASE_OVERRUN).map_or(0, |c| c.result.exercised);
     let body = Body { seen, held, grants: count(grants), takeovers: count(takeovers) };
     Ok(Some(body.render()?))
 }
@@ -51,7 +52,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 fn violated(check: &Check, grants: u64) -> Vec<String> {
     let r = &check.result;
     let (of, unit) = match check.name.as_str() {
-        "lost-update" => (r.exercised, "updates"),
+        checks::LOST_UPDATE => (r.exercised, "updates"),
         _ => (grants, "grants"),
     };
     let first = r.story.last().map_or("–".into(), |s| seconds(s.time));

@@ -27,9 +27,10 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let Some(scenario) = run.meta.get("scenario") else {
-        return Ok(None);
-    };
+    let scenario = &run.scenario;
+if scenario.is_null() {
+return Ok(None);
+}
     let whole = toml::to_string_pretty(&known(scenario)).unwrap_or_else(|_| scenario.to_string());
     let text: String = whole.chars().take(MAX_TEXT).collect();
     let about = ["about", "description", "title"];

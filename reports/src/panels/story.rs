@@ -67,7 +67,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         linked: run.shows(step.index),
     });
     let body = Body {
-        name: clip(run.meta.name(), 60),
+        name: clip(run.name(), 60),
         wide: draw(false),
         narrow: draw(true),
         left_out,

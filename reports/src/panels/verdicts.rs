@@ -105,7 +105,7 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
             _ => tone.class(),
         },
         mark: tone.mark(),
-        answer: r.verdict.word(),
+        answer: r.verdict.name(),
         expected: expected_word(r.expected),
         reason: clip(&r.reason, 1_000),
         evidence: evidence.collect(),

@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use fencepost_checker::fold::{End, F, Fold, Grant, GrantId, KeyId, Op, Seen, Stamp, What};
+use fencepost_history::Refusal;
 use fencepost_history::{Event, EventType};
 
 use crate::words::clip;
@@ -47,7 +48,7 @@ impl Act {
 
     /// It reached the store and was not let in.
     pub fn stale(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(why) if why == "stale-fence")
+        matches!(&self.answer, Answer::Refused(why) if Refusal::StaleFence.is(why))
     }
 
     /// Its client was stopped between asking and doing.

@@ -2,6 +2,7 @@
 
 use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
 use fencepost_history::FaultKind;
+use fencepost_history::Refusal;
 
 use super::figure::{Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::load::Run;
@@ -351,7 +352,7 @@ fn with(fence: Option<u64>) -> String {
 
 fn refused(why: &str) -> String {
     match why {
-        "deadline" => "not sent: its own deadline had passed".to_owned(),
+        why if Refusal::Deadline.is(why) => "not sent: its own deadline had passed".to_owned(),
         // Whatever a client's library says; the event has its words.
         other if other.contains(' ') => "an error".to_owned(),
         other => clip(other, 40),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use fencepost_history::Refusal;
 use serde::de::DeserializeOwned;
 
 use crate::protocol::{Fence, Mode, Params, SystemConf};
@@ -59,12 +60,12 @@ impl CallError {
 
     /// The lock is held by another.
     pub fn busy() -> Self {
-        Self::definite("busy")
+        Self::definite(Refusal::Busy.name())
     }
 
     /// The grant is no longer ours.
     pub fn not_held() -> Self {
-        Self::definite("not-held")
+        Self::definite(Refusal::NotHeld.name())
     }
 }
 

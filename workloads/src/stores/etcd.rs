@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use fencepost_history::Refusal;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tonic::transport::Channel;
@@ -183,7 +184,7 @@ impl Inner {
         if answer.succeeded {
             Ok(found(&answer).map(<[u8]>::to_vec))
         } else {
-            Err(CallError::definite("stale-fence"))
+            Err(CallError::definite(Refusal::StaleFence.name()))
         }
     }
 
@@ -260,7 +261,7 @@ impl Armed for Shot {
         } = *self;
         match inner.link.txn_on(channel, txn).await?.succeeded {
             true => Ok(()),
-            false => Err(CallError::definite("stale-fence")),
+            false => Err(CallError::definite(Refusal::StaleFence.name())),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fencepost_history::Refusal;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tokio_postgres::types::Type;
@@ -153,8 +154,8 @@ impl Inner {
         let row = answer?;
         match row.get(0) {
             true => Ok(row.get(1)),
-            false if c.expected.is_some() => Err(CallError::definite("conflict")),
-            false => Err(CallError::definite("stale-fence")),
+            false if c.expected.is_some() => Err(CallError::definite(Refusal::Conflict.name())),
+            false => Err(CallError::definite(Refusal::StaleFence.name())),
         }
     }
 

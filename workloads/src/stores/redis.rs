@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use fencepost_history::Refusal;
 use redis::Value;
 use serde_json::{Value as Json, json};
 
@@ -112,7 +113,7 @@ impl Inner {
         if accepted {
             Ok(old)
         } else {
-            Err(CallError::definite("stale-fence"))
+            Err(CallError::definite(Refusal::StaleFence.name()))
         }
     }
 

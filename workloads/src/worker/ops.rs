@@ -10,6 +10,7 @@ use crate::protocol::{
     Acquire, Add, Answer, BEFORE_STORE_WRITE, Granted, Hold, Mode, Op, Renew, Write,
 };
 use crate::stores::store::{Access, Change};
+use fencepost_history::Refusal;
 
 /// How long a worker with the mistake `early-release` works on after its release.
 const WORKS_ON: Duration = Duration::from_millis(50);
@@ -131,7 +132,7 @@ async fn release(state: &State, client: &Client, h: Hold) -> Result<Answer, Call
 /// Nothing is read either under a grant that is known to be over: a fenced store would take it for an act of the holder.
 async fn read(state: &State, client: &Client, h: &Hold) -> Result<Answer, CallError> {
     if !state.may_write(&h.owner).await {
-        return Err(CallError::definite("deadline"));
+        return Err(CallError::definite(Refusal::Deadline.name()));
     }
     client.store.read(&access(h)).await.map(Answer::Value)
 }
@@ -172,7 +173,7 @@ async fn fire(
 ) -> Result<Answer, CallError> {
     let armed = client.store.arm(&access(hold), change).await?;
     if !state.may_write(&hold.owner).await {
-        return Err(CallError::definite("deadline"));
+        return Err(CallError::definite(Refusal::Deadline.name()));
     }
     if let Some(held) = state
         .find(&hold.owner)

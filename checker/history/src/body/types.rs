@@ -6,7 +6,7 @@ use crate::Value;
 use crate::fault::{FaultKind, Serves, UnknownKind};
 use crate::run::Mode;
 use crate::stamp::Stamp;
-use crate::words::words;
+use crate::words;
 
 words! {
     /// The `f` of an event.

@@ -92,7 +92,11 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
                 ..RestartPolicy::default()
             }),
             binds: Some(binds.chain(ourselves().filter(|_| w.ourselves)).collect()),
-            mounts: w.spec.tmpfs_bytes.is_none().then(|| vec![volume(w.run_id, w.id.file_name(), DATA)]),
+            mounts: w
+                .spec
+                .tmpfs_bytes
+                .is_none()
+                .then(|| vec![volume(w.run_id, w.id.file_name(), DATA)]),
             tmpfs: w.spec.tmpfs_bytes.map(|bytes| {
                 HashMap::from([(DATA.to_string(), format!("size={bytes},mode=0755"))])
             }),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bollard::models::{Mount, MountType};
 use bollard::Docker as Engine;
+use bollard::models::{Mount, MountType};
 
 use crate::host::error::HostError;
 

@@ -40,7 +40,7 @@ mod network;
 mod plug;
 mod seats;
 
-pub use engine::{volume, LABEL, docker_error, engine};
+pub use engine::{LABEL, docker_error, engine, volume};
 pub use network::{Removed, remove_interfaces, remove_run, remove_settled};
 
 pub(super) use engine::DATA;

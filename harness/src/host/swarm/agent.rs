@@ -8,11 +8,10 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::{Arc},
+    sync::Arc,
     time::Duration,
 };
 
-use parking_lot::{Mutex};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bollard::query_parameters::InspectContainerOptions;
 use fencepost_nemesis::{
@@ -21,6 +20,7 @@ use fencepost_nemesis::{
     far::{Station, Wire},
 };
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -159,7 +159,9 @@ impl Agent {
             Call::StartProcess(spec) => {
                 host.make_room(spec.id).await?;
                 let started = worker.insert(host.start_process(spec).await?);
-                self.exits.lock().insert(started.unit.id(), started.exit.clone());
+                self.exits
+                    .lock()
+                    .insert(started.unit.id(), started.exit.clone());
                 self.here.note(started.unit.clone()).into()
             }
             Call::Ended(id, pid) => self.ended(id, pid).await.into(),
@@ -241,7 +243,8 @@ impl Env for Here {
     }
 
     fn procs(&self) -> Vec<Proc> {
-        self.units.lock()
+        self.units
+            .lock()
             .values()
             .filter_map(|unit| unit.proc(None))
             .collect()

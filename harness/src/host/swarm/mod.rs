@@ -3,18 +3,12 @@
 //! Each engine has an [`agent`], which is a Docker host like any other: this host only passes calls on to the right one.
 //! Controller and witness stay on this machine.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    process::ExitStatus,
-    sync::{Arc},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitStatus, sync::Arc, time::Duration};
 
-use parking_lot::{Mutex};
 use async_trait::async_trait;
 use fencepost_history::run::MachineFacts;
 use futures_util::future::{join_all, try_join_all};
+use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, watch},
     time::timeout,
@@ -22,10 +16,7 @@ use tokio::{
 
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, Lost, NodeSpec, OwnImage, Process,
-    ProcessSpec, Ran, Site, Unit, UnitId,
-    command::Where,
-    docker,
-    machine::{Machine},
+    ProcessSpec, Ran, Site, Unit, UnitId, command::Where, docker, machine::Machine,
     register::Registration,
 };
 use crate::images::{self, Image};
@@ -129,7 +120,8 @@ impl Swarm {
 
     fn node(&self, index: usize) -> Result<(Arc<Unit>, NodeSpec), HostError> {
         let id = UnitId::Node(index);
-        self.nodes.lock()
+        self.nodes
+            .lock()
             .get(&index)
             .cloned()
             .ok_or(HostError::NoSuchUnit { id })

@@ -11,12 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use fencepost_nemesis::{
     Reason,
     far::{Agent, Wire},
 };
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::{
     sync::watch,

@@ -1,14 +1,15 @@
 //! Rates and latencies of a run, in constant memory.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc};
 use std::time::Duration;
 
-use parking_lot::{Mutex};
+use fencepost_history::Refusal;
 use fencepost_history::names;
 use fencepost_workloads::protocol::{Answer, OpName};
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// Operations whose latency is kept, and the whole cycle last.
@@ -24,11 +25,11 @@ const TIMED: [(&str, Option<OpName>); 7] = [
 
 /// Errors with a meaning of their own (docs/worker-protocol.md).
 const MEANT: [&str; 6] = [
-    "busy",
-    "not-held",
-    "stale-fence",
-    "conflict",
-    "deadline",
+    Refusal::Busy.name(),
+    Refusal::NotHeld.name(),
+    Refusal::StaleFence.name(),
+    Refusal::Conflict.name(),
+    Refusal::Deadline.name(),
     names::WORKER_GONE,
 ];
 /// Texts of errors that are counted one by one.
@@ -114,7 +115,7 @@ impl Figures {
             let busy = self
                 .errors
                 .iter()
-                .filter(|(text, _)| text.starts_with("busy"));
+                .filter(|(text, _)| Refusal::Busy.is(text));
             let busy: u64 = busy.map(|(_, n)| n).sum();
             (s.ok + busy, (s.fail + s.info).saturating_sub(busy))
         })

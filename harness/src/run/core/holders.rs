@@ -1,8 +1,8 @@
 //! Who holds and who waits for each lock, as acknowledged so far. Read by faults that hit the holder or a waiter.
 
-use parking_lot::{Mutex};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub struct Holders {

@@ -1,5 +1,6 @@
 //! The load: cycles begin, operations are recorded and asked, answers are recorded and lead on.
 
+use fencepost_history::Refusal;
 use fencepost_nemesis::schedule::{Cue, CueKind};
 use fencepost_workloads::protocol::{Answer, Op, OpName};
 
@@ -196,7 +197,7 @@ impl State {
 /// Whether an acquire was answered by the service: a lock that is busy is one that is there.
 fn served(answer: &Answer) -> bool {
     match answer {
-        Answer::Fail(why) => why.starts_with("busy"),
+        Answer::Fail(why) => Refusal::Busy.is(why),
         other => matches!(other, Answer::Granted(_)),
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::Refusal;
 use fencepost_workloads::protocol::{
     Acquire, Add, Answer, BEFORE_STORE_WRITE, Claim, Granted, Hello, Hold, Item, Mode, Op, Renew,
     WorkerEvent, Write,
@@ -216,7 +217,7 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (_, _, hold) = b.take("busy")?;
     let (number, answer) = b.talk.say(b.lock(1, "busy", 100))?;
     match answer {
-        Answer::Fail(why) if why.starts_with("busy") => {}
+        Answer::Fail(why) if Refusal::Busy.is(&why) => {}
         Answer::Granted(_) => return Err(b.talk.wrong(number, "two clients hold one lock")),
         _ => {
             let why = "a lock that stayed busy is answered `fail` with the error `busy`";
@@ -267,7 +268,7 @@ fn renew(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         Answer::Renewed { ttl_ms: None } => {
             return Err(b.talk.wrong(number, "does not say for how long (`ttl_ms`)"));
         }
-        Answer::Fail(why) if why.starts_with("not-held") => {
+        Answer::Fail(why) if Refusal::NotHeld.is(&why) => {
             return Err(b.talk.wrong(number, "the lock is held, and its lease runs"));
         }
         Answer::Fail(_) => {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use fencepost_history::Refusal;
 use serde::Serialize;
 
 use super::wire::{Ask, Told, Verb, put};
@@ -107,7 +108,7 @@ impl State {
                 Verb::Final => {}
             }
         } else {
-            told.error = Some("stale-fence".into());
+            told.error = Some(Refusal::StaleFence.name().into());
         }
         told.highest = slot.highest;
         self.seq += 1;
@@ -126,7 +127,7 @@ impl State {
             prev: (ask.op == Verb::Write).then_some(ask.prev.as_ref()),
             element: ask.element.as_ref(),
             accepted,
-            reason: (!accepted).then_some("stale-fence"),
+            reason: (!accepted).then_some(Refusal::StaleFence.name()),
             highest: slot.highest,
         };
         put(&line, log);

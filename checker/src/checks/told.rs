@@ -1,0 +1,98 @@
+//! Which violation is told first.
+
+use super::registry::*;
+use crate::verdict::{CheckResult, Expected, Verdict};
+
+/// Checks in the order in which their violations are told: causes before their damage, and whoever can mend it first.
+/// The service's fault, the client's, what no lease can prevent; safety before liveness. Any other comes last.
+const TOLD_FIRST: &[&str] = &[
+    DOUBLE_HOLDER_SERVICE,
+    FENCE_MONOTONIC,
+    OWNER_ONLY,
+    DOUBLE_HOLDER_CLIENT,
+    UNHELD_WRITE,
+    STALE_FENCE_ACCEPTED,
+    LOST_UPDATE,
+    LEASE_OVERRUN,
+    DOUBLE_HOLDER_LIMIT,
+    LINEARIZABLE,
+    DOUBLE_HOLDER,
+    SERVERS_RUN_ON,
+    REENTRANT,
+    FREED_IN_TIME,
+    DEADLOCK,
+    FAIR,
+    HERD,
+    AVAILABLE,
+    LOST_EARLY,
+];
+
+/// Violated checks, the one that is told first first: unexpected before expected before tolerated, those with a story
+/// before those without. Terminal, summary, report and outcome all tell by this order.
+pub fn told<'a>(
+    checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
+) -> Vec<(&'a str, &'a CheckResult)> {
+    let wanted = |c: &CheckResult| match c.expected {
+        Expected::Holds | Expected::NotViolated => 0,
+        Expected::Violated => 1,
+        Expected::Any => 2,
+    };
+    let rank = |name: &str| {
+        let at = TOLD_FIRST.iter().position(|n| *n == name);
+        at.unwrap_or(TOLD_FIRST.len())
+    };
+    let violated = checks
+        .into_iter()
+        .filter(|(_, c)| c.verdict == Verdict::Violated);
+    let mut told: Vec<_> = violated.collect();
+    told.sort_by_key(|(name, c)| (wanted(c), c.story.is_empty(), rank(name), *name));
+    told
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn violated(expected: Expected) -> CheckResult {
+        CheckResult {
+            verdict: Verdict::Violated,
+            expected,
+            reason: String::new(),
+            evidence: vec![1],
+            story: Vec::new(),
+            count: 1,
+            exercised: 1,
+            applicable: true,
+        }
+    }
+
+    #[test]
+    fn causes_are_told_before_damage_and_what_nobody_expected_before_all() {
+        let any = violated(Expected::Any);
+        let unexpected = violated(Expected::NotViolated);
+        let checks = [
+            ("available", &unexpected),
+            ("lost-update", &unexpected),
+            ("double-holder.client", &unexpected),
+            ("double-holder.service", &any),
+            ("double-holder.limit", &violated(Expected::Violated)),
+        ];
+        let names: Vec<&str> = told(checks).into_iter().map(|(n, _)| n).collect();
+        let wanted = [
+            "double-holder.client",
+            "lost-update",
+            "available",
+            "double-holder.limit",
+            "double-holder.service",
+        ];
+        assert_eq!(names, wanted);
+        assert!(told([("x", &result_that_holds())]).is_empty());
+    }
+
+    fn result_that_holds() -> CheckResult {
+        CheckResult {
+            verdict: Verdict::Holds,
+            ..violated(Expected::Any)
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! What `run.json` says of a run, in words.
+
+use fencepost_history::RunFile;
+use serde_json::Value;
+
+use super::run::Run;
+use crate::words::clip;
+
+/// Longest text of `run.json` that is shown.
+const MAX_TEXT: usize = 4_000;
+
+/// Cuts what nobody would read, with a mark that says so.
+fn bound(value: &mut Value) {
+    match value {
+        Value::String(text) if text.len() > MAX_TEXT => *text = clip(text, MAX_TEXT),
+        Value::Array(items) => items.iter_mut().for_each(bound),
+        Value::Object(members) => members.values_mut().for_each(bound),
+        _ => {}
+    }
+}
+
+impl Run {
+    /// Takes what can be read of `run.json`.
+    pub(super) fn describe(&mut self, mut json: Value) {
+        bound(&mut json);
+        self.facts = RunFile::salvage(&json).0;
+        self.scenario = json["scenario"].clone();
+    }
+
+    /// Scenario's name, or a word that stands for it.
+    pub fn name(&self) -> &str {
+        match self.facts.name.as_str() {
+            "" => "unnamed run",
+            name => name,
+        }
+    }
+
+    /// System and version, such as `redis 8.0.2`.
+    pub fn system(&self) -> Option<String> {
+        let it = &self.facts.system;
+        (!it.name.is_empty()).then(|| format!("{} {}", it.name, it.version).trim_end().into())
+    }
+
+    /// `None` without a `run.json`.
+    pub fn seed(&self) -> Option<String> {
+        (self.facts.format > 0).then(|| self.facts.seed.to_string())
+    }
+
+    /// What tells this run from others, by its path in `run.json`; without what that lacks.
+    pub fn properties(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let it = &self.facts;
+        let all = [
+            ("system.name", it.system.name.clone()),
+            ("system.version", it.system.version.clone()),
+            ("host", it.host.map_or("", |host| host.name()).into()),
+            ("store.kind", it.store.kind.clone()),
+            ("seed", self.seed().unwrap_or_default()),
+            ("run_id", it.run_id.clone()),
+            ("started", it.started.clone()),
+            ("fencepost", it.fencepost.clone()),
+        ];
+        all.into_iter().filter(|(_, value)| !value.is_empty())
+    }
+
+    /// What the command line that made the run gave for an option, such as `--system`.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        let mut words = self.facts.command.iter().map(String::as_str);
+        words
+            .find_map(|word| match word.strip_prefix(name)? {
+                "" => Some(None),
+                rest => rest.strip_prefix('=').map(Some),
+            })?
+            .or_else(|| words.next())
+    }
+
+    /// The command line that made the run, ready for a POSIX shell.
+    pub fn command(&self) -> Option<String> {
+        let words: Vec<String> = self.facts.command.iter().map(|w| quote(w)).collect();
+        (!words.is_empty()).then(|| words.join(" "))
+    }
+}
+
+/// `word` as one shell word.
+pub fn quote(word: &str) -> String {
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted
+        .expect("invariant: only a zero byte can be refused")
+        .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn described(json: Value) -> Run {
+        let mut run = Run::default();
+        run.describe(json);
+        run
+    }
+
+    #[test]
+    fn members_of_the_wrong_kind_are_absent() {
+        let run = described(json!({"name": 7, "system": {"name": "redis", "version": null}}));
+        assert_eq!(run.name(), "unnamed run");
+        assert_eq!(run.system().as_deref(), Some("redis"));
+    }
+
+    #[test]
+    fn options_are_found_in_either_form() {
+        let run = described(
+            json!({"command": ["fencepost", "run", "x", "--systems", "a", "--system", "b.toml", "--seed=7"]}),
+        );
+        assert_eq!(run.option("--system"), Some("b.toml"));
+        assert_eq!(run.option("--seed"), Some("7"));
+        assert_eq!(run.option("--worker"), None);
+    }
+
+    #[test]
+    fn commands_can_be_pasted() {
+        let run =
+            described(json!({"command": ["fencepost", "run", "x", "--worker", "python3 it's.py"]}));
+        assert_eq!(
+            run.command().as_deref(),
+            Some(r#"fencepost run x --worker "python3 it's.py""#)
+        );
+    }
+}
