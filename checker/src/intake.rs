@@ -67,7 +67,7 @@ pub(crate) struct Words<'a> {
 }
 
 impl<'a> Words<'a> {
-    pub fn new(intake: &'a Intake) -> Self {
+    pub(crate) fn new(intake: &'a Intake) -> Self {
         Words {
             intake,
             left_out: RefCell::default(),
@@ -75,7 +75,7 @@ impl<'a> Words<'a> {
     }
 
     /// The event as the model is to see it; `None` if it is left out.
-    pub fn read<'e>(&self, event: &'e Event) -> Result<Option<Cow<'e, Event>>, CheckError> {
+    pub(crate) fn read<'e>(&self, event: &'e Event) -> Result<Option<Cow<'e, Event>>, CheckError> {
         if matches!(event.process, Process::Named(_)) {
             return Ok(Some(Cow::Borrowed(event)));
         }
@@ -97,7 +97,7 @@ impl<'a> Words<'a> {
         Ok(Some(event))
     }
 
-    pub fn left_out(&self) -> Vec<Unjudged> {
+    pub(crate) fn left_out(&self) -> Vec<Unjudged> {
         let left_out = self.left_out.borrow();
         let told = |(f, n): (&String, &u64)| Unjudged {
             what: format!("operations `{f}`, as asked"),
@@ -161,7 +161,7 @@ impl Firsts {
 
     /// The next invocation.
     #[inline]
-    pub fn see(&mut self, event: &Event) {
+    pub(crate) fn see(&mut self, event: &Event) {
         if self.others {
             return;
         }
@@ -175,7 +175,7 @@ impl Firsts {
         }
     }
 
-    pub fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         // As many keys as values are no keys.
         let keys = self.firsts.len();
         let few = !self.others && (keys as u64) < self.seen;

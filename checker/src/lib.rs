@@ -3,6 +3,8 @@
 //! [`check_events`] judges a history of events by one of the built-in models;
 //! [`check`] judges operations by any [`Model`].
 
+#![warn(unreachable_pub)]
+
 pub mod checks;
 mod engine;
 mod error;

@@ -98,11 +98,11 @@ fn bad<T>(index: u64, what: impl Into<String>) -> Result<T, CheckError> {
 
 impl<F: Family> Pairing<F> {
     /// [`Family::growth`], with the tables of the pairing itself.
-    pub fn growth(&self) -> u64 {
+    pub(crate) fn growth(&self) -> u64 {
         self.family.growth() + growth(&self.keys) + growth(self.pairs.open())
     }
 
-    pub fn new(family: F, model: &str, partition: bool) -> Self {
+    pub(crate) fn new(family: F, model: &str, partition: bool) -> Self {
         Pairing {
             family,
             model: model.to_owned(),
@@ -123,7 +123,7 @@ impl<F: Family> Pairing<F> {
 
     /// Takes the next event with its stamp. Stamps are distinct, and those of
     /// invocations rise; so do those of completions.
-    pub fn push(&mut self, event: &Event, stamp: u64) -> Result<(), CheckError> {
+    pub(crate) fn push(&mut self, event: &Event, stamp: u64) -> Result<(), CheckError> {
         let last = if event.kind == EventType::Invoke {
             &mut self.last.0
         } else {
@@ -271,7 +271,7 @@ impl<F: Family> Pairing<F> {
 
     /// Ends the history: what is still open is unknown. Parts in order of first
     /// use, each sorted by call.
-    pub fn finish(&mut self) -> Vec<Keyed<F::Op>> {
+    pub(crate) fn finish(&mut self) -> Vec<Keyed<F::Op>> {
         for open in self.pairs.finish() {
             let matters = self.matters(&open.kept);
             let part = &mut self.parts[open.kept.key];

@@ -11,7 +11,7 @@ use crate::{
 
 /// One thing that was looked at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub(crate) struct Finding {
     pub name: String,
     pub ok: bool,
     /// What was found, or what is missing.
@@ -23,7 +23,7 @@ pub struct Finding {
 }
 
 /// Looks at everything. Changes nothing; namespaces are tried on threads and processes of their own.
-pub async fn examine() -> Vec<Finding> {
+pub(crate) async fn examine() -> Vec<Finding> {
     let engine = docker::engine().await;
     let mut all = vec![
         namespaces(),

@@ -65,7 +65,7 @@ pub async fn heal() -> Result<Healed, HostError> {
 ///
 /// # Errors
 /// As [`heal`].
-pub async fn heal_all() -> Result<Healed, HostError> {
+pub(crate) async fn heal_all() -> Result<Healed, HostError> {
     let mut healed = heal().await?;
     if let Ok(engine) = docker::engine().await {
         healed.containers += images::remove_leftovers(&engine).await;
@@ -146,7 +146,7 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
 
 /// Whether a run that was killed left servers elsewhere waiting for a command.
 #[must_use]
-pub fn owes() -> bool {
+pub(crate) fn owes() -> bool {
     let entries = register::directory().map(|dir| register::entries(&dir));
     let mut entries = entries.into_iter().flatten();
     entries.any(|e| !e.owed.is_empty() && !e.head.controller.lives())

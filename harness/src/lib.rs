@@ -1,5 +1,7 @@
 //! The harness: hosts, systems, controller and command line.
 
+#![warn(unreachable_pub)]
+
 #[macro_use]
 mod out;
 

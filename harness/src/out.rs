@@ -10,17 +10,17 @@ use std::io::Write;
 use fencepost_history::printable;
 
 /// Lines for people.
-pub fn told(text: Arguments<'_>) {
+pub(crate) fn told(text: Arguments<'_>) {
     let _ = write(&mut std::io::stdout(), &text.to_string());
 }
 
 /// Lines about trouble.
-pub fn warned(text: Arguments<'_>) {
+pub(crate) fn warned(text: Arguments<'_>) {
     let _ = write(&mut std::io::stderr(), &text.to_string());
 }
 
 /// For programs: as it is.
-pub fn raw(text: impl std::fmt::Display) {
+pub(crate) fn raw(text: impl std::fmt::Display) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }
 

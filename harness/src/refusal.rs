@@ -15,7 +15,7 @@ pub struct Refusal {
 impl Refusal {
     /// About the place in `text` where `near` stands first; its beginning where it does not.
     #[must_use]
-    pub fn near(path: &str, text: &str, near: &str, what: String) -> Self {
+    pub(crate) fn near(path: &str, text: &str, near: &str, what: String) -> Self {
         Self::at(path, text, text.find(near).unwrap_or(0), what)
     }
 
@@ -34,7 +34,7 @@ impl Refusal {
 ///
 /// # Errors
 /// The first thing that is wrong.
-pub fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
+pub(crate) fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
     toml::from_str(text).map_err(|e: toml::de::Error| {
         let message = e.message().lines().next().unwrap_or("not TOML");
         let offset = e.span().map_or(0, |s| s.start);
@@ -68,7 +68,10 @@ fn place(text: &str, offset: usize) -> (usize, usize) {
 }
 
 /// The candidate nearest to a misspelt word, if one is near enough to be meant.
-pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(
+    word: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
     candidates
         .into_iter()
         .map(|c| (strsim::levenshtein(word, c), c))

@@ -7,6 +7,8 @@
 //!
 //! Adding a fault is one file in `faults/` and one line in [`registry`].
 
+#![warn(unreachable_pub)]
+
 pub mod env;
 pub mod far;
 mod fault;

@@ -66,7 +66,7 @@ impl PartialEq for Gate {
 
 impl Order {
     /// Waits until the effect may begin.
-    pub async fn its_time(&self) {
+    pub(crate) async fn its_time(&self) {
         if let Some(gate) = &self.gate.0 {
             let (go, opened) = oneshot::channel();
             let _ = gate.send(go);

@@ -152,7 +152,7 @@ impl Proc {
 
 /// A few fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stat {
+pub(crate) struct Stat {
     pub pid: i32,
     /// `R S D T t Z X` …
     pub state: char,
@@ -164,7 +164,7 @@ pub struct Stat {
 
 impl Stat {
     /// `None` when there is no such process.
-    pub fn of(pid: i32) -> Option<Stat> {
+    pub(crate) fn of(pid: i32) -> Option<Stat> {
         Self::read(Path::new(&format!("/proc/{pid}/stat")))
     }
 
@@ -186,18 +186,18 @@ impl Stat {
         })
     }
 
-    pub fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         !matches!(self.state, 'Z' | 'X')
     }
 
     /// Stopped by a signal.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
 }
 
 /// States of all threads of a process, `(tid, state)`; empty when it is gone.
-pub fn thread_states(pid: i32) -> Vec<(i32, char)> {
+pub(crate) fn thread_states(pid: i32) -> Vec<(i32, char)> {
     let Ok(dir) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Vec::new();
     };

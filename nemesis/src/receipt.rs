@@ -54,7 +54,7 @@ impl Receipt {
         Self::with(FaultStatus::Skipped, Some(reason.into()))
     }
 
-    pub fn indeterminate(reason: impl Into<Reason>) -> Self {
+    pub(crate) fn indeterminate(reason: impl Into<Reason>) -> Self {
         Self::with(FaultStatus::Indeterminate, Some(reason.into()))
     }
 

@@ -17,7 +17,7 @@ use crate::target::{Target, minority};
 ///
 /// # Errors
 /// When a word means nobody now: no leader known, no holder, no such node.
-pub async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, Reason> {
+pub(crate) async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, Reason> {
     let procs = env.procs();
     let nodes: Vec<ProcId> = procs
         .iter()
@@ -82,7 +82,7 @@ pub async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, Reason> 
 ///
 /// # Errors
 /// The last reason, when the words still mean nobody after `wait`.
-pub async fn resolve_within(
+pub(crate) async fn resolve_within(
     env: &dyn Env,
     order: &Order,
     wait: Duration,

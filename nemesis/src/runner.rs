@@ -64,7 +64,8 @@ impl Report {
     }
 
     /// Whether the fault's effect was seen.
-    pub fn took_hold(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn took_hold(&self) -> bool {
         self.status == FaultStatus::Installed
     }
 }

@@ -183,6 +183,6 @@ impl<'de> Visitor<'de> for Words {
 }
 
 /// How many of `n` nodes are a minority: at least one.
-pub fn minority(n: usize) -> usize {
+pub(crate) fn minority(n: usize) -> usize {
     (n.saturating_sub(1) / 2).max(1)
 }

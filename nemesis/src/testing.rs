@@ -113,7 +113,7 @@ impl TestEnv {
     }
 
     /// With so many nodes that can be started again; they run as long as the first part of the answer lives.
-    pub fn with_nodes(count: u32) -> (Vec<Started>, Self) {
+    pub(crate) fn with_nodes(count: u32) -> (Vec<Started>, Self) {
         let running: Vec<_> = (0..count).map(|_| Started::shell("sleep 600")).collect();
         let mut env = Self::of((0..).zip(&running).map(|(n, s)| s.proc(ProcId::Node(n))));
         env.restarts = true;
@@ -121,14 +121,14 @@ impl TestEnv {
     }
 
     /// With two nodes of a service that is [`Unmoved`].
-    pub fn unmoved() -> (Vec<Started>, Self) {
+    pub(crate) fn unmoved() -> (Vec<Started>, Self) {
         let (running, mut env) = Self::with_nodes(2);
         env.membership = Some(Box::new(Unmoved));
         (running, env)
     }
 
     /// The data of each start so far.
-    pub fn started_with(&self) -> Vec<Data> {
+    pub(crate) fn started_with(&self) -> Vec<Data> {
         let started = self.started.lock().unwrap();
         started.iter().map(|(_, data, _)| data.clone()).collect()
     }

@@ -89,7 +89,7 @@ const STYLE: &str = "<style>.lin{width:100%;height:auto}.lin text{font:11px sans
 .lin .lane{stroke:var(--grid)}.lin .edge{stroke:var(--c-red);stroke-width:1.5;stroke-dasharray:4 3}</style>";
 
 /// The operations around a violation, and where they stop being linearizable; `named` gives clients' names.
-pub fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<String>) -> String {
+pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<String>) -> String {
     let mut lanes: BTreeMap<u64, Vec<&Bar>> = BTreeMap::new();
     for bar in &p.bars {
         lanes.entry(bar.process).or_default().push(bar);

@@ -19,7 +19,7 @@ const PROMISED: [&str; 6] = [
 ];
 
 /// What a service promises and did not keep in this run.
-pub fn broken(row: &Row) -> Vec<&str> {
+pub(crate) fn broken(row: &Row) -> Vec<&str> {
     let violated = |name: &&str| {
         row.checks
             .get(*name)
@@ -29,13 +29,13 @@ pub fn broken(row: &Row) -> Vec<&str> {
 }
 
 /// Whether a run says anything of the service: what must be put to the test was, and held.
-pub fn kept(row: &Row) -> bool {
+pub(crate) fn kept(row: &Row) -> bool {
     let held = |name: &&str| row.checks.get(*name).is_some_and(|a| *a == Verdict::Holds);
     row.outcome == Came::WELL && broken(row).is_empty() && PROMISED.iter().any(held)
 }
 
 /// One service.
-pub struct Choice {
+pub(crate) struct Choice {
     pub system: String,
     /// p50 and p99 of a grant without faults.
     pub latency: String,
@@ -50,7 +50,7 @@ pub struct Choice {
 }
 
 /// All services of these rows, in their order.
-pub fn choices(rows: &[Row]) -> Vec<Choice> {
+pub(crate) fn choices(rows: &[Row]) -> Vec<Choice> {
     let mut systems: Vec<&str> = Vec::new();
     for row in rows {
         if !systems.contains(&row.system.as_str()) {

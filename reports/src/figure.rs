@@ -36,18 +36,18 @@ struct Figure {
 }
 
 /// Plots of one run.
-pub struct Figures {
+pub(crate) struct Figures {
     pub frame: Frame,
     all: Vec<Figure>,
 }
 
 /// Nanoseconds as seconds, for an axis.
-pub fn s(ns: i64) -> f64 {
+pub(crate) fn s(ns: i64) -> f64 {
     ns as f64 / 1e9
 }
 
 /// What something was, from when to when, on a row of [`Figures::rows`].
-pub struct Bar {
+pub(crate) struct Bar {
     pub from: i64,
     pub to: i64,
     /// `leads`, `follows` or `faulted`.
@@ -57,7 +57,7 @@ pub struct Bar {
 
 impl Figures {
     /// None yet.
-    pub fn new(run: &Run) -> Figures {
+    pub(crate) fn new(run: &Run) -> Figures {
         let scan = &run.scan;
         let span = |f: &crate::scan::receipts::Told| {
             let (a, b) = f.span(scan.last)?;
@@ -76,7 +76,7 @@ impl Figures {
     ///
     /// # Errors
     /// When it cannot be laid out.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         title: &str,
         note: String,
@@ -93,7 +93,7 @@ impl Figures {
     }
 
     /// One more of rows with bars on the same axis.
-    pub fn rows(&mut self, title: &str, note: String, rows: &[(String, Vec<Bar>)]) {
+    pub(crate) fn rows(&mut self, title: &str, note: String, rows: &[(String, Vec<Bar>)]) {
         let svg = drawn(&self.frame, rows);
         self.all.push(Figure {
             title: title.into(),
@@ -106,7 +106,7 @@ impl Figures {
     ///
     /// # Errors
     /// When the template cannot be filled in.
-    pub fn html(self) -> Result<Option<String>, ReportError> {
+    pub(crate) fn html(self) -> Result<Option<String>, ReportError> {
         if self.all.is_empty() {
             return Ok(None);
         }

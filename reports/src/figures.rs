@@ -37,7 +37,7 @@ pub struct Operation {
 
 impl Figures {
     /// A sentence when fewer than 99 % of the wanted cycles were reached.
-    pub fn shortfall(&self) -> Option<String> {
+    pub(crate) fn shortfall(&self) -> Option<String> {
         let target = self.target_rate.filter(|t| *t > 0.0)?;
         let share = self.achieved_rate / target;
         (share < 0.99 && self.achieved_rate > 0.0).then(|| {

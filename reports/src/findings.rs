@@ -8,7 +8,7 @@ use crate::load::verdict::{Answers, Check};
 use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
 /// The outcome in a few words, and how good it is.
-pub fn outcome(run: &Run) -> (String, Tone) {
+pub(crate) fn outcome(run: &Run) -> (String, Tone) {
     let (words, tone) = outcome_of(run.verdicts.as_ref().map(|v| v.outcome));
     let checks = || run.verdicts.iter().flat_map(|v| &v.checks);
     let broken = |c: &Check, expected| {
@@ -27,7 +27,7 @@ pub fn outcome(run: &Run) -> (String, Tone) {
 }
 
 /// What was found, in one or two sentences.
-pub fn finding(run: &Run) -> String {
+pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
         return "No verdict.json was found: judge this folder with `fencepost check`.".into();
     };

@@ -10,7 +10,7 @@ const MIN_PAD: i64 = 5_000_000;
 /// The lock around the violation that is told; without one, a lock that the first fault
 /// hit, or else the busiest one, around that fault; without faults, at the
 /// beginning of the load.
-pub fn choose(run: &Run) -> Option<Focus> {
+pub(crate) fn choose(run: &Run) -> Option<Focus> {
     around(run).or_else(|| quiet(run))
 }
 

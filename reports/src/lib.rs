@@ -3,6 +3,8 @@
 //! Everything here is computed from the files of a run folder
 //! (docs/history-format.md), so that a report can be made again, anywhere.
 
+#![warn(unreachable_pub)]
+
 mod bars;
 mod decide;
 mod error;

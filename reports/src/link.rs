@@ -1,7 +1,7 @@
 //! Paths as links have them.
 
 /// A path in an address: its parts stay apart, and nothing in it is read as anything else.
-pub fn escaped(path: &str) -> String {
+pub(crate) fn escaped(path: &str) -> String {
     let mut out = String::new();
     for byte in path.bytes() {
         match byte.is_ascii_alphanumeric() || b"-_./~".contains(&byte) {
@@ -14,7 +14,7 @@ pub fn escaped(path: &str) -> String {
 
 /// Relative link to the report of a run below this folder; empty for paths that leave the folder, as for those that could
 /// be read as an address.
-pub fn report(run: &str) -> String {
+pub(crate) fn report(run: &str) -> String {
     let inside = run.split('/').all(|part| !part.is_empty() && part != "..");
     match run.is_empty() || !inside {
         true => String::new(),

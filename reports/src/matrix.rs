@@ -20,7 +20,7 @@ use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
 
 /// What `fencepost matrix` wrote.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct Matrix {
+pub(crate) struct Matrix {
     pub rows: Vec<Row>,
 }
 
@@ -65,7 +65,7 @@ struct Detail {
 }
 
 /// The page as HTML; everything from the file escaped.
-pub fn page(matrix: &Matrix) -> Result<String, ReportError> {
+pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let mut faults: Vec<String> = Vec::new();
     let mut systems: Vec<&str> = Vec::new();
     for row in &matrix.rows {

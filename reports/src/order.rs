@@ -14,7 +14,7 @@ use crate::words::{clip, seconds};
 
 /// Why one thing must come before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub(crate) enum Why {
     /// It was over before the other began.
     Over,
     /// It has the lower fence, or the other's is no higher.
@@ -45,7 +45,7 @@ impl Why {
 
 /// One event on the circle, and why it comes before the next.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Link {
+pub(crate) struct Link {
     pub at: Stamp,
     pub text: String,
     pub why: Why,
@@ -57,7 +57,7 @@ enum Thing<'a> {
 }
 
 /// The shortest circle among the writes and grants that the story is about; empty where they have an order.
-pub fn circle(run: &Run) -> Vec<Link> {
+pub(crate) fn circle(run: &Run) -> Vec<Link> {
     let close = &run.scan.close;
     let told = |a: &&Act| {
         let known = a.answered.is_some_and(|at| close.told(at.index));
@@ -141,7 +141,7 @@ const STEP: u32 = 84;
 
 /// The circle as SVG: each event above the one that it must precede, and the way back at the side. `linked` says whether an
 /// event is shown on the page.
-pub fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
+pub(crate) fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
     let last = circle.len().saturating_sub(1) as u32;
     let height = 8 + STEP * last + BOX + 44;
     let mut out = format!(
@@ -182,7 +182,7 @@ pub fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
 }
 
 /// Names of processes as the story has them.
-pub fn names(run: &Run) -> BTreeMap<u64, String> {
+pub(crate) fn names(run: &Run) -> BTreeMap<u64, String> {
     let acts = run.scan.close.acts.iter();
     acts.map(|a| (a.op.process, a.op.who.to_string())).collect()
 }

@@ -11,7 +11,7 @@ use crate::words::{Tone, clip, count, span};
 
 /// Sentences about the report itself; what they are about is listed again where it stands.
 const MAX_NOTES: usize = 40;
-pub const CSS: &str = include_str!("../assets/report.css");
+pub(crate) const CSS: &str = include_str!("../assets/report.css");
 const JS: &str = concat!(
     include_str!("../assets/report.js"),
     include_str!("../assets/whole.js")
@@ -53,7 +53,7 @@ pub(crate) struct Section {
 }
 
 /// The report as HTML.
-pub fn page(run: &Run) -> Result<String, ReportError> {
+pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
     let mut sections = Vec::new();
     for panel in panels::ALL {
         if let Some(body) = (panel.body)(run)? {
@@ -126,7 +126,7 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
 }
 
 /// `on redis 8.0.2, store that checks no fencing tokens, local host`.
-pub fn subject(run: &Run) -> String {
+pub(crate) fn subject(run: &Run) -> String {
     let mut parts = Vec::new();
     parts.extend(run.system().map(|s| format!("on {s}")));
     if !run.facts.store.kind.is_empty() {

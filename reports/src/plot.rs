@@ -23,17 +23,17 @@ const VARIABLES: [(&str, &str); 5] = [
 ];
 const SIZE: (u32, u32) = (560, 220);
 /// Where the axis of time begins and ends.
-pub const AXIS: (u32, u32) = (58, SIZE.0 - 14);
+pub(crate) const AXIS: (u32, u32) = (58, SIZE.0 - 14);
 const MAX_BANDS: usize = 80;
 const MAX_NAMED: usize = 6;
 /// Points that are told where the pointer rests.
 const MAX_TOLD: usize = 400;
 
 /// Points: seconds since the run began, and a value.
-pub type Points = Vec<(f64, f64)>;
+pub(crate) type Points = Vec<(f64, f64)>;
 
 /// What all plots of a run share.
-pub struct Frame {
+pub(crate) struct Frame {
     /// Seconds since the run began.
     pub from: f64,
     pub to: f64,
@@ -43,7 +43,7 @@ pub struct Frame {
 
 /// How values are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scale {
+pub(crate) enum Scale {
     /// From 0 on.
     Count,
     /// Milliseconds, each power of ten as high as the next.
@@ -65,7 +65,7 @@ impl Scale {
 
 /// One plot: a line, a dashed one, points that belong to none, and points that stand out.
 #[derive(Default)]
-pub struct Curves {
+pub(crate) struct Curves {
     pub line: Points,
     pub dashed: Points,
     pub dots: Points,
@@ -104,7 +104,11 @@ impl Curves {
 }
 
 /// The curves as SVG; `None` without points.
-pub fn plot(frame: &Frame, curves: &Curves, scale: Scale) -> Result<Option<String>, ReportError> {
+pub(crate) fn plot(
+    frame: &Frame,
+    curves: &Curves,
+    scale: Scale,
+) -> Result<Option<String>, ReportError> {
     let all = || curves.all().into_iter().flatten().map(|(_, y)| *y);
     if all().next().is_none() {
         return Ok(None);

@@ -54,7 +54,7 @@ impl Default for Came {
 /// One run of the matrix.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Row {
+pub(crate) struct Row {
     pub system: String,
     pub fault: String,
     pub scenario: String,

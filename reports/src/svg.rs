@@ -1,7 +1,7 @@
 //! What all pictures share.
 
 /// `text` for element content and attribute values.
-pub fn esc(text: &str) -> String {
+pub(crate) fn esc(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -71,7 +71,7 @@ pub fn targets(names: &[String]) -> String {
 }
 
 /// `worker 0` for `worker:0`.
-pub fn plainly(text: &str) -> String {
+pub(crate) fn plainly(text: &str) -> String {
     text.replace("worker:", "worker ").replace("node:", "node ")
 }
 
@@ -112,7 +112,7 @@ impl Tone {
 }
 
 /// An outcome in a few words, and how good it is; `None`: there is no verdict.
-pub fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
+pub(crate) fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
     match outcome {
         Some(Outcome::AsExpected) => ("As expected", Tone::Good),
         Some(Outcome::Violated) => ("Violated unexpectedly", Tone::Bad),

@@ -2,6 +2,8 @@
 //! `docs/worker-protocol.md` is the contract. The open-loop load that drives
 //! them is the controller's (crate `fencepost`, `run/core`).
 
+#![warn(unreachable_pub)]
+
 pub mod locks;
 pub mod protocol;
 pub mod stores;

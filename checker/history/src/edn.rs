@@ -51,20 +51,20 @@ type Parsed<T> = Result<T, EdnBad>;
 
 impl Edn<String> {
     /// Forgets what was read, and has this behind the rest.
-    pub fn feed(&mut self, more: &str) {
+    pub(crate) fn feed(&mut self, more: &str) {
         self.text.drain(..self.at);
         self.at = 0;
         self.text.push_str(more);
     }
 
     /// Bytes that are not read yet.
-    pub fn rest(&self) -> usize {
+    pub(crate) fn rest(&self) -> usize {
         self.text.len() - self.at
     }
 }
 
 impl<T: AsRef<str>> Edn<T> {
-    pub fn new(text: T) -> Self {
+    pub(crate) fn new(text: T) -> Self {
         Edn {
             text,
             at: 0,
@@ -76,35 +76,35 @@ impl<T: AsRef<str>> Edn<T> {
         self.text.as_ref().as_bytes()
     }
 
-    pub fn peek(&self) -> Option<u8> {
+    pub(crate) fn peek(&self) -> Option<u8> {
         self.bytes().get(self.at).copied()
     }
 
     /// Where it is, to come back to.
-    pub fn mark(&self) -> (usize, u64) {
+    pub(crate) fn mark(&self) -> (usize, u64) {
         (self.at, self.line)
     }
 
-    pub fn back_to(&mut self, mark: (usize, u64)) {
+    pub(crate) fn back_to(&mut self, mark: (usize, u64)) {
         (self.at, self.line) = mark;
     }
 
     /// The text from a mark on.
-    pub fn since(&self, mark: (usize, u64)) -> &str {
+    pub(crate) fn since(&self, mark: (usize, u64)) -> &str {
         &self.text.as_ref()[mark.0..]
     }
 
     /// Whether all there is was looked at.
-    pub fn at_end(&self) -> bool {
+    pub(crate) fn at_end(&self) -> bool {
         self.at >= self.bytes().len()
     }
 
-    pub fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.line += u64::from(self.peek() == Some(b'\n'));
         self.at += 1;
     }
 
-    pub fn bad<V>(&self, what: &'static str) -> Parsed<V> {
+    pub(crate) fn bad<V>(&self, what: &'static str) -> Parsed<V> {
         Err(EdnBad {
             line: self.line,
             what,
@@ -113,7 +113,7 @@ impl<T: AsRef<str>> Edn<T> {
     }
 
     /// Over whitespace, commas, comments and discarded forms.
-    pub fn space(&mut self, interner: &mut Interner, depth: u32) -> Parsed<()> {
+    pub(crate) fn space(&mut self, interner: &mut Interner, depth: u32) -> Parsed<()> {
         loop {
             match self.peek() {
                 Some(b' ' | b'\t' | b'\r' | b'\n' | b',') => self.step(),
@@ -134,7 +134,7 @@ impl<T: AsRef<str>> Edn<T> {
     }
 
     /// The next form; `None` at a closing bracket or at the end of the text.
-    pub fn form(&mut self, interner: &mut Interner, depth: u32) -> Parsed<Option<Value>> {
+    pub(crate) fn form(&mut self, interner: &mut Interner, depth: u32) -> Parsed<Option<Value>> {
         if depth > DEEPEST {
             return self.bad("nested too deeply");
         }

@@ -68,7 +68,7 @@ pub const BY_TIME: &str = "the file is not in the order of its times, but each p
 pub(crate) struct Warnings(pub Vec<Warning>);
 
 impl Warnings {
-    pub fn add(&mut self, line: u64, what: &'static str) {
+    pub(crate) fn add(&mut self, line: u64, what: &'static str) {
         match self.0.iter_mut().find(|w| w.what == what) {
             Some(w) => w.count += 1,
             None => self.0.push(Warning {

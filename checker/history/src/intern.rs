@@ -23,7 +23,7 @@ impl Default for Interner {
 }
 
 impl Interner {
-    pub fn get(&mut self, s: &str) -> Arc<str> {
+    pub(crate) fn get(&mut self, s: &str) -> Arc<str> {
         if s.len() > LONGEST {
             return Arc::from(s);
         }

@@ -1,6 +1,8 @@
 //! Histories of concurrent operations on locks and registers: the event type,
 //! and readers and writers of the formats in which they are kept.
 
+#![warn(unreachable_pub)]
+
 pub mod body;
 mod edn;
 pub mod error;

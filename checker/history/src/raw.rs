@@ -40,7 +40,7 @@ const LOCKING: [&str; 9] = [
 
 impl RawEvent {
     /// Takes a member that no event has.
-    pub fn unknown(&mut self, name: Arc<str>, v: Value) {
+    pub(crate) fn unknown(&mut self, name: Arc<str>, v: Value) {
         match OWNERS.contains(&&*name) && self.owner.is_none() {
             true => self.owner = Some(Box::new((name, v))),
             false => self.strange.push(name),
@@ -48,7 +48,7 @@ impl RawEvent {
     }
 
     /// Of a lock's event the client belongs to the value, which others have it in.
-    pub fn own(&mut self) {
+    pub(crate) fn own(&mut self) {
         let Some(owner) = self.owner.take() else {
             return;
         };
@@ -91,7 +91,7 @@ pub(crate) enum RawProcess {
 
 impl RawProcess {
     /// `None` when the value cannot name a process. Decimal strings are numbers.
-    pub fn from_value(v: Value) -> Option<RawProcess> {
+    pub(crate) fn from_value(v: Value) -> Option<RawProcess> {
         match v {
             Value::Null => Some(RawProcess::Absent),
             Value::Int(i) if i < 0 => Some(RawProcess::Is(Process::Named(i.to_string().into()))),

@@ -19,7 +19,7 @@ use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "available",
     about: "operations fail while no fault is in force, or recovery after the heal takes too long",
     new: |run| Box::new(Available::new(run)),

@@ -33,12 +33,12 @@ struct Key {
 }
 
 #[derive(Default)]
-pub struct Barred {
+pub(crate) struct Barred {
     keys: HashMap<KeyId, Key>,
 }
 
 impl Barred {
-    pub fn granted(&mut self, b: &Grant) {
+    pub(crate) fn granted(&mut self, b: &Grant) {
         let key = self.keys.entry(b.key).or_default();
         if b.mode == Mode::Shared {
             key.shared = true;
@@ -48,14 +48,14 @@ impl Barred {
     }
 
     /// A hold ended otherwise than by its release, or may have begun unseen: the service knows of it until then at most.
-    pub fn gone(&mut self, key: KeyId, holder: Option<&Grant>, until: i64) {
+    pub(crate) fn gone(&mut self, key: KeyId, holder: Option<&Grant>, until: i64) {
         let key = self.keys.entry(key).or_default();
         key.until = key.until.max(until);
         key.gone = holder.cloned().or(key.gone.take());
     }
 
     /// An acquire returned. `free`: it was refused, and nobody is known to have held the lock since then.
-    pub fn returned(
+    pub(crate) fn returned(
         &mut self,
         fold: &Fold,
         op: &Op,

@@ -9,7 +9,7 @@ use super::{Answers, Check, Cx, Entry};
 use crate::fold::{Faults, Fold, What};
 use crate::verdict::Verdict;
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "coverage",
     about: "faults applied, enough grants, takeovers: what makes other answers worth something",
     new: |_| Box::new(Coverage::default()),

@@ -23,7 +23,7 @@ const LOOK: u32 = 4096;
 const SUSPECTS: usize = 4096;
 
 /// A write of `a` landed after `b`'s grant, which came after `a`'s promised end.
-pub struct Crossing {
+pub(crate) struct Crossing {
     pub a: Grant,
     pub b: Arc<Grant>,
     /// Invocation of the write, and its completion.
@@ -49,7 +49,7 @@ type Suspects = SmallVec<[u32; 2]>;
 
 /// Collects suspects from the history, then meets them in the log.
 #[derive(Default)]
-pub struct Crossings {
+pub(crate) struct Crossings {
     suspects: Vec<Suspect>,
     /// Writes of unknown outcome, which may land at any later time, that lack rivals still.
     afloat: HashMap<KeyId, Vec<u32>>,
@@ -64,7 +64,7 @@ struct Index {
 }
 
 impl Crossings {
-    pub fn event(&mut self, cx: &Cx<'_>) {
+    pub(crate) fn event(&mut self, cx: &Cx<'_>) {
         if let What::Done(op, kind) = &cx.seen.what {
             let refused = *kind == EventType::Fail && !cx.event.says(Refusal::StaleFence);
             if !refused {
@@ -129,12 +129,12 @@ impl Crossings {
     }
 
     /// Whether any write may have landed late.
-    pub fn suspects(&self, fold: &Fold) -> bool {
+    pub(crate) fn suspects(&self, fold: &Fold) -> bool {
         !self.suspects.is_empty() || fold.open_ops().any(|op| op.f.changes())
     }
 
     /// The next line of the log; a crossing if this line shows one.
-    pub fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<Crossing> {
+    pub(crate) fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<Crossing> {
         if self.index.is_none() {
             let open: Vec<Op> = fold.open_ops().cloned().collect();
             for op in open {
@@ -197,7 +197,7 @@ fn indexed(suspects: &mut [Suspect]) -> Index {
 }
 
 /// A later grant that conflicts with `a`, and was answered by this moment.
-pub fn successor<'f>(fold: &'f Fold, a: &Grant, by: Stamp) -> Option<&'f Grant> {
+pub(crate) fn successor<'f>(fold: &'f Fold, a: &Grant, by: Stamp) -> Option<&'f Grant> {
     fold.grants_of(a.key)
         .find(|b| b.conflicts(a) && b.ok.index <= by.index && b.later_than(a))
 }

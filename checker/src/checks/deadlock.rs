@@ -12,7 +12,7 @@ use super::finding::{Findings, Otherwise, not_applicable, plural};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, GrantId, Mode, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "deadlock",
     about: "clients that hold a lock each wait for each other's",
     new: |_| Box::new(Deadlock::default()),

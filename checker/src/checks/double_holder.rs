@@ -18,7 +18,7 @@ use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Stamp, What};
 use crate::store::StoreOp;
 use crate::verdict::{CheckResult, Verdict};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "double-holder",
     about: "two clients hold, claim or act under one lock at once; classes service, client, limit",
     new: |run| Box::new(DoubleHolder::new(run)),
@@ -31,10 +31,10 @@ pub const ENTRY: Entry = Entry {
     }),
 };
 
-pub const SERVICE: &str = "double-holder.service";
-pub const CLIENT: &str = "double-holder.client";
-pub const LIMIT: &str = "double-holder.limit";
-pub const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
+pub(crate) const SERVICE: &str = "double-holder.service";
+pub(crate) const CLIENT: &str = "double-holder.client";
+pub(crate) const LIMIT: &str = "double-holder.limit";
+pub(crate) const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
 /// Pairs that were told already, above which forgotten grants are looked for among them.
 const TOLD: usize = 1 << 14;
@@ -342,7 +342,7 @@ fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
 }
 
 /// Whether this grant followed another owner's that it conflicts with, and whether that one's lease ran out under it.
-pub fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
+pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
     let mut handed = false;
     for a in fold.recent_of(b.key, 2) {
         if a.id == b.id || a.same_owner(b) {

@@ -13,7 +13,7 @@ use super::finding::{Findings, Otherwise, plural, seconds};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "fair",
     about: "a queued waiter is overtaken, or its wake-up is lost, where FIFO is promised",
     new: |run| Box::new(Fair::new(run)),

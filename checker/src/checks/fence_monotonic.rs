@@ -12,7 +12,7 @@ use super::finding::{Findings, holds_if, not_applicable, plural, unknown};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Mode, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "fence-monotonic",
     about: "a later grant has no higher fence, or two owners got one fence",
     new: |_| Box::new(FenceMonotonic::default()),

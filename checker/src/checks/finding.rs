@@ -119,7 +119,7 @@ fn step(at: Stamp, text: impl Into<String>) -> Step {
 }
 
 /// `1.250 s`, from nanoseconds.
-pub fn seconds(ns: i64) -> String {
+pub(crate) fn seconds(ns: i64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
 }
 
@@ -189,7 +189,7 @@ pub enum Otherwise {
 }
 
 /// `holds` when the exercise condition was met, else unknown because `unmet`.
-pub fn holds_if(exercised: u64, why: String, unmet: &str) -> Otherwise {
+pub(crate) fn holds_if(exercised: u64, why: String, unmet: &str) -> Otherwise {
     if exercised > 0 {
         Otherwise::Holds(why)
     } else {
@@ -198,7 +198,7 @@ pub fn holds_if(exercised: u64, why: String, unmet: &str) -> Otherwise {
 }
 
 /// A result without evidence.
-pub fn result(verdict: Verdict, reason: String, exercised: u64) -> CheckResult {
+pub(crate) fn result(verdict: Verdict, reason: String, exercised: u64) -> CheckResult {
     CheckResult {
         verdict,
         expected: Expected::NotViolated,
@@ -212,7 +212,7 @@ pub fn result(verdict: Verdict, reason: String, exercised: u64) -> CheckResult {
 }
 
 /// Not a matter of this run, for this reason.
-pub fn not_applicable(reason: impl AsRef<str>) -> CheckResult {
+pub(crate) fn not_applicable(reason: impl AsRef<str>) -> CheckResult {
     CheckResult {
         applicable: false,
         ..unknown(format!("not applicable: {}", reason.as_ref()))

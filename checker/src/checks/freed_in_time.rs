@@ -23,7 +23,7 @@ use super::tally::fails;
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "freed-in-time",
     about: "a dead or silent holder's lock is not granted within TTL + lock-delay",
     new: |run| Box::new(FreedInTime::new(run)),
@@ -40,7 +40,7 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    pub fn new(run: &RunFile) -> Patience {
+    pub(crate) fn new(run: &RunFile) -> Patience {
         Patience {
             delay: millis(run.system.lock_delay_ms),
             factor: run.allow.freed_factor.max(1.0),
@@ -48,7 +48,7 @@ impl Patience {
     }
 
     /// All in nanoseconds.
-    pub fn for_lease(&self, ttl: i64) -> i64 {
+    pub(crate) fn for_lease(&self, ttl: i64) -> i64 {
         ((ttl + self.delay) as f64 * self.factor) as i64
     }
 }

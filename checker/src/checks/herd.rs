@@ -13,7 +13,7 @@ use super::finding::{Findings, Otherwise, plural};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Mode, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "herd",
     about: "a hand-over wakes more waiters than one",
     new: |_| Box::new(Herd::default()),

@@ -12,7 +12,7 @@ use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Op, Stamp, What};
 use crate::store::StoreOp;
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "lease-overrun",
     about: "a write reached the store after its lease ran out and another client was granted the lock",
     new: |_| {

@@ -18,7 +18,7 @@ use crate::fold::{Fold, Mode, What, Who};
 use crate::verdict::{CheckResult, Step, Verdict};
 use crate::{CheckError, Options, Outcome, Report, check_events};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "linearizable",
     about: "acquires and releases fit the lock's model in some order",
     new: |run| Box::new(Linearizable::new(run)),
@@ -50,7 +50,7 @@ struct Linearizable {
 }
 
 /// The model's name for [`check_events`], or why none fits.
-pub fn model_of(run: &RunFile) -> Result<String, &'static str> {
+pub(crate) fn model_of(run: &RunFile) -> Result<String, &'static str> {
     let s = &run.system;
     let mode = match run.modes.contains(&Mode::Shared) {
         true => Mode::Shared,

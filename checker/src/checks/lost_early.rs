@@ -16,7 +16,7 @@ use super::finding::{Findings, holds_if, plural, seconds};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, GrantId, KeyId, Mode, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "lost-early",
     about: "a client gives up a lease that surely stands, and nothing disturbed it",
     new: |run| Box::new(LostEarly::new(run)),

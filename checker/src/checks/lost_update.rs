@@ -13,7 +13,7 @@ use super::finding::{Findings, Otherwise, not_applicable, plural};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Mode, Op, Seen, Stamp, What, Who, value_hash};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "lost-update",
     about: "two updates started from the same value, or an acknowledged one is missing at the end",
     new: |run| Box::new(LostUpdate::new(run, true)),

@@ -9,7 +9,7 @@ use super::pending::Pending;
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Mode, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "owner-only",
     about: "a release or renewal succeeded for somebody who did not hold the lock",
     new: |_| Box::new(OwnerOnly::default()),

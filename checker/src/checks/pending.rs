@@ -18,11 +18,11 @@ struct Question {
 }
 
 #[derive(Default)]
-pub struct Pending(Vec<Question>);
+pub(crate) struct Pending(Vec<Question>);
 
 impl Pending {
     /// The finding itself where no acquire of the key is open; else it waits for them.
-    pub fn add(&mut self, fold: &Fold, op: &Op, finding: Finding) -> Option<Finding> {
+    pub(crate) fn add(&mut self, fold: &Fold, op: &Op, finding: Finding) -> Option<Finding> {
         let acquires = fold
             .open_ops()
             .filter(|o| o.key == op.key && o.f == F::Acquire);
@@ -43,7 +43,7 @@ impl Pending {
     }
 
     /// An acquire has returned: what no other can have made true any more.
-    pub fn returned(&mut self, fold: &Fold, acquire: &Op, kind: EventType) -> Vec<Finding> {
+    pub(crate) fn returned(&mut self, fold: &Fold, acquire: &Op, kind: EventType) -> Vec<Finding> {
         let mut certain = Vec::new();
         for mut q in std::mem::take(&mut self.0) {
             if q.key != acquire.key || !q.open.contains(&acquire.process) {

@@ -9,7 +9,7 @@ use super::finding::{Findings, Otherwise, not_applicable, plural};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Mode, Op, Stamp, What};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "reentrant",
     about: "a holder is refused its own lock, where it may take it once more",
     new: |run| Box::new(Reentrant::new(run)),

@@ -74,7 +74,7 @@ struct Stretch {
 }
 
 #[derive(Default)]
-pub struct Refused {
+pub(crate) struct Refused {
     keys: HashMap<KeyId, Key>,
     waiting: Vec<Stretch>,
     /// Those that are certain, until there are enough.
@@ -85,7 +85,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    pub fn granted(&mut self, fold: &Fold, b: &Grant, delay: i64) {
+    pub(crate) fn granted(&mut self, fold: &Fold, b: &Grant, delay: i64) {
         self.ended(fold, b, delay);
         let key = self.keys.entry(b.key).or_default();
         if b.mode == Mode::Exclusive {
@@ -128,7 +128,7 @@ impl Refused {
     }
 
     /// An acquire returned: what nobody can have caused any more, once that is no accident.
-    pub fn returned(
+    pub(crate) fn returned(
         &mut self,
         op: &Op,
         now: Stamp,
@@ -179,14 +179,14 @@ impl Refused {
     }
 
     /// An acquire may have been granted, or a hold may go on, unseen.
-    pub fn unknown(&mut self, key: KeyId) {
+    pub(crate) fn unknown(&mut self, key: KeyId) {
         let key = self.keys.entry(key).or_default();
         key.unknown = true;
         key.refusals.clear();
     }
 
     /// A release was answered ok.
-    pub fn released(&mut self, fold: &Fold, op: &Op, now: Stamp) {
+    pub(crate) fn released(&mut self, fold: &Fold, op: &Op, now: Stamp) {
         let Some(grant) = op.grant.and_then(|id| fold.grant(id)) else {
             return;
         };
@@ -200,7 +200,7 @@ impl Refused {
 
     /// A refusal: a finding once it is certain that they have gone on for longer than `bound`, with no fault in force
     /// since `calm`.
-    pub fn refused(
+    pub(crate) fn refused(
         &mut self,
         fold: &Fold,
         op: &Op,

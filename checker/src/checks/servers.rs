@@ -14,7 +14,7 @@ use super::finding::{Findings, Otherwise, plural, seconds};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Fold, Stamp};
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "servers-run-on",
     about: "a server ended by itself: no fault and not the run ended it",
     new: |_| Box::new(Servers::default()),

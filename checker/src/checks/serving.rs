@@ -88,7 +88,7 @@ impl Window {
 
 /// All such faults of a run.
 #[derive(Default)]
-pub struct Serving {
+pub(crate) struct Serving {
     windows: Vec<Window>,
     /// The longest lease that was granted.
     ttl: Option<i64>,
@@ -96,7 +96,7 @@ pub struct Serving {
 
 impl Serving {
     /// After a fault event.
-    pub fn fault(&mut self, fold: &Fold, now: Stamp) {
+    pub(crate) fn fault(&mut self, fold: &Fold, now: Stamp) {
         for (at, i) in fold.faults.all.iter().enumerate() {
             let (Some(serves), Some(sure)) = (i.serves, i.sure) else {
                 continue;
@@ -110,7 +110,7 @@ impl Serving {
     }
 
     /// An acquire was answered, or has failed.
-    pub fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
+    pub(crate) fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let (now, error) = (cx.seen.now, cx.event.error.as_deref());
         let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
         self.ttl = self.ttl.max(granted.and_then(|g| g.ttl));
@@ -130,14 +130,19 @@ impl Serving {
     }
 
     /// The load is over.
-    pub fn end(&mut self, fold: &Fold, now: Stamp) {
+    pub(crate) fn end(&mut self, fold: &Fold, now: Stamp) {
         for w in self.windows.iter_mut().filter(|w| w.open) {
             close(w, fold, now);
         }
     }
 
     /// Adds what is violated. What it says else: why nothing is known, where nobody asked.
-    pub fn finish(&self, run: &RunFile, fold: &Fold, findings: &mut Findings) -> Option<String> {
+    pub(crate) fn finish(
+        &self,
+        run: &RunFile,
+        fold: &Fold,
+        findings: &mut Findings,
+    ) -> Option<String> {
         let lease = self.ttl.map(|ttl| Patience::new(run).for_lease(ttl));
         for w in self.windows.iter().filter(|w| w.fails(lease)) {
             findings.add(w.finding(&fold.faults.all[w.fault]));

@@ -13,7 +13,7 @@ use crate::fold::{F, Fold, Grant, Mode, Stamp, What, value_hash};
 use crate::store::{ChangeId, StoreOp};
 use crate::verdict::CheckResult;
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "stale-fence-accepted",
     about: "the store accepted a lower fence after a higher one",
     new: |run| Box::new(StaleFence::new(run)),

@@ -27,13 +27,13 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub fn add(&mut self, cx: &Cx<'_>, op: &Op, failed: bool) {
+    pub(crate) fn add(&mut self, cx: &Cx<'_>, op: &Op, failed: bool) {
         let error = failed.then_some(cx.event.error.as_deref());
         self.count(op, cx.seen.now, error);
     }
 
     /// One more, which failed by now where there is an error: its text, if it has one.
-    pub fn count(&mut self, op: &Op, now: Stamp, error: Option<Option<&str>>) {
+    pub(crate) fn count(&mut self, op: &Op, now: Stamp, error: Option<Option<&str>>) {
         self.asked += 1;
         let Some(error) = error else { return };
         self.failed += 1;
@@ -45,7 +45,7 @@ impl Tally {
     }
 
     /// More failed than a hiccup of the machine explains.
-    pub fn fails(&self) -> bool {
+    pub(crate) fn fails(&self) -> bool {
         self.failed > HICCUP && self.failed * ONE_IN > self.asked
     }
 
@@ -54,7 +54,7 @@ impl Tally {
         most.map_or("no answer", |(error, _)| error)
     }
 
-    pub fn finding(&self, who: &str, what: &str, when: &str) -> Finding {
+    pub(crate) fn finding(&self, who: &str, what: &str, when: &str) -> Finding {
         let error = self.most_frequent();
         let asked = plural(self.asked, what);
         let article = if what.starts_with('a') { "an" } else { "a" };

@@ -47,7 +47,7 @@ pub(super) fn overlaps(a: &Grant, b: &Grant) -> bool {
 }
 
 impl Together {
-    pub fn new(permits: u64) -> Self {
+    pub(crate) fn new(permits: u64) -> Self {
         Together {
             permits,
             pending: Vec::new(),
@@ -55,7 +55,7 @@ impl Together {
         }
     }
 
-    pub fn event(&mut self, cx: &Cx<'_>) {
+    pub(crate) fn event(&mut self, cx: &Cx<'_>) {
         // A renewal that was answered ok after the lease's end made it hold again: a lease as if granted.
         let revived = cx.seen.renewed.filter(|(_, _, lapsed)| *lapsed);
         let begun = cx.seen.granted.or(revived.map(|(id, ..)| id));
@@ -166,12 +166,12 @@ impl Together {
     }
 
     /// Those that nothing can take back any more.
-    pub fn certain(&self) -> &Findings {
+    pub(crate) fn certain(&self) -> &Findings {
         &self.sure
     }
 
     /// All, at the end of the record.
-    pub fn finish(mut self) -> Findings {
+    pub(crate) fn finish(mut self) -> Findings {
         for p in std::mem::take(&mut self.pending) {
             self.sure.add(p.finding);
         }

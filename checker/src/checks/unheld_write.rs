@@ -11,7 +11,7 @@ use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What, value_hash};
 use crate::store::StoreOp;
 
-pub const ENTRY: Entry = Entry {
+pub(crate) const ENTRY: Entry = Entry {
     name: "unheld-write",
     about: "a write reached the store under a grant that was never made",
     new: |_| Box::new(UnheldWrite::default()),

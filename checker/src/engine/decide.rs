@@ -26,11 +26,11 @@ pub(crate) enum Decision {
 }
 
 impl Decision {
-    pub fn is_violated(&self) -> bool {
+    pub(crate) fn is_violated(&self) -> bool {
         matches!(self, Decision::Violated(_))
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         matches!(self, Decision::Unknown(_))
     }
 }
@@ -69,12 +69,12 @@ pub(crate) struct Task<'a, M: Model> {
 }
 
 impl<M: Model> Task<'_, M> {
-    pub fn decide(&self) -> Result<Decided, Disagreement> {
+    pub(crate) fn decide(&self) -> Result<Decided, Disagreement> {
         Ok(self.look(&|| false)?.0)
     }
 
     /// A decision, and what a violation rests on, where that is wanted still.
-    pub fn look(&self, wanted: &dyn Fn() -> bool) -> Looked<M::State> {
+    pub(crate) fn look(&self, wanted: &dyn Fn() -> bool) -> Looked<M::State> {
         let engine = self.options.engine;
         let fast = match (engine, self.fast) {
             (Engine::Search, _) => None,
@@ -109,7 +109,7 @@ impl<M: Model> Task<'_, M> {
     }
 
     /// The decision on what a first look kept, with all its evidence.
-    pub fn told(&self, kept: Kept<M::State>) -> Decided {
+    pub(crate) fn told(&self, kept: Kept<M::State>) -> Decided {
         let (evidence, by) = match kept {
             Kept::Fast(f) => (self.found(f), "fast"),
             Kept::Search { ops, cut } => (self.window(&ops, cut), "search"),

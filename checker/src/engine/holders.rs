@@ -41,12 +41,16 @@ pub(super) fn read(initial: &Value) -> Option<Holders> {
 }
 
 impl Holders {
-    pub fn any(&self) -> bool {
+    pub(crate) fn any(&self) -> bool {
         !self.0.is_empty()
     }
 
     /// Puts the grants before everything else.
-    pub fn begin(&self, family: &mut LockFamily, parts: &mut [Keyed<LockOp>]) -> Result<(), ()> {
+    pub(crate) fn begin(
+        &self,
+        family: &mut LockFamily,
+        parts: &mut [Keyed<LockOp>],
+    ) -> Result<(), ()> {
         if !self.any() {
             return Ok(());
         }

@@ -71,7 +71,7 @@ fn each<T: Send>(n: usize, parallel: bool, one: &(dyn Fn(usize) -> T + Sync)) ->
 
 impl Job<'_> {
     /// Time or memory was up before the history was read.
-    pub fn stopped(&self, why: &CheckError) -> Report {
+    pub(crate) fn stopped(&self, why: &CheckError) -> Report {
         let spent = Spent {
             reason: why.to_string(),
             millis: self.started.elapsed().as_millis() as u64,
@@ -106,7 +106,7 @@ impl Job<'_> {
 
     /// Decides every key, and tells the first violated one in order of first use, whatever finishes first; the others are
     /// named and counted.
-    pub fn judge<M: Model, T: Tell<M::Op> + TellState<M::State>>(
+    pub(crate) fn judge<M: Model, T: Tell<M::Op> + TellState<M::State>>(
         &self,
         model: &M,
         parts: &[Keyed<M::Op>],

@@ -53,7 +53,7 @@ struct Paired<F: Family> {
 }
 
 impl Job<'_> {
-    pub fn run(&self, kind: ModelKind, feed: Feed, initial: &Value) -> Run {
+    pub(crate) fn run(&self, kind: ModelKind, feed: Feed, initial: &Value) -> Run {
         match kind {
             ModelKind::Register | ModelKind::CasRegister | ModelKind::FencedRegister { .. } => {
                 self.register(kind, feed, initial)

@@ -35,7 +35,7 @@ impl<E> Default for Stamps<E> {
 }
 
 impl<E: Borrow<Event>> Stamps<E> {
-    pub fn push(
+    pub(crate) fn push(
         &mut self,
         event: E,
         rank: u64,
@@ -57,7 +57,7 @@ impl<E: Borrow<Event>> Stamps<E> {
         Ok(())
     }
 
-    pub fn flush(&mut self, sink: &mut Sink) -> Result<(), CheckError> {
+    pub(crate) fn flush(&mut self, sink: &mut Sink) -> Result<(), CheckError> {
         let mut hand = |(event, line): &(E, u64)| {
             let taken = sink(event.borrow(), self.next);
             self.next += 1;
@@ -118,14 +118,14 @@ pub(super) struct Indexes {
 
 impl Indexes {
     /// The event with the next stamp.
-    pub fn push(&mut self, index: u64) {
+    pub(crate) fn push(&mut self, index: u64) {
         match self.others.is_empty() && index == self.same {
             true => self.same += 1,
             false => self.others.push(index),
         }
     }
 
-    pub fn of(&self, stamp: u64) -> u64 {
+    pub(crate) fn of(&self, stamp: u64) -> u64 {
         let other = stamp.checked_sub(self.same);
         other.map_or(stamp, |at| {
             self.others.get(at as usize).copied().unwrap_or(stamp)

@@ -3,13 +3,13 @@
 //! A checker may decline a history whose shape its argument does not cover;
 //! the search decides those.
 
-pub mod cores;
-pub mod counting;
-pub mod fenced;
-pub mod fenced_register;
-pub mod reentrant;
-pub mod sessions;
-pub mod zones;
+pub(crate) mod cores;
+pub(crate) mod counting;
+pub(crate) mod fenced;
+pub(crate) mod fenced_register;
+pub(crate) mod reentrant;
+pub(crate) mod sessions;
+pub(crate) mod zones;
 
 /// Evidence found by a near-linear checker.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +30,11 @@ pub(crate) enum Fast {
 }
 
 impl Fast {
-    pub fn violated(class: &'static str, summary: impl Into<String>, ops: Vec<usize>) -> Fast {
+    pub(crate) fn violated(
+        class: &'static str,
+        summary: impl Into<String>,
+        ops: Vec<usize>,
+    ) -> Fast {
         Fast::Violated(Finding {
             class,
             summary: summary.into(),

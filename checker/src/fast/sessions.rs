@@ -48,7 +48,7 @@ pub(crate) struct Hold {
 
 impl Hold {
     /// Its owner's release `i` was told that it did not hold the lock.
-    pub fn denied(&self, i: usize) -> Fast {
+    pub(crate) fn denied(&self, i: usize) -> Fast {
         let mut ops = vec![self.acquire, i];
         ops.extend(self.release);
         let what = "a release was answered `not held` while its owner held the lock";
@@ -58,7 +58,7 @@ impl Hold {
 
 impl Hold {
     /// Lasts for an instant between its end, the latest call that it needs, and its start, the ok of its acquire.
-    pub fn is_point(&self) -> bool {
+    pub(crate) fn is_point(&self) -> bool {
         self.end < self.start
     }
 }
@@ -98,7 +98,7 @@ impl Holds {
     /// The verdict on these holds, where it holds of all readings of the sessions. Evidence that rests on holds
     /// which are certain stands whatever other owners did; that nobody held the lock, or that all is well, says
     /// something of every owner.
-    pub fn settle(&self, ops: &[Timed<LockOp>], verdict: Fast) -> Fast {
+    pub(crate) fn settle(&self, ops: &[Timed<LockOp>], verdict: Fast) -> Fast {
         let other = self.left_out.or((!self.unsure.is_empty()).then_some(CUT));
         match (verdict, other) {
             (Fast::Violated(f), Some(why)) => {

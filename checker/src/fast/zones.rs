@@ -42,7 +42,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Operations that carry the evidence, with the write that explains them.
-    pub fn witness(&self) -> Vec<usize> {
+    pub(crate) fn witness(&self) -> Vec<usize> {
         let mut ops: Vec<usize> = [self.write, self.first_op, self.last_op]
             .into_iter()
             .flatten()

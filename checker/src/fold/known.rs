@@ -48,7 +48,7 @@ fn hash(key: KeyId, owner: &Value, fence: Option<u64>) -> u64 {
 }
 
 /// A hash of the value's meaning; lists and maps by their JSON text.
-pub fn hash_value(v: &Value, h: &mut impl Hasher) {
+pub(crate) fn hash_value(v: &Value, h: &mut impl Hasher) {
     match v {
         Value::Null => h.write_u8(0),
         Value::Int(i) => h.write_i128(*i),

@@ -11,7 +11,7 @@ const TEXTS: usize = 64;
 
 /// What the acquires of a run came to.
 #[derive(Default)]
-pub struct Asked {
+pub(crate) struct Asked {
     faulted: bool,
     served: bool,
     /// Answered otherwise, by their error, before the first fault.
@@ -20,7 +20,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    pub fn event(&mut self, event: &Event) {
+    pub(crate) fn event(&mut self, event: &Event) {
         if self.served {
             return;
         }
@@ -43,7 +43,7 @@ impl Asked {
     }
 
     /// Why the run has shown nothing. A fault before the first answer excuses it, and so does any later grant.
-    pub fn useless(&self) -> Option<String> {
+    pub(crate) fn useless(&self) -> Option<String> {
         if self.served {
             return None;
         }

@@ -12,7 +12,7 @@ const OVERALL: &str = checks::DOUBLE_HOLDER;
 
 /// What else decides: how the recording and the faults went.
 #[derive(Default)]
-pub struct Circumstances {
+pub(crate) struct Circumstances {
     /// Why the history could not be judged to its end.
     pub malformed: Option<String>,
     /// The first fault that did not take hold.
@@ -23,7 +23,7 @@ pub struct Circumstances {
 
 /// What is expected of one entry. The classes of `double-holder` and the whole are one finding: whichever
 /// is named is compared.
-pub fn expected(run: &RunFile, name: &str) -> Expected {
+pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     let whole = run.expect.get(OVERALL);
     match run.expect.get(name) {
         Some(expected) => *expected,
@@ -43,7 +43,7 @@ fn class_named(run: &RunFile) -> bool {
 }
 
 /// Notes in each result what was expected of it.
-pub fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
+pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
     for (name, expected) in &run.expect {
         let result = checks
             .entry(name.clone())
@@ -63,7 +63,7 @@ pub fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
 }
 
 /// The outcome and what decided it, by the documented precedence.
-pub fn decide(
+pub(crate) fn decide(
     run: &RunFile,
     checks: &BTreeMap<String, CheckResult>,
     around: &Circumstances,
@@ -110,7 +110,7 @@ pub fn decide(
 }
 
 /// Where no acquire ever worked, that accuses the set-up and not the service.
-pub fn not_of_the_service(why: &str, checks: &mut BTreeMap<String, CheckResult>) {
+pub(crate) fn not_of_the_service(why: &str, checks: &mut BTreeMap<String, CheckResult>) {
     if let Some(result) = checks.get_mut(checks::AVAILABLE) {
         *result = checks::unknown(why);
     }
@@ -127,7 +127,7 @@ const OF_THE_SERVICE: &[&str] = &[
 ];
 
 /// With a client of somebody else's it is the lock that is broken, and nobody knows from here which part of it.
-pub fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
+pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
     let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated;
     for name in OF_THE_SERVICE {
         let Some(result) = checks.get_mut(*name).filter(broken) else {

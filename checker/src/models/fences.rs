@@ -12,7 +12,7 @@ pub(crate) struct Fences {
 }
 
 impl Fences {
-    pub fn new(intake: &Intake) -> Self {
+    pub(crate) fn new(intake: &Intake) -> Self {
         Fences {
             member: intake.fence.clone(),
             none: intake.no_fence,
@@ -20,7 +20,7 @@ impl Fences {
     }
 
     /// What stands for the fence, whatever it is.
-    pub fn said<'a>(&self, value: &'a Value) -> Option<&'a Value> {
+    pub(crate) fn said<'a>(&self, value: &'a Value) -> Option<&'a Value> {
         let said = match self.member.as_deref() {
             None => value.get("fence"),
             Some("value") if !matches!(value, Value::Map(_)) => Some(value),
@@ -30,11 +30,11 @@ impl Fences {
     }
 
     /// Whether whole values are fences.
-    pub fn are_values(&self) -> bool {
+    pub(crate) fn are_values(&self) -> bool {
         self.member.as_deref() == Some("value")
     }
 
-    pub fn of(&self, value: &Value) -> Result<Option<u64>, String> {
+    pub(crate) fn of(&self, value: &Value) -> Result<Option<u64>, String> {
         match self.said(value) {
             None => Ok(None),
             Some(f) if self.none.is_some() && number(f) == self.none => Ok(None),

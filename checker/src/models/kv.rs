@@ -114,7 +114,7 @@ pub(crate) struct KvFamily {
 }
 
 impl KvFamily {
-    pub fn new(partition: bool) -> Self {
+    pub(crate) fn new(partition: bool) -> Self {
         KvFamily {
             partition,
             keys: HashMap::new(),
@@ -122,7 +122,7 @@ impl KvFamily {
     }
 
     /// Names of keys by number; none where each is checked by itself.
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let mut names = vec![String::new(); self.keys.len()];
         for (name, &i) in &self.keys {
             names[i as usize] = name.as_deref().unwrap_or_default().to_owned();

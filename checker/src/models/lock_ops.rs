@@ -101,7 +101,7 @@ pub(crate) struct LockFamily {
 }
 
 impl LockFamily {
-    pub fn new(view: LockView, intake: &Intake) -> Self {
+    pub(crate) fn new(view: LockView, intake: &Intake) -> Self {
         let by = match &intake.owner {
             OwnerBy::Found => ["owner", "client", "client_id"].map(String::from).into(),
             OwnerBy::Process => Vec::new(),
@@ -222,7 +222,7 @@ impl LockFamily {
     }
 
     /// What the values say and no verdict rests on.
-    pub fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
+    pub(crate) fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
         let passed = self.passed_over.iter().map(|(what, n)| Unjudged {
             what: (*what).to_owned(),
             count: *n,
@@ -231,7 +231,7 @@ impl LockFamily {
     }
 
     /// What a reader should know of how the history was read.
-    pub fn notes(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         let told = |n: u64, what: &str| (n > 0).then(|| format!("{n} answers {what}"));
         let no_owner = "the model knows no owner: a grant that an unknown release can explain is no violation to it";
         [
@@ -254,7 +254,7 @@ impl LockFamily {
     }
 
     /// Names of owners by number, for stories.
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let mut names = vec![String::new(); self.owners.len()];
         for (name, &i) in &self.owners {
             names[i as usize] = match name {

@@ -69,7 +69,7 @@ pub(crate) struct MultiFamily {
 
 impl MultiFamily {
     /// `initial`: a map from register to value, or one value for all.
-    pub fn new(initial: &Value) -> (Self, MultiRegister) {
+    pub(crate) fn new(initial: &Value) -> (Self, MultiRegister) {
         let (mut values, mut registers) = (Values::default(), Values::default());
         let mut start = Vec::new();
         let other = match initial {

@@ -137,7 +137,7 @@ pub(crate) struct RegFamily {
 const MEMBERS: &[&str] = &["value", "fence", "worker", "owner", "prev", "set"];
 
 impl RegFamily {
-    pub fn new(view: RegView, initial: &Value, intake: &Intake) -> Self {
+    pub(crate) fn new(view: RegView, initial: &Value, intake: &Intake) -> Self {
         let mut values = Values::default();
         let initial = values.intern(initial);
         RegFamily {
@@ -154,7 +154,7 @@ impl RegFamily {
     }
 
     /// What the values say and no verdict rests on.
-    pub fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
+    pub(crate) fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
         let fenceless = Unjudged {
             what: "fences of writes that name none".to_owned(),
             count: self.fenceless,
@@ -175,7 +175,11 @@ impl RegFamily {
     /// A compare-and-set that failed without a reason is a mismatch, unless
     /// reads or writes fail in that way too: those cannot mismatch, so there
     /// `fail` says no more than that nothing happened.
-    pub fn drop_empty_answers(&mut self, ops: &mut Vec<Timed<RegOp>>, notes: &mut Vec<String>) {
+    pub(crate) fn drop_empty_answers(
+        &mut self,
+        ops: &mut Vec<Timed<RegOp>>,
+        notes: &mut Vec<String>,
+    ) {
         let null = self.null_says_nothing();
         let vague = self.other_fails || null.is_some();
         let before = ops.len();

@@ -20,7 +20,7 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    pub fn intern(&mut self, value: &Value) -> u32 {
+    pub(crate) fn intern(&mut self, value: &Value) -> u32 {
         let key = match value {
             Value::Int(i) => Key::Int(*i),
             Value::Str(s) => Key::Text(0, s.to_string()),
@@ -37,15 +37,15 @@ impl Values {
     }
 
     /// [`crate::pair::Family::growth`].
-    pub fn growth(&self) -> u64 {
+    pub(crate) fn growth(&self) -> u64 {
         growth(&self.by_key)
     }
 
-    pub fn get(&self, number: u32) -> Option<&Value> {
+    pub(crate) fn get(&self, number: u32) -> Option<&Value> {
         self.names.get(number as usize)
     }
 
-    pub fn name(&self, number: u32) -> String {
+    pub(crate) fn name(&self, number: u32) -> String {
         self.get(number).map_or_else(|| format!("#{number}"), show)
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    pub fn new(options: &Options, started: Instant) -> Self {
+    pub(crate) fn new(options: &Options, started: Instant) -> Self {
         Bounds {
             deadline: options
                 .limit
@@ -29,12 +29,12 @@ impl Bounds {
     }
 
     /// Whether the time is up.
-    pub fn late(&self) -> bool {
+    pub(crate) fn late(&self) -> bool {
         self.deadline.is_some_and(|d| Instant::now() >= d)
     }
 
     /// Whether it will be, once so much memory has been given back.
-    pub fn late_to_free(&self, bytes: u64) -> bool {
+    pub(crate) fn late_to_free(&self, bytes: u64) -> bool {
         let freeing = Duration::from_nanos(bytes / FREED);
         self.deadline.is_some_and(|d| Instant::now() + freeing >= d)
     }

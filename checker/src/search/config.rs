@@ -33,7 +33,7 @@ pub(crate) fn clear<const W: usize>(mask: &mut Mask<W>, slot: u32) {
 
 impl<const W: usize> Config<W> {
     /// Without the slot of an operation that returned.
-    pub fn forget(mut self, slot: u32) -> Self {
+    pub(crate) fn forget(mut self, slot: u32) -> Self {
         clear(&mut self.done, slot);
         clear(&mut self.free, slot);
         self.quiet = false;
@@ -43,14 +43,14 @@ impl<const W: usize> Config<W> {
     /// Whether, in the same state and with no more used, everything that `other`
     /// can still do this one can do too: each pending operation is free here, or
     /// as it is there.
-    pub fn covers(&self, other: &Self) -> bool {
+    pub(crate) fn covers(&self, other: &Self) -> bool {
         (0..W).all(|w| {
             let differs = self.done[w] ^ other.done[w] | other.free[w];
             differs & !self.free[w] == 0
         })
     }
 
-    pub fn weight(&self) -> u32 {
+    pub(crate) fn weight(&self) -> u32 {
         self.done.iter().map(|w| w.count_ones()).sum()
     }
 }

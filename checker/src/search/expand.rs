@@ -29,7 +29,7 @@ pub(super) struct Width {
 
 impl Width {
     /// Each level keeps several times as much as the one before; the last, everything.
-    pub fn level(level: u32) -> Width {
+    pub(crate) fn level(level: u32) -> Width {
         if level >= Width::COMPLETE {
             return Width {
                 all: usize::MAX,
@@ -47,7 +47,7 @@ impl Width {
         }
     }
 
-    pub const COMPLETE: u32 = 5;
+    pub(crate) const COMPLETE: u32 = 5;
 }
 
 pub(super) struct Expander<'a> {
@@ -78,7 +78,7 @@ impl Expander<'_> {
 
     /// The frontier after the operation in slot `target` returned, and whether
     /// something was left out of it.
-    pub fn close<const W: usize>(
+    pub(crate) fn close<const W: usize>(
         &mut self,
         from: &[Config<W>],
         around: &Around<W>,

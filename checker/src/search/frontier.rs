@@ -21,7 +21,7 @@ pub(super) struct Visited<const W: usize> {
 }
 
 impl<const W: usize> Visited<W> {
-    pub fn new(keep: usize) -> Self {
+    pub(crate) fn new(keep: usize) -> Self {
         Visited {
             least: HashMap::default(),
             keep,
@@ -30,7 +30,7 @@ impl<const W: usize> Visited<W> {
     }
 
     /// True unless the same was visited with no more used, or too often.
-    pub fn insert(&mut self, c: &Config<W>, used: &Used) -> bool {
+    pub(crate) fn insert(&mut self, c: &Config<W>, used: &Used) -> bool {
         let sets = self.least.entry(Config { used: 0, ..*c }).or_default();
         if sets.iter().take(COMPARE).any(|&s| used.within(s, c.used)) {
             return false;

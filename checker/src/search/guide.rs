@@ -70,7 +70,10 @@ const LOOK: usize = 4096;
 impl Guides {
     /// Operations must come by call. `resets` says of two classes whether the
     /// first can make a read of the second possible.
-    pub fn new(touches: impl Iterator<Item = Touch>, resets: &dyn Fn(u32, u32) -> bool) -> Guides {
+    pub(crate) fn new(
+        touches: impl Iterator<Item = Touch>,
+        resets: &dyn Fn(u32, u32) -> bool,
+    ) -> Guides {
         let mut parts: Vec<Vec<Touch>> = Vec::new();
         for t in touches {
             if parts.len() <= t.part as usize {
@@ -93,7 +96,7 @@ impl Guides {
     }
 
     /// Guides of each part at a moment.
-    pub fn at(&self, now: u64) -> Vec<Vec<Guide>> {
+    pub(crate) fn at(&self, now: u64) -> Vec<Vec<Guide>> {
         let guide = |r: &Read| Guide {
             class: r.it.class,
             op: r.it.op,

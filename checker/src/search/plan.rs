@@ -64,7 +64,7 @@ fn classes<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> (Vec<u32>, Vec<Class>) 
 
 impl Plan {
     /// Lays out operations, which must be sorted by call.
-    pub fn new<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> Plan {
+    pub(crate) fn new<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> Plan {
         let (class_of, classes) = classes(model, ops);
         let spans: Vec<(u64, u64)> = ops.iter().map(|o| (o.call, o.ret)).collect();
         let op = |class: u32| &ops[classes[class as usize].op as usize].op;

@@ -46,7 +46,7 @@ pub(super) struct Named<'a, M: Model> {
 }
 
 impl<'a, M: Model> Named<'a, M> {
-    pub fn new(model: &'a M, ops: &'a [Timed<M::Op>], classes: &'a [Class]) -> Self {
+    pub(crate) fn new(model: &'a M, ops: &'a [Timed<M::Op>], classes: &'a [Class]) -> Self {
         Named {
             model,
             ops,
@@ -58,11 +58,11 @@ impl<'a, M: Model> Named<'a, M> {
         }
     }
 
-    pub fn get(&self, state: u32) -> &M::State {
+    pub(crate) fn get(&self, state: u32) -> &M::State {
         &self.states[state as usize]
     }
 
-    pub fn intern(&mut self, state: M::State) -> u32 {
+    pub(crate) fn intern(&mut self, state: M::State) -> u32 {
         let hash = self.hasher.hash_one(&state);
         let same = |&(_, i): &(u64, u32)| self.states[i as usize] == state;
         if let Some(&(_, i)) = self.by_state.find(hash, same) {
@@ -120,7 +120,7 @@ pub(super) struct Tables<'a> {
 }
 
 impl<'a> Tables<'a> {
-    pub fn new(space: &'a mut dyn Space, classes: usize) -> Self {
+    pub(crate) fn new(space: &'a mut dyn Space, classes: usize) -> Self {
         Tables {
             space,
             classes,
@@ -132,7 +132,7 @@ impl<'a> Tables<'a> {
     }
 
     /// State after an operation of a class: a state, [`NO`], or [`MISSING`].
-    pub fn look(&self, state: u32, class: u32) -> u32 {
+    pub(crate) fn look(&self, state: u32, class: u32) -> u32 {
         match self.classes <= TABLE {
             true => self
                 .rows
@@ -143,7 +143,7 @@ impl<'a> Tables<'a> {
         }
     }
 
-    pub fn remember(&mut self, state: u32, class: u32, next: u32) {
+    pub(crate) fn remember(&mut self, state: u32, class: u32, next: u32) {
         if self.classes > TABLE {
             self.hashed.insert((state, class), next);
             return;
@@ -155,7 +155,7 @@ impl<'a> Tables<'a> {
         self.rows[row + class as usize] = next;
     }
 
-    pub fn step(&mut self, state: u32, class: u32) -> u32 {
+    pub(crate) fn step(&mut self, state: u32, class: u32) -> u32 {
         match self.look(state, class) {
             MISSING => {
                 let next = self.space.step(state, class);
@@ -167,7 +167,7 @@ impl<'a> Tables<'a> {
     }
 
     /// Whether `is` holds for a read among `reads` that the state leaves possible.
-    pub fn any_live(
+    pub(crate) fn any_live(
         &mut self,
         state: u32,
         part: u32,
@@ -190,7 +190,7 @@ impl<'a> Tables<'a> {
     }
 
     /// Computes transitions.
-    pub fn fill(&mut self, wanted: &[(u32, u32)]) {
+    pub(crate) fn fill(&mut self, wanted: &[(u32, u32)]) {
         let next = self.space.steps(wanted);
         for (&(state, class), next) in wanted.iter().zip(next) {
             self.remember(state, class, next);
@@ -198,7 +198,7 @@ impl<'a> Tables<'a> {
     }
 
     /// Rough bytes held.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let tables = self.rows.len() * 4 + self.hashed.capacity() * 13;
         self.space.bytes() + tables as u64 + self.used.bytes()
     }

@@ -32,7 +32,7 @@ pub(super) struct Around<const W: usize> {
 }
 
 impl<const W: usize> Around<W> {
-    pub fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         let classes = plan.classes.as_slice().into();
         Around {
             pending: Vec::new(),
@@ -45,7 +45,7 @@ impl<const W: usize> Around<W> {
         }
     }
 
-    pub fn add(&mut self, slot: u32, class: u32) {
+    pub(crate) fn add(&mut self, slot: u32, class: u32) {
         let c = self.classes[class as usize];
         if c.total {
             set(&mut self.total, slot);
@@ -59,25 +59,25 @@ impl<const W: usize> Around<W> {
     }
 
     /// Fading needs the tables to itself.
-    pub fn has_guides(&self) -> bool {
+    pub(crate) fn has_guides(&self) -> bool {
         !self.ahead.is_empty()
     }
 
     /// Whether a configuration can have very many successors.
-    pub fn wide(&self) -> bool {
+    pub(crate) fn wide(&self) -> bool {
         self.pending.len() + self.offers.len() > 64
     }
 
-    pub fn has_offers(&self) -> bool {
+    pub(crate) fn has_offers(&self) -> bool {
         !self.offers.is_empty()
     }
 
-    pub fn remove(&mut self, slot: u32) {
+    pub(crate) fn remove(&mut self, slot: u32) {
         self.pending.retain(|p| p.slot != slot);
         clear(&mut self.total, slot);
     }
 
-    pub fn offer(&mut self, class: u32) {
+    pub(crate) fn offer(&mut self, class: u32) {
         match self.offers.iter_mut().find(|o| o.0 == class) {
             Some(o) => o.1 += 1,
             None => self
@@ -150,7 +150,7 @@ pub(super) struct Seen<'s, 'a> {
 }
 
 impl<'s, 'a> Seen<'s, 'a> {
-    pub fn new(tables: &'s Tables<'a>) -> Self {
+    pub(crate) fn new(tables: &'s Tables<'a>) -> Self {
         Seen {
             tables,
             steps: Vec::new(),

@@ -14,7 +14,7 @@ pub(super) struct Used {
 }
 
 impl Used {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let empty = Set::new();
         Used {
             by_set: HashMap::from_iter([(empty.clone(), 0)]),
@@ -24,7 +24,7 @@ impl Used {
         }
     }
 
-    pub fn count(&self, set: u32, class: u32) -> u32 {
+    pub(crate) fn count(&self, set: u32, class: u32) -> u32 {
         self.sets[set as usize]
             .iter()
             .find(|e| e.0 == class)
@@ -32,21 +32,21 @@ impl Used {
     }
 
     /// Whether nothing optional was ever used.
-    pub fn is_trivial(&self) -> bool {
+    pub(crate) fn is_trivial(&self) -> bool {
         self.sets.len() == 1
     }
 
-    pub fn total(&self, set: u32) -> u32 {
+    pub(crate) fn total(&self, set: u32) -> u32 {
         self.totals[set as usize]
     }
 
     /// The set with one more of a class, if it is known already.
-    pub fn look(&self, set: u32, class: u32) -> Option<u32> {
+    pub(crate) fn look(&self, set: u32, class: u32) -> Option<u32> {
         self.more.get(&(set, class)).copied()
     }
 
     /// The set with one more of a class.
-    pub fn add(&mut self, set: u32, class: u32) -> u32 {
+    pub(crate) fn add(&mut self, set: u32, class: u32) -> u32 {
         if let Some(next) = self.look(set, class) {
             return next;
         }
@@ -66,7 +66,7 @@ impl Used {
     }
 
     /// Whether `a` uses no more of anything than `b`.
-    pub fn within(&self, a: u32, b: u32) -> bool {
+    pub(crate) fn within(&self, a: u32, b: u32) -> bool {
         if a == b || a == 0 {
             return true;
         }
@@ -78,7 +78,7 @@ impl Used {
         a.iter().all(|x| rest.any(|y| y.0 == x.0 && y.1 >= x.1))
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let heap = |s: &Set| if s.spilled() { 8 * s.capacity() } else { 0 };
         let spilled = self.sets.last().map_or(0, heap);
         (self.sets.len() * 2 * (size_of::<Set>() + spilled + 8) + self.more.capacity() * 13) as u64

@@ -49,7 +49,7 @@ pub(super) struct Walk<'a, const W: usize> {
 }
 
 impl<'a, const W: usize> Walk<'a, W> {
-    pub fn new(plan: &'a Plan, space: &'a mut dyn Space, bounds: Bounds) -> Self {
+    pub(crate) fn new(plan: &'a Plan, space: &'a mut dyn Space, bounds: Bounds) -> Self {
         let tables = Tables::new(space, plan.classes.len());
         let work = Expander {
             tables,
@@ -68,7 +68,7 @@ impl<'a, const W: usize> Walk<'a, W> {
         }
     }
 
-    pub fn run(&mut self, starts: &[u32]) -> End {
+    pub(crate) fn run(&mut self, starts: &[u32]) -> End {
         let start = |&state: &u32| Config {
             done: [0; W],
             free: [0; W],

@@ -21,7 +21,7 @@ use super::row::{Came, Not, Row};
 const ENDING: Duration = Duration::from_secs(120);
 
 /// One run and its row. It is told to end when `stop` says so, or when it takes longer than `limit`.
-pub async fn run(
+pub(crate) async fn run(
     planned: &Planned,
     dir: &Path,
     limit: Duration,
@@ -138,7 +138,7 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
 }
 
 /// The row of a run whose controller was killed, if a violation can be seen in what it left: seen once is seen.
-pub fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
+pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     let (verdict, pass) = Pass::judge(dir).ok()?;
     (verdict.outcome == Outcome::Violated).then(|| {
         // The folder is evidence now: its report is written as after any run.

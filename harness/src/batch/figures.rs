@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// Milliseconds by quantile: `p50`, `p90`, `p99`, `p999`, `max`, `mean`.
-pub type Quantiles = BTreeMap<String, f64>;
+pub(crate) type Quantiles = BTreeMap<String, f64>;
 
 /// What a run cannot say is null or absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

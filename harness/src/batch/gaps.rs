@@ -10,7 +10,7 @@ use fencepost_history::{Event, Reader};
 
 /// Both in milliseconds; `None` where no fault was made, or nothing was granted afterwards.
 #[derive(Debug, Default, PartialEq)]
-pub struct Gaps {
+pub(crate) struct Gaps {
     /// The longest time from one grant to the next that overlaps a fault: from the last grant before its effect to
     /// the first one after. A service that serves on throughout has the pace of its load here.
     pub outage_ms: Option<f64>,
@@ -19,7 +19,7 @@ pub struct Gaps {
 }
 
 /// Reads them from a run folder; a history that ends early tells what it can.
-pub fn read(dir: &Path) -> Gaps {
+pub(crate) fn read(dir: &Path) -> Gaps {
     let mut scan = Scan::default();
     if let Ok(reader) = Reader::open(&history_of(dir)) {
         for record in reader {

@@ -13,7 +13,7 @@ use super::row::{Came, Row};
 
 /// # Errors
 /// When the report cannot be rendered.
-pub fn summed(
+pub(crate) fn summed(
     title: &str,
     dir: &Path,
     rows: &[Row],

@@ -231,7 +231,7 @@ impl Limit {
     ///
     /// # Errors
     /// What the scenario lacks.
-    pub fn fits(&self, s: &Scenario) -> Result<(), String> {
+    pub(crate) fn fits(&self, s: &Scenario) -> Result<(), String> {
         let lacks = match &self.metric {
             Metric::Latency { operation, .. } if !does(s, operation) => "never does that",
             Metric::Outage | Metric::Recovery if s.faults.is_empty() => "makes no fault",
@@ -274,7 +274,7 @@ impl Measured {
     }
 
     /// Why it is not well, if so.
-    pub fn complaint(&self) -> Option<String> {
+    pub(crate) fn complaint(&self) -> Option<String> {
         let limit: Limit = self.limit.parse().ok()?;
         match self.within {
             Some(true) => None,

@@ -10,7 +10,7 @@ use super::row::Row;
 type Run = (u64, u64);
 
 /// One line for each kind of runs and version of a service whose runs count their updates.
-pub fn pooled(rows: &[Row]) -> Vec<String> {
+pub(crate) fn pooled(rows: &[Row]) -> Vec<String> {
     let mut groups: BTreeMap<String, Vec<Run>> = BTreeMap::new();
     for row in rows.iter().filter(|r| r.is_measured()) {
         let Some(updates) = row.figures.updates else {

@@ -70,7 +70,7 @@ pub struct Compared {
 }
 
 impl Compared {
-    pub fn is_worse(&self) -> bool {
+    pub(crate) fn is_worse(&self) -> bool {
         self.found == Found::Worse
     }
 
@@ -100,7 +100,7 @@ impl Compared {
         format!("{much} {word}; where nothing differs, chance shows as much in {chance} of cases")
     }
 
-    pub fn complaint(&self) -> Option<String> {
+    pub(crate) fn complaint(&self) -> Option<String> {
         self.is_worse()
             .then(|| format!("{}: {}", self.metric, self.said()))
     }
@@ -185,7 +185,7 @@ pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
 }
 
 /// Beside several earlier sessions: worse is only what is worse than in each of them.
-pub fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
+pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
     let mut mildest: Vec<Compared> = Vec::new();
     for c in sessions
         .iter()
@@ -206,7 +206,7 @@ pub fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
 ///
 /// # Errors
 /// How many there have to be.
-pub fn can_tell(before: &[Row], now: &[Planned]) -> Result<(), String> {
+pub(crate) fn can_tell(before: &[Row], now: &[Planned]) -> Result<(), String> {
     let old = || {
         before
             .iter()

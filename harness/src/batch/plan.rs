@@ -94,7 +94,7 @@ impl Planned {
         all
     }
 
-    pub fn length(&self) -> Duration {
+    pub(crate) fn length(&self) -> Duration {
         Duration::from_secs(self.lasts)
     }
 

@@ -201,14 +201,14 @@ impl Results {
     }
 
     /// Plans runs that were not planned from the start, in place of those that are left.
-    pub fn plan_more(&mut self, more: Vec<Planned>) {
+    pub(crate) fn plan_more(&mut self, more: Vec<Planned>) {
         let left = self.left();
         self.file.planned.retain(|p| !left.contains(p));
         self.file.planned.extend(more);
     }
 
     /// Runs that are left are not made: the user has stopped them all, or there is no time.
-    pub fn leave_out(&mut self, interrupted: bool) {
+    pub(crate) fn leave_out(&mut self, interrupted: bool) {
         let (came, why) = match interrupted {
             true => (
                 Came::Judged(Outcome::Interrupted),
@@ -227,12 +227,12 @@ impl Results {
         self.file.compared = noise::against(before, &self.file.rows);
     }
 
-    pub fn compared(&self) -> &[Compared] {
+    pub(crate) fn compared(&self) -> &[Compared] {
         &self.file.compared
     }
 
     /// The exit code of everything.
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         let worse = self.file.compared.iter().map(Compared::code);
         first([exit_code(&self.file.rows)].into_iter().chain(worse))
     }

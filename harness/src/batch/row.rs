@@ -6,7 +6,7 @@ use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::run::Facts;
-pub use fencepost_reports::{Came, Not};
+pub(crate) use fencepost_reports::{Came, Not};
 use serde::{Deserialize, Serialize};
 
 use super::figures::Figures;
@@ -91,7 +91,7 @@ impl Row {
     }
 
     /// Whether it came to an end of its own: it was neither interrupted, nor left out, nor failed by the harness.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         !matches!(
             self.outcome,
             Came::Not(Not::Run) | Came::Judged(Outcome::Interrupted | Outcome::HarnessFailure)

@@ -119,7 +119,7 @@ fn others(rows: &[Row], code: u8) -> String {
 }
 
 /// How many runs came out as expected.
-pub fn tally(rows: &[Row]) -> String {
+pub(crate) fn tally(rows: &[Row]) -> String {
     let mut words: BTreeMap<String, usize> = BTreeMap::new();
     for row in rows {
         *words.entry(row.word()).or_default() += 1;

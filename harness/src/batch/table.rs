@@ -10,7 +10,7 @@ use super::row::Came;
 use super::row::Row;
 
 /// Columns of [`Group::cells`].
-pub const HEADER: [&str; 8] = [
+pub(crate) const HEADER: [&str; 8] = [
     "scenario",
     "service",
     "seeds",
@@ -63,7 +63,7 @@ pub fn beside(sides: &[Vec<Row>]) -> Table {
 
 impl Group<'_> {
     /// Of figures the worst of all seeds.
-    pub fn cells(&self) -> [String; 8] {
+    pub(crate) fn cells(&self) -> [String; 8] {
         let [scenario, system, settings] = self.0[0].planned.kind();
         let worst = |of: fn(&Figures) -> Option<f64>| {
             self.0

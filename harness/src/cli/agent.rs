@@ -9,7 +9,7 @@ use crate::host::swarm::{Brief, agent, task};
 
 /// Carry out a run's part on one engine of a swarm (a run starts it; docs/many-machines.md)
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// The run, as JSON
     #[arg(value_parser = |text: &str| serde_json::from_str::<Brief>(text))]
     run: Brief,
@@ -27,7 +27,7 @@ enum Role {
     Sweep,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let done = match args.role {
         Role::Keep { subnet } => block_on(task::keep(&args.run, subnet)),
         Role::Serve { subnet, engine } => block_on(agent::serve(&args.run, subnet, engine.into())),

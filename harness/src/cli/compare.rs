@@ -16,13 +16,13 @@ use crate::batch::{Results, Row, folder, noise, table};
 /// What is called worse or better differs by more than 10 %, and by more than noise: by exact tests (Mann and Whitney's on
 /// figures, Fisher's on violations) that are wrong in at most one of 100 comparisons where nothing differs.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Run folders, folders of `fencepost ci` or `fencepost matrix`, or their JSON files
     #[arg(required = true, num_args = 2.., value_name = "RUNS")]
     runs: Vec<PathBuf>,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let all: Result<Vec<Vec<Row>>, String> = args.runs.iter().map(|path| read(path)).collect();
     let all = match all {
         Ok(all) => all,

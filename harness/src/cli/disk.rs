@@ -10,7 +10,7 @@ use super::process::fail;
 
 /// Lay a disk that can be slow, fail and lie over a directory
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Where its data is kept
     below: PathBuf,
     /// Where it is mounted
@@ -20,7 +20,7 @@ pub struct Args {
     inside: Option<PathBuf>,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     match layer::serve(&args.below, &args.at, args.inside.as_deref()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => fail(exit::HARNESS, format!("disk: {e}")),

@@ -10,13 +10,13 @@ use crate::out::raw;
 
 /// Show what this machine can do, what is missing, and the command that brings it
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// One JSON array on standard output
     #[arg(long)]
     json: bool,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let findings = match block_on(doctor::examine()) {
         Ok(findings) => findings,
         Err(code) => return code,

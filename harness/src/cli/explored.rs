@@ -15,7 +15,7 @@ use crate::scenario::{self, Scenario};
 
 /// What the runs of each scenario, service and settings have tried.
 #[derive(Default)]
-pub struct Explored {
+pub(crate) struct Explored {
     of: BTreeMap<[String; 3], Explorer>,
     /// Rows that were taken in.
     known: usize,
@@ -23,7 +23,7 @@ pub struct Explored {
 
 impl Explored {
     /// Takes in what runs have tried since this was asked last.
-    pub fn learn(&mut self, rows: &[Row]) {
+    pub(crate) fn learn(&mut self, rows: &[Row]) {
         for row in &rows[self.known..] {
             if let Some(explorer) = self.of.get_mut(&row.planned.kind()) {
                 explorer.learn(&row.tried);
@@ -36,7 +36,7 @@ impl Explored {
     ///
     /// # Errors
     /// When there is no such scenario.
-    pub fn of(&mut self, planned: &Planned) -> Result<&mut Explorer, String> {
+    pub(crate) fn of(&mut self, planned: &Planned) -> Result<&mut Explorer, String> {
         match self.of.entry(planned.kind()) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(new) => {
@@ -47,7 +47,7 @@ impl Explored {
     }
 
     /// Tells of each.
-    pub fn tell(&self) {
+    pub(crate) fn tell(&self) {
         for ([scenario, system, settings], explorer) in &self.of {
             let settings = if settings.is_empty() {
                 ""
@@ -66,7 +66,11 @@ impl Explored {
 ///
 /// # Errors
 /// Parameters that the system does not take, or a file that cannot be written.
-pub fn instead(planned: &Planned, mut varied: Scenario, dir: &Path) -> Result<Planned, String> {
+pub(crate) fn instead(
+    planned: &Planned,
+    mut varied: Scenario,
+    dir: &Path,
+) -> Result<Planned, String> {
     // With another service in its place the run itself does so.
     if planned.system == varied.system.to_string() {
         varied.params.extend(parameters(&planned.params)?);

@@ -15,13 +15,13 @@ use crate::out::raw;
 /// it by itself. A run whose controller lives is not touched. On a swarm's manager: on every engine, and
 /// also after the controllers of other machines.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// One JSON object on standard output
     #[arg(long)]
     json: bool,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let healed = match block_on(heal::heal_all()) {
         Ok(Ok(healed)) => healed,
         Ok(Err(e)) => return fail(exit::HARNESS, e),

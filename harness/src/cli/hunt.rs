@@ -23,7 +23,7 @@ use crate::scenario::{self, Scenario, longest};
 /// hit others of the same kind. There, what no lease can prevent is no finding. Exit code 1: found, 0: not found in this
 /// time.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Name of a built-in scenario, or the path of your own .toml
     scenario: String,
     /// Lock service to test, instead of the scenario's
@@ -58,7 +58,7 @@ pub struct Args {
 /// After so many runs in a row that measured nothing there is something to mend before the hunt.
 const IN_VAIN: usize = 3;
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let scenario = match scenario::find(&args.scenario) {
         Ok(s) => s,
         Err(e) => return fail(exit::USAGE, e),

@@ -16,7 +16,7 @@ use crate::{
 
 /// Build or list the images that --on docker starts servers from
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     command: Cmd,
 }
@@ -39,7 +39,7 @@ enum Cmd {
     },
 }
 
-pub fn main(args: Args) -> ExitCode {
+pub(crate) fn main(args: Args) -> ExitCode {
     let done = match args.command {
         Cmd::Build { names, json } => match chosen(&names) {
             Ok(recipes) => block_on(build(recipes, json)),

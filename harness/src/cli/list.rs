@@ -17,7 +17,7 @@ use crate::system;
 
 /// List what can be used in scenarios and on the command line
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// One kind only
     kind: Option<Kind>,
     /// Print one JSON object and nothing else
@@ -56,7 +56,7 @@ const WORKLOADS: [(&str, &str); 5] = [
     ("lock", "acquire, hold, release"),
 ];
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let kinds = [
         (Kind::Scenarios, "scenarios", scenarios()),
         (Kind::Systems, "systems", system::all()),

@@ -9,7 +9,7 @@ use super::process::fail;
 
 /// Serve one node of a lock service that is part of this program
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     node: Node,
 }
@@ -20,7 +20,7 @@ enum Node {
     Raftlock(raftlock::ServeArgs),
 }
 
-pub fn main(args: Args) -> ExitCode {
+pub(crate) fn main(args: Args) -> ExitCode {
     let Node::Raftlock(serve) = args.node;
     match raftlock::run_until_signal(serve) {
         Ok(()) => ExitCode::SUCCESS,

@@ -21,12 +21,12 @@ const PHASES: [&str; 7] = [
     "judging",
 ];
 
-pub struct Bar {
+pub(crate) struct Bar {
     task: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 /// Shows the run's progress on standard error, when that is a terminal.
-pub fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
+pub(crate) fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
     if quiet {
         return Bar { task: None };
     }
@@ -71,7 +71,7 @@ pub fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
 }
 
 impl Bar {
-    pub async fn stop(self) {
+    pub(crate) async fn stop(self) {
         if let Some((stop, task)) = self.task {
             let _ = stop.send(());
             let _ = task.await;

@@ -7,7 +7,7 @@ use fencepost_checker::exit;
 use super::process::fail;
 use crate::host::relay;
 
-pub fn main() -> ExitCode {
+pub(crate) fn main() -> ExitCode {
     match relay::serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => fail(exit::HARNESS, format!("relay: {e}")),

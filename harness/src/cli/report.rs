@@ -9,13 +9,13 @@ use super::{process::fail, show};
 
 /// Write a run's report.html, summary.md and junit.xml again
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// A run folder
     #[arg(default_value = "runs/latest")]
     folder: PathBuf,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     match fencepost_reports::render(&args.folder) {
         Ok(said) => {
             show::headline(&said);

@@ -22,7 +22,7 @@ use crate::scenario::longest;
 ///
 /// The store checks no fences, so that each stale write is accepted and seen. Writes a page, risk.html.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Lock service to test
     #[arg(long, default_value = "raftlock")]
     system: String,
@@ -73,7 +73,7 @@ pub struct Args {
     out: PathBuf,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let made =
         Results::create(&args.out, "runs.json", "risk", Vec::new()).and_then(|mut results| {
             results.plan_more(planned(args, results.dir())?);

@@ -21,7 +21,7 @@ use crate::system::{self, System, Which};
 
 /// Carry a scenario out, judge it and write its report
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Name of a built-in scenario (`fencepost list scenarios`), or the path of your own .toml
     scenario: String,
     /// Lock service to test, instead of the scenario's (`fencepost list systems`), or the path of the .toml that describes yours
@@ -74,7 +74,7 @@ pub(super) enum On {
 
 impl On {
     /// Unless the system runs somewhere already.
-    pub fn host(self, system: &dyn System) -> HostKind {
+    pub(crate) fn host(self, system: &dyn System) -> HostKind {
         match system.running() {
             Some(Running::Containers(_)) => HostKind::Docker,
             Some(Running::Endpoints(_)) => HostKind::Local,
@@ -93,7 +93,7 @@ impl From<On> for HostKind {
     }
 }
 
-pub fn main(args: Args) -> ExitCode {
+pub(crate) fn main(args: Args) -> ExitCode {
     let (json, plan) = (args.json, args.plan);
     let options = match options(args) {
         Ok(o) => o,
@@ -241,7 +241,7 @@ fn suit(s: &mut Scenario, own: &Which, delayed: bool) -> Vec<String> {
 ///
 /// # Errors
 /// Its own words.
-pub fn check(command: &[String]) -> Result<(), String> {
+pub(crate) fn check(command: &[String]) -> Result<(), String> {
     let parser = <Args as clap::Args>::augment_args(clap::Command::new("run"));
     let matches = parser.try_get_matches_from(command).map_err(|e| {
         let text = e.to_string();

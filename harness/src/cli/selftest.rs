@@ -22,7 +22,7 @@ const FULL: u64 = 5;
 /// Without an option: every control that this machine can run, once. What it cannot run is counted, with the reason
 /// (docs/track-record.md). The exit code is 0 where every other one came out as it must.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Only what needs nothing installed but Python
     #[arg(long)]
     quick: bool,
@@ -70,7 +70,7 @@ struct File<'a> {
     rows: &'a [Row],
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let began = record::now();
     let (plan, mut results) = match prepared(args) {
         Ok(Ok(made)) => made,

@@ -13,7 +13,7 @@ use crate::serve::Serving;
 ///
 /// Nothing can be changed there, and nothing outside the folder be read.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Folder that holds the runs, also those of gates and matrices
     #[arg(default_value = "runs")]
     folder: PathBuf,
@@ -22,7 +22,7 @@ pub struct Args {
     addr: SocketAddr,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let served = block_on(async {
         let serving = Serving::open(&args.folder, args.addr).await;
         let serving = serving.map_err(|e| fail(exit::USAGE, e))?;

@@ -14,26 +14,26 @@ use crate::out::raw;
 ///
 /// For bash: fencepost completions bash > ~/.local/share/bash-completion/completions/fencepost
 #[derive(clap::Args)]
-pub struct Completions {
+pub(crate) struct Completions {
     shell: Shell,
 }
 
 /// Print the manual page
 #[derive(clap::Args)]
-pub struct Man {
+pub(crate) struct Man {
     /// Write it into this folder instead, with a page for every command
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
 
-pub fn completions(args: &Completions, mut program: Command) -> ExitCode {
+pub(crate) fn completions(args: &Completions, mut program: Command) -> ExitCode {
     let mut text = Vec::new();
     clap_complete::generate(args.shell, &mut program, "fencepost", &mut text);
     raw(String::from_utf8_lossy(&text).trim_end());
     ExitCode::SUCCESS
 }
 
-pub fn man(args: &Man, program: Command) -> ExitCode {
+pub(crate) fn man(args: &Man, program: Command) -> ExitCode {
     let Some(dir) = &args.out else {
         let mut text = Vec::new();
         return match clap_mangen::Man::new(program).render(&mut text) {

@@ -16,7 +16,7 @@ use crate::run::Report;
 use crate::run::core::Figures;
 
 /// One JSON object: verdict, figures and folder.
-pub fn json(report: &Report) {
+pub(crate) fn json(report: &Report) {
     let object = json!({
         "dir": report.dir, "headline": report.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
         "undemanded": report.undemanded, "machines": report.machines,
@@ -26,7 +26,7 @@ pub fn json(report: &Report) {
 }
 
 /// What is true of the lock, the story, the table, the rates, and where the report is.
-pub fn text(report: &Report) {
+pub(crate) fn text(report: &Report) {
     headline(&report.headline);
     verdict(&report.verdict);
     rates(&report.figures, report.target_rate);
@@ -47,7 +47,7 @@ pub fn text(report: &Report) {
 }
 
 /// The first lines of the report.
-pub fn headline(said: &Lines) {
+pub(crate) fn headline(said: &Lines) {
     for line in [&said.what, &said.how, &said.remedy] {
         if !line.is_empty() {
             println!("{line}\n");
@@ -56,7 +56,7 @@ pub fn headline(said: &Lines) {
 }
 
 /// The same of a folder that was judged already. What keeps it from being told is told by `fencepost report`.
-pub fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
+pub(crate) fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
     if let Ok(said) = fencepost_reports::headline(dir, pass) {
         headline(&said);
     }
@@ -64,7 +64,7 @@ pub fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
 
 /// Many runs: a line for each kind, what differs from earlier ones, what failed and how to see it again, and where the
 /// page is.
-pub fn results(results: &Results, page: &str) {
+pub(crate) fn results(results: &Results, page: &str) {
     let rows = results.rows();
     println!("{}", table::of(rows));
     for line in lost::pooled(rows) {
@@ -90,7 +90,7 @@ pub fn results(results: &Results, page: &str) {
 }
 
 /// The story of the worst finding, the verdict table and the outcome.
-pub fn verdict(file: &VerdictFile) {
+pub(crate) fn verdict(file: &VerdictFile) {
     if let Some((name, check)) = worst(file) {
         println!("what happened ({name}):");
         for step in &check.story {
@@ -175,7 +175,7 @@ fn rates(figures: &Figures, target: f64) {
 }
 
 /// A path relative to where we are, when it is below.
-pub fn near(path: &Path) -> String {
+pub(crate) fn near(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here)
         .unwrap_or(path)

@@ -21,7 +21,7 @@ use crate::scenario::{Scenario, longest};
 /// A step is kept when the same check is violated again in at least half as many of its repeats as with the run's own
 /// scenario. What comes out is measured once more, and how often it shows is said, as is what could not be left out.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Folder of the run that showed it
     run: PathBuf,
     /// Runs of each step
@@ -76,7 +76,7 @@ struct Shown {
     failed: Option<String>,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let (search, from) = match search(args) {
         Ok(search) => search,
         Err(e) => return fail(exit::USAGE, e),

@@ -9,7 +9,7 @@ use super::process::block_on;
 
 /// Serve a fenced register and set, and keep their serial log
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Address to listen on; port 0 picks a free one
     #[arg(long)]
     listen: String,
@@ -27,7 +27,7 @@ pub struct Args {
     sequencer: Vec<String>,
 }
 
-pub fn main(args: Args) -> ExitCode {
+pub(crate) fn main(args: Args) -> ExitCode {
     let args = WitnessArgs {
         listen: args.listen,
         log: args.log,

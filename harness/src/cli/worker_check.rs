@@ -31,7 +31,7 @@ const LINES: usize = 3;
 
 /// Check that a worker keeps to docs/worker-protocol.md: what is wrong, what was asked and answered
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Lock service that is started for the worker (`fencepost list systems`), or the path of the .toml that describes yours
     #[arg(long, default_value = "raftlock")]
     system: String,
@@ -55,7 +55,7 @@ pub struct Args {
     command: Vec<String>,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let system = match opened(args) {
         Ok(system) => system,
         Err(e) => return fail(exit::USAGE, e),

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::images::Image;
 
-pub struct Attached {
+pub(crate) struct Attached {
     engine: Engine,
     machine: Machine,
     nodes: Vec<Node>,
@@ -43,7 +43,7 @@ struct Node {
 impl Attached {
     /// # Errors
     /// When a container is missing, does not run, or is in no network that all of them share.
-    pub async fn open(options: HostOptions, wanted: &Containers) -> Result<Self, HostError> {
+    pub(crate) async fn open(options: HostOptions, wanted: &Containers) -> Result<Self, HostError> {
         let engine = docker::engine().await?;
         docker::can_plug()?;
         let mut found = Vec::new();

@@ -20,7 +20,7 @@ pub(super) struct Where<'a> {
 
 impl Machine {
     /// Runs a program of this machine to its end.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         command: &[String],
         place: Where<'_>,

@@ -30,7 +30,7 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Mounts what the node asks for. The directory is there, and empty.
-    pub async fn under(
+    pub(crate) async fn under(
         machine: &Machine,
         id: UnitId,
         spec: &NodeSpec,
@@ -69,7 +69,7 @@ impl Disk {
     }
 
     /// In the place of a container's data, as long as the container lives.
-    pub async fn in_container(
+    pub(crate) async fn in_container(
         machine: &Machine,
         id: UnitId,
         init: i32,
@@ -124,7 +124,7 @@ impl Disk {
     }
 
     /// What a killed node had not truly synced is lost, where its disk forgets.
-    pub async fn cut_power(&self, dir: &Path) -> Result<(), HostError> {
+    pub(crate) async fn cut_power(&self, dir: &Path) -> Result<(), HostError> {
         if self.layer.is_none() {
             return Ok(());
         }
@@ -137,12 +137,12 @@ impl Disk {
     }
 
     /// Whether it ended by itself, and took the node's data away.
-    pub fn is_lost(&mut self) -> bool {
+    pub(crate) fn is_lost(&mut self) -> bool {
         let layer = self.layer.as_mut();
         layer.is_some_and(|l| l.try_wait().is_ok_and(|status| status.is_some()))
     }
 
-    pub fn lost(id: UnitId, logs: &Path) -> HostError {
+    pub(crate) fn lost(id: UnitId, logs: &Path) -> HostError {
         HostError::Unavailable {
             what: format!("the layered disk of {id}"),
             reason: "its process ended while the run went on".into(),

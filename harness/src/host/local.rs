@@ -34,7 +34,7 @@ use super::{
 
 const PREFIX: u8 = 22;
 
-pub struct Local {
+pub(crate) struct Local {
     pub(super) machine: Machine,
     nodes: Mutex<HashMap<usize, Node>>,
 }
@@ -50,7 +50,7 @@ struct Node {
 impl Local {
     /// # Errors
     /// When the register or the bridge cannot be made.
-    pub async fn open(options: HostOptions) -> Result<Self, HostError> {
+    pub(crate) async fn open(options: HostOptions) -> Result<Self, HostError> {
         static RUNS: AtomicU32 = AtomicU32::new(0);
         let n = RUNS.fetch_add(1, Ordering::Relaxed);
         let register = Registration::create(&options.run_id, HostKind::Local)?;

@@ -31,7 +31,12 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub fn new(options: HostOptions, site: Site, veth: String, register: Registration) -> Self {
+    pub(crate) fn new(
+        options: HostOptions,
+        site: Site,
+        veth: String,
+        register: Registration,
+    ) -> Self {
         Self {
             options,
             site,
@@ -44,17 +49,17 @@ impl Machine {
         }
     }
 
-    pub fn log_path(&self, id: UnitId) -> PathBuf {
+    pub(crate) fn log_path(&self, id: UnitId) -> PathBuf {
         let name = format!("{}.log", id.file_name());
         self.options.run_dir.join("logs").join(name)
     }
 
-    pub fn scratch(&self) -> PathBuf {
+    pub(crate) fn scratch(&self) -> PathBuf {
         self.register.lock().scratch.clone()
     }
 
     /// A namespace for the unit, with its address; None where there is no bridge.
-    pub async fn namespace(&self, id: UnitId) -> Result<Option<Arc<NetNs>>, HostError> {
+    pub(crate) async fn namespace(&self, id: UnitId) -> Result<Option<Arc<NetNs>>, HostError> {
         let NetMode::Bridge { bridge, prefix, .. } = self.site.net.clone() else {
             return Ok(None);
         };
@@ -80,23 +85,23 @@ impl Machine {
     }
 
     /// Remembers a unit, so that stopping ends it.
-    pub fn note(&self, unit: &Arc<Unit>) -> Result<(), HostError> {
+    pub(crate) fn note(&self, unit: &Arc<Unit>) -> Result<(), HostError> {
         self.units.lock().push(Arc::clone(unit));
         self.note_pid(unit)
     }
 
-    pub fn unit(&self, id: UnitId) -> Option<Arc<Unit>> {
+    pub(crate) fn unit(&self, id: UnitId) -> Option<Arc<Unit>> {
         self.units.lock().iter().find(|u| u.id() == id).cloned()
     }
 
-    pub fn note_pid(&self, unit: &Unit) -> Result<(), HostError> {
+    pub(crate) fn note_pid(&self, unit: &Unit) -> Result<(), HostError> {
         match unit.pid() {
             Some(pid) => self.register.lock().child(pid),
             None => Ok(()),
         }
     }
 
-    pub async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError> {
+    pub(crate) async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError> {
         // One that is started again is where it was.
         let netns = match self.unit(spec.id) {
             Some(before) => before.namespace().cloned(),
@@ -137,7 +142,7 @@ impl Machine {
     }
 
     /// Kills every unit, and whatever else carries the run's mark.
-    pub async fn kill_everything(&self) -> Result<(), HostError> {
+    pub(crate) async fn kill_everything(&self) -> Result<(), HostError> {
         let units = std::mem::take(&mut *self.units.lock());
         let mut left = Vec::new();
         for unit in units {

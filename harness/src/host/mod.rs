@@ -22,7 +22,7 @@ mod placement;
 pub mod proc;
 mod ran;
 pub mod register;
-pub mod relay;
+pub(crate) mod relay;
 mod remote;
 mod running;
 pub mod site;

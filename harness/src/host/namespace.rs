@@ -33,7 +33,7 @@ static MODE: OnceLock<Isolation> = OnceLock::new();
 
 /// The user who started this process, also inside the user namespace (where `getuid` says 0).
 #[must_use]
-pub fn real_uid() -> u32 {
+pub(crate) fn real_uid() -> u32 {
     *REAL_UID.get_or_init(|| getuid().as_raw())
 }
 

@@ -13,7 +13,7 @@ use super::{HostError, namespace::NetNs};
 
 /// Where a unit is plugged in.
 #[derive(Debug, Clone)]
-pub struct Plug<'a> {
+pub(crate) struct Plug<'a> {
     /// The bridge's name in this process's namespace.
     pub bridge: &'a str,
     /// Name of the bridge's end, unique in this namespace, at most 15 bytes.

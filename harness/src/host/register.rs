@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{HostError, HostKind, namespace::real_uid, proc};
 
 /// Prefix of a run's directory for the data of local nodes.
-pub const SCRATCH: &str = "fencepost-run-";
+pub(crate) const SCRATCH: &str = "fencepost-run-";
 
 /// A process for good: pids are used again, start times are not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ impl Born {
 
     /// Whether that very process still lives.
     #[must_use]
-    pub fn lives(self) -> bool {
+    pub(crate) fn lives(self) -> bool {
         proc::alive(self.pid) && Self::of(self.pid) == Some(self)
     }
 }
@@ -133,20 +133,20 @@ impl Registration {
     }
 
     /// Notes a container that is not ours, before anything is done to it.
-    pub fn borrowed(&mut self, container: &str) -> Result<(), HostError> {
+    pub(crate) fn borrowed(&mut self, container: &str) -> Result<(), HostError> {
         let borrowed = container.into();
         self.line(&Borrowed { borrowed })
     }
 
     /// Notes what takes back a deed that is about to be done.
-    pub fn owe(&mut self, undo: Undo) -> Result<(), HostError> {
+    pub(crate) fn owe(&mut self, undo: Undo) -> Result<(), HostError> {
         self.line(&undo)?;
         self.owed.push(undo);
         Ok(())
     }
 
     /// Notes that a deed was taken back.
-    pub fn undone(&mut self, command: &[String]) -> Result<(), HostError> {
+    pub(crate) fn undone(&mut self, command: &[String]) -> Result<(), HostError> {
         self.owed.retain(|o| o.undo != command);
         let undone = command.to_vec();
         self.line(&Undone { undone })

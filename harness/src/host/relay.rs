@@ -51,7 +51,7 @@ static RELAY: OnceLock<Relay> = OnceLock::new();
 ///
 /// # Errors
 /// When this program cannot be started again.
-pub fn start() -> io::Result<()> {
+pub(crate) fn start() -> io::Result<()> {
     let (ours, its) = socketpair(
         AddressFamily::Unix,
         SockType::SeqPacket,
@@ -130,7 +130,7 @@ pub(super) fn run(command: &[String], within: Duration) -> io::Result<Ran> {
 ///
 /// # Errors
 /// When it was not started by a run.
-pub fn serve() -> io::Result<()> {
+pub(crate) fn serve() -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

@@ -10,7 +10,7 @@ use super::{
     UnitId, local::Local, machine::blocking, register::Undo, relay,
 };
 
-pub struct Remote {
+pub(crate) struct Remote {
     local: Local,
     endpoints: Vec<String>,
 }
@@ -18,7 +18,10 @@ pub struct Remote {
 impl Remote {
     /// # Errors
     /// As the local host's.
-    pub async fn open(options: HostOptions, endpoints: Vec<String>) -> Result<Self, HostError> {
+    pub(crate) async fn open(
+        options: HostOptions,
+        endpoints: Vec<String>,
+    ) -> Result<Self, HostError> {
         let local = Local::open(options).await?;
         Ok(Self { local, endpoints })
     }

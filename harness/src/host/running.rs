@@ -38,7 +38,7 @@ pub(super) struct Network {
 const WORKERS: u32 = 256;
 
 impl Network {
-    pub fn of(seen: &NetworkInspect) -> Result<Self, HostError> {
+    pub(crate) fn of(seen: &NetworkInspect) -> Result<Self, HostError> {
         let name = seen.name.clone().unwrap_or_default();
         let wrong = |reason: &str| unusable(&name, reason);
         if seen.driver.as_deref() != Some("bridge") {
@@ -79,7 +79,7 @@ impl Network {
     }
 
     /// Whether the engine would give a container that starts a lower address than this one.
-    pub fn has_room_below(&self, addr: Ipv4Addr) -> bool {
+    pub(crate) fn has_room_below(&self, addr: Ipv4Addr) -> bool {
         let size = 1_u32
             .checked_shl(32 - u32::from(self.prefix))
             .unwrap_or(u32::MAX);
@@ -89,7 +89,7 @@ impl Network {
 
     /// The first of a row of free addresses, near the end: the engine gives them out from the beginning. Runs at the
     /// same time take different ones.
-    pub fn room(&self, run_id: &str) -> Result<Ipv4Addr, HostError> {
+    pub(crate) fn room(&self, run_id: &str) -> Result<Ipv4Addr, HostError> {
         let size = 1_u32
             .checked_shl(32 - u32::from(self.prefix))
             .unwrap_or(u32::MAX);

@@ -164,7 +164,7 @@ pub(super) fn watch_exit(
 
 /// SIGKILL to the process, its descendants and its session, until none is left.
 /// Answers those that did not go within `within`.
-pub async fn kill_all(root: i32, within: Duration) -> Vec<i32> {
+pub(crate) async fn kill_all(root: i32, within: Duration) -> Vec<i32> {
     let end = tokio::time::Instant::now() + within;
     let mut known: Vec<i32> = vec![root];
     loop {

@@ -72,7 +72,7 @@ impl NodeSpec {
     }
 
     /// Adds `--name` or `--name=value`, in the place of an argument of that name.
-    pub fn set_flag(&mut self, flag: &str) {
+    pub(crate) fn set_flag(&mut self, flag: &str) {
         self.args
             .retain(|arg| arg.split('=').next() != flag.split('=').next());
         self.args.push(flag.into());

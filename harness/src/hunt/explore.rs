@@ -29,7 +29,7 @@ struct Aim {
 
 /// How often a fault hit somebody.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Met {
+pub(crate) struct Met {
     /// By how far the lease had gone; 0 where it could be and never was.
     pub leases: BTreeMap<Lease, u64>,
     /// Of all these, so often others waited for the lock.
@@ -39,7 +39,7 @@ pub struct Met {
 }
 
 /// What runs of one scenario have tried.
-pub struct Explorer {
+pub(crate) struct Explorer {
     scenario: Scenario,
     tried: BTreeMap<Situation, u64>,
     /// What was aimed at counts too: what is never met must not be aimed at for ever.
@@ -47,7 +47,7 @@ pub struct Explorer {
 }
 
 impl Explorer {
-    pub fn new(scenario: &Scenario) -> Self {
+    pub(crate) fn new(scenario: &Scenario) -> Self {
         Explorer {
             scenario: scenario.clone(),
             tried: BTreeMap::new(),
@@ -56,7 +56,7 @@ impl Explorer {
     }
 
     /// Takes in what a run has tried.
-    pub fn learn(&mut self, tried: &[Tried]) {
+    pub(crate) fn learn(&mut self, tried: &[Tried]) {
         for Tried { what, times } in tried {
             let (fault, hit, lease) = (what.fault.clone(), what.hit, what.lease);
             *self.counted.entry(Aim { fault, hit, lease }).or_default() += times;
@@ -65,7 +65,7 @@ impl Explorer {
     }
 
     /// The scenario with each of its faults aimed at what was tried least; the rest as [`vary`] has it.
-    pub fn vary(&mut self, seed: u64) -> Scenario {
+    pub(crate) fn vary(&mut self, seed: u64) -> Scenario {
         let s = &self.scenario;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut varied = vary(s, seed);
@@ -89,7 +89,7 @@ impl Explorer {
     }
 
     /// What was tried, and what could have been, by the fault and whom it hit.
-    pub fn met(&self) -> BTreeMap<(String, Hit), Met> {
+    pub(crate) fn met(&self) -> BTreeMap<(String, Hit), Met> {
         let mut all: BTreeMap<(String, Hit), Met> = BTreeMap::new();
         for choice in self.scenario.faults.iter().flat_map(choices) {
             for (hit, lease) in situations(&choice.target, &self.scenario) {

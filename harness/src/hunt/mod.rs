@@ -6,8 +6,8 @@ mod shrink;
 mod text;
 mod vary;
 
-pub use explore::Explorer;
-pub use risk::Place;
-pub use shrink::{Size, Smaller, smaller};
-pub use text::to_toml;
-pub use vary::vary;
+pub(crate) use explore::Explorer;
+pub(crate) use risk::Place;
+pub(crate) use shrink::{Size, Smaller, smaller};
+pub(crate) use text::to_toml;
+pub(crate) use vary::vary;

@@ -7,7 +7,7 @@ use crate::scenario::{Scenario, ScenarioError, parse};
 
 /// One place on the map.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Place {
+pub(crate) struct Place {
     pub ttl: Duration,
     pub pause: Duration,
     /// How often each of the two clients asks for the lock, a second.
@@ -19,7 +19,7 @@ impl Place {
     ///
     /// # Errors
     /// When the numbers make no scenario.
-    pub fn scenario(self, times: u32) -> Result<Scenario, ScenarioError> {
+    pub(crate) fn scenario(self, times: u32) -> Result<Scenario, ScenarioError> {
         let Place { ttl, pause, rate } = self;
         let (ttl, stop) = (ttl.as_millis(), pause.as_millis());
         let gap = (1e3 / rate).ceil() as u128;
@@ -57,7 +57,7 @@ freed-in-time = "any"
     }
 
     /// `ttl 1s, pause 2s, 5/s`, as a file's name has it.
-    pub fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         let Place { ttl, pause, rate } = self;
         format!(
             "ttl{}-pause{}-rate{rate}",

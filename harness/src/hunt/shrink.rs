@@ -10,7 +10,7 @@ use crate::scenario::{Scenario, longest};
 
 /// What makes a scenario hard to follow.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Size {
+pub(crate) struct Size {
     pub faults: usize,
     pub workers: u32,
     /// Callers of all workers.
@@ -21,7 +21,7 @@ pub struct Size {
 }
 
 impl Size {
-    pub fn of(s: &Scenario) -> Self {
+    pub(crate) fn of(s: &Scenario) -> Self {
         let load = longest(&s.load.duration, s.ttl()) + longest(&s.load.calm, s.ttl());
         Size {
             faults: s
@@ -52,14 +52,14 @@ impl fmt::Display for Size {
 
 /// A scenario with less in it than before, and what was left out.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Smaller {
+pub(crate) struct Smaller {
     pub what: String,
     pub scenario: Scenario,
 }
 
 /// Every scenario that is one step smaller. What makes the runs of the next steps short comes first, then what a reader
 /// has to follow.
-pub fn smaller(s: &Scenario) -> Vec<Smaller> {
+pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
     let mut all = Vec::new();
     let mut step = |what: String, change: &dyn Fn(&mut Scenario)| {
         let mut scenario = s.clone();

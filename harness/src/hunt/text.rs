@@ -5,7 +5,7 @@ use toml::{Table, Value};
 use crate::scenario::Scenario;
 
 /// The file of a scenario: what is not as by default.
-pub fn to_toml(s: &Scenario) -> String {
+pub(crate) fn to_toml(s: &Scenario) -> String {
     let table =
         |s: &Scenario| Table::try_from(s).expect("invariant: a scenario was read from TOML");
     let mut own = table(s);

@@ -34,7 +34,7 @@ const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
 /// The same scenario with faults at other times, on others, for other lengths. A seed gives one answer. What was demanded
 /// of the faults as they were written, and of nothing else, is demanded no more.
-pub fn vary(s: &Scenario, seed: u64) -> Scenario {
+pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut varied = s.clone();
     for plan in &mut varied.faults {

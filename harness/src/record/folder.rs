@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 #[derive(Debug, Error)]
-pub enum FolderError {
+pub(crate) enum FolderError {
     #[error("{path} already holds a run; name another folder with --out")]
     Taken { path: String },
     #[error("cannot create the run folder {path}: {cause}")]
@@ -16,7 +16,7 @@ pub enum FolderError {
 
 /// Paths of a run's files (docs/history-format.md).
 #[derive(Clone, Debug)]
-pub struct RunFolder {
+pub(crate) struct RunFolder {
     pub dir: PathBuf,
 }
 
@@ -25,7 +25,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// When it already holds a run, or cannot be created.
-    pub fn at(dir: &Path) -> Result<Self, FolderError> {
+    pub(crate) fn at(dir: &Path) -> Result<Self, FolderError> {
         let path = dir.display().to_string();
         if dir.join("run.json").exists() || dir.join("history.jsonl").exists() {
             return Err(FolderError::Taken { path });
@@ -44,7 +44,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// As [`at`](Self::at). A link that cannot be made is no error.
-    pub fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
+    pub(crate) fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
         let leaf = format!("{name}-{run_id}");
         let folder = Self::at(&runs.join(&leaf))?;
         let staged = runs.join(format!(".latest-{run_id}"));
@@ -56,11 +56,11 @@ impl RunFolder {
         Ok(folder)
     }
 
-    pub fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    pub fn log(&self, name: &str) -> PathBuf {
+    pub(crate) fn log(&self, name: &str) -> PathBuf {
         self.dir.join("logs").join(format!("{name}.log"))
     }
 }

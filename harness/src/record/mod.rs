@@ -9,19 +9,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use fencepost_history::Stamp;
+pub(crate) use fencepost_history::Stamp;
 use fencepost_history::{Event, EventType, Process, Value};
 use thiserror::Error;
 
-pub use folder::{FolderError, RunFolder};
-pub use runfile::{describe, now, write};
+pub(crate) use folder::{FolderError, RunFolder};
+pub(crate) use runfile::{describe, now, write};
 
 /// Kept aside so that the end of a run can still be written when the disk is full.
 /// The smaller one is for disks that have no room for the larger.
 const RESERVES: [i64; 2] = [4 << 20, 256 << 10];
 
 #[derive(Debug, Error)]
-pub enum RecordError {
+pub(crate) enum RecordError {
     #[error("cannot write {path}: {cause}")]
     Open { path: String, cause: io::Error },
     #[error("the disk is full while recording {path}; the run ends here and keeps what it has")]
@@ -32,7 +32,7 @@ pub enum RecordError {
 
 /// An event before the recorder has given it its place.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Draft {
+pub(crate) struct Draft {
     pub process: Process,
     pub kind: EventType,
     pub f: Arc<str>,
@@ -43,7 +43,7 @@ pub struct Draft {
 
 impl Draft {
     /// An event of a named process: always `info`.
-    pub fn named(process: &Arc<str>, f: &str, value: Value) -> Self {
+    pub(crate) fn named(process: &Arc<str>, f: &str, value: Value) -> Self {
         Draft {
             process: Process::Named(process.clone()),
             kind: EventType::Info,
@@ -56,7 +56,7 @@ impl Draft {
 }
 
 /// Appends events to a file, in batches.
-pub struct Recorder<W = File> {
+pub(crate) struct Recorder<W = File> {
     out: W,
     path: PathBuf,
     /// Rendered lines that the OS has not taken yet.
@@ -72,7 +72,7 @@ impl Recorder<File> {
     ///
     /// # Errors
     /// When either cannot be written.
-    pub fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
+    pub(crate) fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
         let path = dir.join("history.jsonl");
         let open = |path: &Path| {
             OpenOptions::new()
@@ -116,12 +116,12 @@ impl<W: Write> Recorder<W> {
     }
 
     /// Nanoseconds since the run began.
-    pub fn now(&self) -> i64 {
+    pub(crate) fn now(&self) -> i64 {
         self.started.elapsed().as_nanos() as i64
     }
 
     /// Gives the event its index and stamp. It reaches the OS at the next [`flush`](Self::flush).
-    pub fn record(&mut self, draft: Draft) -> Event {
+    pub(crate) fn record(&mut self, draft: Draft) -> Event {
         let time = self.now().max(self.last);
         self.last = time;
         let event = Event {
@@ -140,7 +140,7 @@ impl<W: Write> Recorder<W> {
     }
 
     /// Stamp of the event recorded last.
-    pub fn latest(&self) -> Stamp {
+    pub(crate) fn latest(&self) -> Stamp {
         Stamp {
             index: self.next.saturating_sub(1),
             time: self.last,
@@ -152,7 +152,7 @@ impl<W: Write> Recorder<W> {
     /// # Errors
     /// Once: when the disk is full or the file cannot be written. What is pending stays
     /// pending; the reserve has been freed, so that a later flush can still succeed.
-    pub fn flush(&mut self) -> Result<(), RecordError> {
+    pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
         let mut done = 0;
         let result = loop {
             if done == self.pending.len() {
@@ -188,7 +188,7 @@ impl<W: Write> Recorder<W> {
     ///
     /// # Errors
     /// When even now the file cannot be written.
-    pub fn close(&mut self) -> Result<(), RecordError> {
+    pub(crate) fn close(&mut self) -> Result<(), RecordError> {
         self.free_reserve();
         self.flush()
     }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::scenario::{Scenario, longest};
 
 /// The file of a run that begins now.
-pub fn describe(
+pub(crate) fn describe(
     scenario: &Scenario,
     system: Facts,
     run_id: &str,
@@ -70,7 +70,7 @@ pub fn describe(
 ///
 /// # Errors
 /// When it cannot be written.
-pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
+pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
     #[derive(Serialize)]
     struct File<'a> {
         #[serde(flatten)]
@@ -85,7 +85,7 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
 }
 
 /// The present as RFC 3339, UTC, to the second.
-pub fn now() -> String {
+pub(crate) fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now().max(UNIX_EPOCH)).to_string()
 }
 

@@ -10,7 +10,7 @@ const TAIL: u64 = 8192;
 
 /// A server's end, in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// `node:1`
     pub node: String,
     pub name: String,
@@ -21,7 +21,7 @@ pub struct Ended {
 }
 
 /// None where there is no such file, or nothing in it.
-pub fn last_lines(path: &Path) -> Vec<String> {
+pub(crate) fn last_lines(path: &Path) -> Vec<String> {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(path)?;
         let from = file.metadata()?.len().saturating_sub(TAIL);

@@ -21,7 +21,7 @@ use crate::system::Service;
 /// Label of the copy that a restart from a snapshot goes back to.
 const SNAPSHOT: &str = "fault";
 
-pub struct RunEnv {
+pub(crate) struct RunEnv {
     pub run_id: String,
     pub ttl: Duration,
     pub host: Arc<dyn Host>,
@@ -45,7 +45,7 @@ impl RunEnv {
     }
 
     /// The nodes that have ended without a fault's doing.
-    pub fn dead_nodes(&self) -> Vec<usize> {
+    pub(crate) fn dead_nodes(&self) -> Vec<usize> {
         // Held throughout: a node that a fault starts again is alive before it is no longer noted as down.
         let down = self.down.lock();
         let dead =

@@ -8,7 +8,7 @@ use crate::system::SystemError;
 
 /// Why a run did not begin, or could not be judged.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     #[error(transparent)]
@@ -39,7 +39,7 @@ impl RunError {
         move |cause| RunError::Io { what, cause }
     }
 
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             RunError::Interrupted => exit::INTERRUPTED,
             _ if self.is_usage() => exit::USAGE,
@@ -48,7 +48,7 @@ impl RunError {
     }
 
     /// Whether another service may well have what was asked for.
-    pub fn is_unfit(&self) -> bool {
+    pub(crate) fn is_unfit(&self) -> bool {
         matches!(
             self,
             RunError::Unfit(_) | RunError::System(SystemError::Params { .. })

@@ -23,12 +23,12 @@ fn operation(op: OpName) -> Option<F> {
 }
 
 /// The same, as events share it.
-pub fn name(op: OpName) -> Option<Arc<str>> {
+pub(crate) fn name(op: OpName) -> Option<Arc<str>> {
     operation(op).map(F::shared)
 }
 
 /// Name of any request.
-pub fn word(op: OpName) -> &'static str {
+pub(crate) fn word(op: OpName) -> &'static str {
     match op {
         OpName::Init => "init",
         OpName::Ping => "ping",
@@ -39,7 +39,7 @@ pub fn word(op: OpName) -> &'static str {
 
 /// The invocation of an operation by a client of `worker`, and when the load meant it to be asked; none for requests that are
 /// not operations.
-pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Draft> {
+pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Draft> {
     let call = Call {
         f: operation(op.name())?,
         worker: Some(worker as u32),
@@ -108,7 +108,7 @@ pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Opt
 }
 
 /// The completion of an operation.
-pub fn completion(
+pub(crate) fn completion(
     process: u64,
     f: &Arc<str>,
     key: &Arc<str>,
@@ -151,12 +151,12 @@ fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
 }
 
 /// The completion of an operation whose answer never came.
-pub fn unknown(process: u64, f: &Arc<str>, key: &Arc<str>, why: &str) -> Draft {
+pub(crate) fn unknown(process: u64, f: &Arc<str>, key: &Arc<str>, why: &str) -> Draft {
     completion(process, f, key, &Answer::Info(why.into()), None)
 }
 
 /// A worker's claims, made no earlier than `after`. The lock is inside each grant.
-pub fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Draft {
+pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Draft {
     let grants = claims.iter().map(|c| named(&c.key, &c.owner, c.fence));
     let body = Body::Claims {
         grants: grants.collect(),
@@ -166,7 +166,7 @@ pub fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Draft {
 }
 
 /// What a worker said unasked about a grant of its own; `None` for points and queues.
-pub fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Option<Draft> {
+pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Option<Draft> {
     let after = Some(after);
     match event {
         WorkerEvent::Renew {
@@ -204,22 +204,28 @@ pub fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Opti
 }
 
 /// A worker is about to be asked to free everything.
-pub fn close(worker: &Arc<str>) -> Draft {
+pub(crate) fn close(worker: &Arc<str>) -> Draft {
     note(worker, F::Close, None, Body::Close)
 }
 
-pub fn queued(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
+pub(crate) fn queued(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
     let process = Some(process);
     note(worker, F::Queued, Some(key), Body::Queued { process })
 }
 
-pub fn woken(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
+pub(crate) fn woken(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
     let process = Some(process);
     note(worker, F::Woken, Some(key), Body::Woken { process })
 }
 
 /// A worker stands at a point, or goes on from it.
-pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, go: bool) -> Draft {
+pub(crate) fn point(
+    worker: &Arc<str>,
+    key: &Arc<str>,
+    name: &Arc<str>,
+    process: u64,
+    go: bool,
+) -> Draft {
     let state = if go {
         PointState::Go
     } else {
@@ -234,12 +240,12 @@ pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, g
 }
 
 /// The run enters a phase.
-pub fn phase(phase: Phase) -> Draft {
+pub(crate) fn phase(phase: Phase) -> Draft {
     told_phase(phase, None)
 }
 
 /// The run ends here, since this check is surely violated.
-pub fn fail_fast(check: &str) -> Draft {
+pub(crate) fn fail_fast(check: &str) -> Draft {
     told_phase(Phase::FailFast, Some(check.into()))
 }
 
@@ -250,7 +256,7 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Draft {
 }
 
 /// Another server leads, or none.
-pub fn leader(node: Option<Arc<str>>) -> Draft {
+pub(crate) fn leader(node: Option<Arc<str>>) -> Draft {
     note(
         &names::CONTROLLER.into(),
         F::Leader,
@@ -259,13 +265,13 @@ pub fn leader(node: Option<Arc<str>>) -> Draft {
     )
 }
 
-pub fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Draft {
+pub(crate) fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Draft {
     let reason = Some(reason.into());
     note(worker, F::Exit, None, Body::Exit { reason, expected })
 }
 
 /// A server ended by itself: `node:1` is `n1` in the history, as worker 1 is `w1`.
-pub fn node_exit(ended: &Ended) -> Draft {
+pub(crate) fn node_exit(ended: &Ended) -> Draft {
     let exit = NodeExit {
         node: Some(ended.node.as_str().into()),
         name: Some(ended.name.as_str().into()),
@@ -304,7 +310,7 @@ fn millis(ms: Option<u64>) -> Option<f64> {
 }
 
 /// A JSON value as a history value; numbers beyond 64 bits do not occur in it.
-pub fn from_json(json: &serde_json::Value) -> Value {
+pub(crate) fn from_json(json: &serde_json::Value) -> Value {
     use serde_json::Value as J;
     match json {
         J::Null => Value::Null,

@@ -24,7 +24,7 @@ use super::promised::Promised;
 ///
 /// # Errors
 /// When no thread can be started.
-pub fn observe(
+pub(crate) fn observe(
     run: RunFile,
     promised: Arc<Promised>,
     log: Option<PathBuf>,

@@ -24,7 +24,7 @@ const READ: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// When the folder cannot be judged at all.
-pub async fn finish(
+pub(crate) async fn finish(
     mut testbed: Testbed,
     mut ending: Ending,
     options: &Options,

@@ -87,7 +87,7 @@ fn demanded(s: &Scenario, check: &str) -> bool {
 }
 
 /// What is not demanded of a service that takes another's place (`--system`), and why: a line for each reason.
-pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
+pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if !facts.fence {
         let mut rests_on_fences = vec![checks::FENCE_MONOTONIC];
@@ -132,7 +132,7 @@ pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
 }
 
 /// What is not demanded of a service without a lock-delay in the place of one that keeps a dead holder's lock back, and why.
-pub fn undelay(s: &mut Scenario, facts: &Facts) -> Vec<String> {
+pub(crate) fn undelay(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if facts.lease && facts.lock_delay_ms == 0 {
         let mut kept_back = vec![checks::LEASE_OVERRUN, checks::LOST_UPDATE];

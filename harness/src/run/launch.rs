@@ -14,13 +14,13 @@ use crate::worker::Link;
 
 /// What a worker's process is made from.
 #[derive(Clone, Debug)]
-pub struct Program {
+pub(crate) struct Program {
     pub program: PathBuf,
     pub args: Vec<String>,
 }
 
 /// Starts workers, and knows those that run.
-pub struct Launcher {
+pub(crate) struct Launcher {
     host: Arc<dyn Host>,
     program: Program,
     /// `worker` is filled in for each.
@@ -29,7 +29,7 @@ pub struct Launcher {
 }
 
 impl Launcher {
-    pub fn new(host: Arc<dyn Host>, program: Program, init: Init, workers: usize) -> Self {
+    pub(crate) fn new(host: Arc<dyn Host>, program: Program, init: Init, workers: usize) -> Self {
         Launcher {
             host,
             program,
@@ -39,7 +39,7 @@ impl Launcher {
     }
 
     /// Every worker that runs.
-    pub fn procs(&self) -> impl Iterator<Item = Proc> + use<> {
+    pub(crate) fn procs(&self) -> impl Iterator<Item = Proc> + use<> {
         let units = self.units.lock().clone();
         units.into_iter().filter_map(|unit| unit?.proc(None))
     }
@@ -48,7 +48,7 @@ impl Launcher {
     ///
     /// # Errors
     /// When the host cannot start it.
-    pub async fn start(&self, worker: usize, core: &CoreHandle) -> Result<(), String> {
+    pub(crate) async fn start(&self, worker: usize, core: &CoreHandle) -> Result<(), String> {
         let spec = ProcessSpec {
             id: UnitId::Worker(worker),
             program: self.program.program.clone(),

@@ -4,14 +4,14 @@
 //! [`nemesis`] acts on its behalf, and then reads the final state, stops everything and judges
 //! ([`finish`]). Whatever goes wrong on the way, what was recorded is kept and judged.
 
-pub mod core;
+pub(crate) mod core;
 mod ended;
 mod env;
 mod error;
 mod events;
 mod fail_fast;
 mod finish;
-pub mod fits;
+pub(crate) mod fits;
 mod launch;
 mod nemesis;
 mod options;
@@ -29,10 +29,10 @@ use std::sync::Arc;
 use fencepost_nemesis::schedule::{Scheduler, read_lines};
 use tokio::sync::mpsc;
 
-pub use error::RunError;
-pub use events::from_json;
-pub use options::{Options, Report};
-pub use outline::outline;
+pub(crate) use error::RunError;
+pub(crate) use events::from_json;
+pub(crate) use options::{Options, Report};
+pub(crate) use outline::outline;
 
 use core::{Command, Ending, Progress};
 use fencepost_history::Status;
@@ -43,7 +43,7 @@ use testbed::Testbed;
 /// # Errors
 /// When the run did not get as far as its load, or its folder cannot be judged. Everything that
 /// was started is stopped in any case.
-pub async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
+pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
     let mut testbed = Testbed::open(&options).await?;
     let mut signals = signals::listen();
     let started = tokio::select! {

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::core::{Command, CoreHandle};
 
 /// Works until no more actions can come, then heals whatever still holds.
-pub async fn work(
+pub(crate) async fn work(
     env: Arc<dyn Env>,
     core: CoreHandle,
     mut actions: mpsc::UnboundedReceiver<Action>,

@@ -10,7 +10,7 @@ use crate::scenario::Scenario;
 
 /// What a run is asked to do.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     pub scenario: Scenario,
     pub seed: u64,
     /// The run folder itself; a new one below `runs/` when none is named.
@@ -28,7 +28,7 @@ pub struct Options {
 }
 
 /// What a run came to.
-pub struct Report {
+pub(crate) struct Report {
     pub dir: PathBuf,
     /// What its reports say first; empty when they could not be written.
     pub headline: Lines,

@@ -18,7 +18,7 @@ use crate::system::{System, Which};
 ///
 /// # Errors
 /// What a run would refuse before it starts anything.
-pub fn outline(options: &Options) -> Result<String, RunError> {
+pub(crate) fn outline(options: &Options) -> Result<String, RunError> {
     let s = &options.scenario;
     let system = s.system.open(s.params.clone())?;
     // What a worker of somebody's own promises is known once it runs.

@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 use crate::system::Facts;
 
 #[derive(Debug)]
-pub struct Promised {
+pub(crate) struct Promised {
     scenario: Scenario,
     service: Facts,
     /// Before any worker has spoken.
@@ -22,7 +22,7 @@ pub struct Promised {
 }
 
 impl Promised {
-    pub fn new(scenario: &Scenario, service: Facts) -> Self {
+    pub(crate) fn new(scenario: &Scenario, service: Facts) -> Self {
         Promised {
             known: scenario.promises.over(service.clone()),
             scenario: scenario.clone(),
@@ -32,7 +32,7 @@ impl Promised {
         }
     }
 
-    pub fn facts(&self) -> &Facts {
+    pub(crate) fn facts(&self) -> &Facts {
         self.told.get().unwrap_or(&self.known)
     }
 
@@ -40,7 +40,7 @@ impl Promised {
     ///
     /// # Errors
     /// The scenario asks for something that the lock does not have; or another worker said otherwise.
-    pub fn hear(&self, said: &Promises) -> Result<(), String> {
+    pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
         let facts = self.scenario.promises.over(said.over(self.service.clone()));
         if *self.told.get_or_init(|| facts.clone()) != facts {
             return Err("its lock promises something else than another worker's".into());
@@ -54,17 +54,17 @@ impl Promised {
     }
 
     /// Why the scenario does not fit the lock, once a worker has spoken.
-    pub fn refusal(&self) -> Option<String> {
+    pub(crate) fn refusal(&self) -> Option<String> {
         self.refused.lock().clone()
     }
 
     /// The lease in ms that a cycle asks for, if it wants so many; `None` where the lock has no lease.
-    pub fn lease(&self, ttl_ms: u64) -> Option<u64> {
+    pub(crate) fn lease(&self, ttl_ms: u64) -> Option<u64> {
         self.facts().lease.then_some(ttl_ms)
     }
 
     /// Writes into `run.json` what the checks are to rest on.
-    pub fn put_into(&self, file: &mut RunFile) {
+    pub(crate) fn put_into(&self, file: &mut RunFile) {
         file.system = Facts {
             version: std::mem::take(&mut file.system.version),
             ..self.facts().clone()

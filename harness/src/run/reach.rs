@@ -12,7 +12,7 @@ use crate::host::Running;
 use crate::system::Service;
 
 /// Leads where there is no other.
-pub struct OnlyServer;
+pub(crate) struct OnlyServer;
 
 #[async_trait]
 impl LeaderHint for OnlyServer {
@@ -25,7 +25,7 @@ impl LeaderHint for OnlyServer {
 ///
 /// # Errors
 /// Why a plan could never take hold.
-pub fn possible(
+pub(crate) fn possible(
     plans: &[Plan],
     service: &Service,
     running: Option<&Running>,
@@ -42,7 +42,7 @@ pub fn possible(
 }
 
 /// Refuses targets on engines that a run of so many does not have.
-pub fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
+pub(crate) fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
     let missing = |t: &&Target| matches!(t, Target::Engine(n) | Target::EngineNodes(n) if *n as usize >= count);
     let mut targets = plans
         .iter()
@@ -139,7 +139,7 @@ impl Cluster<'_> {
 ///
 /// # Errors
 /// Why a plan could never take hold.
-pub fn allowed(
+pub(crate) fn allowed(
     plans: &[Plan],
     running: Option<&Running>,
     can: &dyn Fn(Deed) -> bool,

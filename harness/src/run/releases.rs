@@ -7,13 +7,13 @@ use crate::host::{HostKind, NodeSpec, OwnImage};
 use crate::images;
 use crate::system::Service;
 
-pub fn wanted(plans: &[Plan]) -> Vec<Release> {
+pub(crate) fn wanted(plans: &[Plan]) -> Vec<Release> {
     let faults = plans.iter().flat_map(Plan::faults);
     faults.filter_map(|(fault, _)| fault.release()).collect()
 }
 
 /// The same node in that release; `None` where no image has it.
-pub fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
+pub(crate) fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
     let mut node = node.clone();
     node.image = release.image.clone().map(OwnImage::Named);
     if node.image.is_none() {
@@ -28,7 +28,7 @@ pub fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
 ///
 /// # Errors
 /// Why the service cannot be brought to one of them.
-pub fn nodes(
+pub(crate) fn nodes(
     wanted: &[Release],
     nodes: &[NodeSpec],
     service: &Service,

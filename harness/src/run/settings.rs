@@ -11,7 +11,7 @@ use super::options::Options;
 use super::promised::Promised;
 use crate::scenario::{Mode, Scenario, longest};
 
-pub fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Path) -> Settings {
+pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Path) -> Settings {
     let s = &options.scenario;
     let ttl = s.ttl();
     let nanos = |span| longest(span, ttl).as_nanos() as i64;

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use super::core::{Command, CoreHandle};
 
 /// Every SIGINT and SIGTERM from now on.
-pub fn listen() -> mpsc::UnboundedReceiver<()> {
+pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
     let (tx, rx) = mpsc::unbounded_channel();
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
         // Where a handler cannot be installed, the signal kills: `fencepost heal` cleans up.
@@ -20,7 +20,7 @@ pub fn listen() -> mpsc::UnboundedReceiver<()> {
 }
 
 /// Hands interruptions to the core.
-pub async fn forward(mut signals: mpsc::UnboundedReceiver<()>, core: CoreHandle) {
+pub(crate) async fn forward(mut signals: mpsc::UnboundedReceiver<()>, core: CoreHandle) {
     while signals.recv().await.is_some() {
         core.tell(Command::Interrupt);
     }

@@ -33,7 +33,7 @@ const WITNESS_PORT: u16 = 7400;
 const READY: Duration = Duration::from_secs(60);
 
 /// A run's folder, processes and addresses.
-pub struct Testbed {
+pub(crate) struct Testbed {
     pub folder: RunFolder,
     pub file: RunFile,
     scenario: Scenario,
@@ -58,7 +58,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When system and scenario do not fit, or the folder cannot be made.
-    pub async fn open(options: &Options) -> Result<Self, RunError> {
+    pub(crate) async fn open(options: &Options) -> Result<Self, RunError> {
         let s = &options.scenario;
         let system = s.system.open(s.params.clone())?;
         let promised = Promised::new(s, system.facts());
@@ -122,7 +122,7 @@ impl Testbed {
     ///
     /// # Errors
     /// What the host or the service says.
-    pub async fn start(
+    pub(crate) async fn start(
         &mut self,
         options: &Options,
         progress: Arc<Progress>,
@@ -184,7 +184,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When a plan could never take hold.
-    pub fn possible(&self, plans: &[Plan]) -> Result<Vec<Plan>, RunError> {
+    pub(crate) fn possible(&self, plans: &[Plan]) -> Result<Vec<Plan>, RunError> {
         reach::engines(plans, self.file.machines.len()).map_err(RunError::Unfit)?;
         let workers = self.file.workers;
         let running = self.system.running();
@@ -278,7 +278,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When the history cannot be created.
-    pub fn core(
+    pub(crate) fn core(
         &mut self,
         options: &Options,
         scheduler: Scheduler,
@@ -305,7 +305,10 @@ impl Testbed {
     ///
     /// # Errors
     /// When no thread can be started.
-    pub fn observer(&self, core: CoreHandle) -> Result<Sender<fencepost_history::Event>, RunError> {
+    pub(crate) fn observer(
+        &self,
+        core: CoreHandle,
+    ) -> Result<Sender<fencepost_history::Event>, RunError> {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
         fail_fast::observe(self.file.clone(), self.promised.clone(), log, core)
@@ -316,7 +319,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When the program of the workers is unknown.
-    pub fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
+    pub(crate) fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
         let s = &options.scenario;
         let host = self.host()?;
         let program = match &self.worker {
@@ -368,7 +371,12 @@ impl Testbed {
     }
 
     /// The run as faults see it.
-    pub fn env(&self, options: &Options, workers: Arc<Launcher>, core: CoreHandle) -> Arc<RunEnv> {
+    pub(crate) fn env(
+        &self,
+        options: &Options,
+        workers: Arc<Launcher>,
+        core: CoreHandle,
+    ) -> Arc<RunEnv> {
         let host = self
             .host
             .clone()
@@ -392,7 +400,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When the store's parameters are of the wrong kind.
-    pub fn store_admin(
+    pub(crate) fn store_admin(
         &self,
         timeout: Duration,
     ) -> Result<Box<dyn stores::store::StoreAdmin>, RunError> {
@@ -406,7 +414,7 @@ impl Testbed {
     }
 
     /// Stops everything that was started and closes `run.json`.
-    pub async fn close(&mut self, status: Status) {
+    pub(crate) async fn close(&mut self, status: Status) {
         self.witness = None;
         if let Some(host) = self.host.take() {
             let stopped = host.stop().await;

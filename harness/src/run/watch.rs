@@ -19,7 +19,7 @@ const ASKED: Duration = Duration::from_secs(2);
 const LEADER: Duration = Duration::from_millis(250);
 
 /// Tells whenever another server leads. Asking takes a twentieth of the time at most, however dear it is.
-pub async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
+pub(crate) async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;
     };
@@ -37,7 +37,7 @@ pub async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
 }
 
 /// Watches until it is aborted.
-pub async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
+pub(crate) async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
     let mut told = BTreeSet::new();
     let mut each = tokio::time::interval(EVERY);
     loop {

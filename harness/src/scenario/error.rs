@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::{refusal::Refusal, system::FileError};
 
 #[derive(Debug, Error)]
-pub enum ScenarioError {
+pub(crate) enum ScenarioError {
     #[error("no scenario `{name}`: {hint}")]
     NotFound { name: String, hint: String },
     #[error("cannot read scenario {path}: {cause}")]

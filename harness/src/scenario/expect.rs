@@ -6,7 +6,9 @@ use fencepost_history::Expected;
 use serde::{Deserialize, Deserializer};
 
 /// `[expect]`, where `double-holder.limit = "violated"` is TOML's nested table.
-pub fn expect<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<String, Expected>, D::Error> {
+pub(crate) fn expect<'de, D: Deserializer<'de>>(
+    d: D,
+) -> Result<BTreeMap<String, Expected>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Entry {

@@ -22,14 +22,14 @@ impl Scenario {
     }
 
     /// The shortest lease that is asked for.
-    pub fn shortest_ttl(&self) -> Duration {
+    pub(crate) fn shortest_ttl(&self) -> Duration {
         let own = self.load.mix.iter().filter_map(|k| k.ttl.as_ref());
         let own = own.map(|ttl| longest(ttl, self.ttl()));
         own.fold(self.ttl(), Duration::min)
     }
 
     /// Whether some cycle takes a lock that it has.
-    pub fn reenters(&self) -> bool {
+    pub(crate) fn reenters(&self) -> bool {
         self.load.mix.iter().any(|k| k.takes > 1)
     }
 }

@@ -11,9 +11,9 @@ mod parse;
 mod table_tests;
 mod types;
 
-pub use fencepost_history::{HostKind, Mode, Workload};
+pub(crate) use fencepost_history::{HostKind, Mode, Workload};
 
-pub use builtin::{builtin, builtins};
-pub use error::ScenarioError;
-pub use parse::{find, parse, validate};
-pub use types::{Kind, Scenario, longest, shortest};
+pub(crate) use builtin::{builtin, builtins};
+pub(crate) use error::ScenarioError;
+pub(crate) use parse::{find, parse, validate};
+pub(crate) use types::{Kind, Scenario, longest, shortest};

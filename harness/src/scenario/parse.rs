@@ -13,7 +13,7 @@ use crate::refusal::{self, nearest};
 ///
 /// # Errors
 /// Not found (with the nearest name), unreadable, or refused at its line.
-pub fn find(word: &str) -> Result<Scenario, ScenarioError> {
+pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
     let looks_like_path = word.contains('/') || word.ends_with(".toml");
     if !looks_like_path {
         return match builtin(word) {
@@ -42,7 +42,7 @@ fn suggestion(word: &str) -> String {
 ///
 /// # Errors
 /// The first thing that is wrong, with its line and column.
-pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
+pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     let mut s: Scenario = refusal::read(path, text)?;
     s.system.settle(path, text)?;
     if s.name.is_empty() {
@@ -62,7 +62,7 @@ pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
 ///
 /// # Errors
 /// One line that names the key.
-pub fn validate(s: &Scenario) -> Result<(), String> {
+pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
     let ttl = s.ttl();
     let at_most = |what: &str, n: u64, most: u64| {
         if n == 0 || n > most {

@@ -236,7 +236,7 @@ impl Scenario {
 }
 
 /// The length of a span, or of its lower end.
-pub fn shortest(span: &Span, ttl: Duration) -> Duration {
+pub(crate) fn shortest(span: &Span, ttl: Duration) -> Duration {
     match span {
         Span::Between(a, b) => shortest(a, ttl).min(shortest(b, ttl)),
         one => longest(one, ttl),
@@ -244,7 +244,7 @@ pub fn shortest(span: &Span, ttl: Duration) -> Duration {
 }
 
 /// The length of a span, or of its upper end.
-pub fn longest(span: &Span, ttl: Duration) -> Duration {
+pub(crate) fn longest(span: &Span, ttl: Duration) -> Duration {
     match span {
         Span::Fixed(d) => *d,
         Span::Ttl(x) => ttl.mul_f64(*x),

@@ -7,9 +7,9 @@ mod needs;
 mod outcome;
 mod plan;
 mod registry;
-pub mod table;
+pub(crate) mod table;
 
-pub use needs::Machine;
-pub use outcome::{Row, exit_code, rows};
-pub use plan::{Plan, Wish, plan};
-pub use registry::{controls, write_files};
+pub(crate) use needs::Machine;
+pub(crate) use outcome::{Row, exit_code, rows};
+pub(crate) use plan::{Plan, Wish, plan};
+pub(crate) use registry::{controls, write_files};

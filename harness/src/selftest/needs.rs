@@ -21,10 +21,10 @@ const BROUGHT: [&str; 2] = ["fencepost", "python3"];
 
 /// What `fencepost doctor` found.
 #[derive(Debug, Default)]
-pub struct Machine(Vec<Finding>);
+pub(crate) struct Machine(Vec<Finding>);
 
 impl Machine {
-    pub async fn examined() -> Self {
+    pub(crate) async fn examined() -> Self {
         Machine(doctor::examine().await)
     }
 

@@ -12,7 +12,7 @@ use crate::batch::{self, Came, folder};
 
 /// One line of the record.
 #[derive(Clone, Debug, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     pub ids: Vec<String>,
     pub name: String,
     pub mistake: String,
@@ -40,7 +40,7 @@ pub struct Row {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub(crate) enum State {
     Proven,
     Failed,
     /// Not on this machine.
@@ -49,19 +49,19 @@ pub enum State {
 
 /// From a run's first operation to the event that settled the finding.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Found {
+pub(crate) struct Found {
     pub seconds: f64,
     /// Begun until then.
     pub operations: u64,
 }
 
 /// The rows of all lines, whose runs are folders of `dir`.
-pub fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> {
+pub(crate) fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> {
     lines.iter().map(|line| row(line, runs, dir)).collect()
 }
 
 /// That of the runs; but a run is as expected also where the check that a control demands did not apply.
-pub fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
+pub(crate) fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
     match of_runs {
         exit::OK if rows.iter().any(|row| row.state == State::Failed) => exit::NOT_SEEN,
         code => code,

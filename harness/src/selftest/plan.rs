@@ -15,7 +15,7 @@ const REAL: &str = "redis-server";
 
 /// Which controls are wanted, and how.
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub(crate) struct Wish {
     /// Only what needs nothing installed but Python.
     pub quick: bool,
     /// By an id or a name; all where none is given.
@@ -28,7 +28,7 @@ pub struct Wish {
 
 /// A control by one of its ways, and the runs that show it: one a seed.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     pub ids: Vec<String>,
     pub name: String,
     pub mistake: String,
@@ -44,7 +44,7 @@ pub struct Line {
 
 /// All lines, and every run of theirs once: controls of one scenario share their twin.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub lines: Vec<Line>,
     pub runs: Vec<Planned>,
 }
@@ -53,7 +53,7 @@ pub struct Plan {
 ///
 /// # Errors
 /// A word that names no control, or a scenario that cannot be read.
-pub fn plan(
+pub(crate) fn plan(
     controls: &[Control],
     wish: &Wish,
     machine: &Machine,

@@ -18,7 +18,7 @@ const LIST: &str = "controls.toml";
 /// A mistake that real locks had; or, where it is flagged as nothing, what looks like one and is right.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Control {
+pub(crate) struct Control {
     /// Its rows in the list of known bugs.
     pub ids: Vec<String>,
     pub name: String,
@@ -35,7 +35,7 @@ pub struct Control {
 /// Who makes the mistake, and the scenario that provokes it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Way {
+pub(crate) struct Way {
     pub by: By,
     /// Of `scenarios/controls/`, or a built-in one.
     pub scenario: String,
@@ -50,7 +50,7 @@ pub struct Way {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum By {
+pub(crate) enum By {
     /// A client of `mistakes.py`, over the worker protocol.
     Python,
     /// A client of `fencepost worker`.
@@ -71,7 +71,7 @@ struct List {
 ///
 /// # Errors
 /// Never in a program whose tests passed.
-pub fn controls() -> Result<Vec<Control>, Refusal> {
+pub(crate) fn controls() -> Result<Vec<Control>, Refusal> {
     let text = file(LIST).unwrap_or_default();
     refusal::read::<List>(&format!("scenarios/controls/{LIST}"), text).map(|list| list.control)
 }
@@ -117,7 +117,7 @@ impl Control {
 ///
 /// # Errors
 /// What could not be written.
-pub fn write_files(dir: &Path, controls: &[Control]) -> Result<(), String> {
+pub(crate) fn write_files(dir: &Path, controls: &[Control]) -> Result<(), String> {
     let write = |name: &str, text: &str| {
         let path = dir.join(name);
         let made = fs::create_dir_all(path.parent().unwrap_or(dir));

@@ -16,7 +16,7 @@ const HEADER: [&str; 7] = [
     "twin clean",
 ];
 
-pub fn text(rows: &[Row]) -> String {
+pub(crate) fn text(rows: &[Row]) -> String {
     let lines = rows.iter().map(|row| {
         let mut cells = cells(row);
         cells[1] = format!("{} {}", row.ids.join(", "), row.name);
@@ -34,7 +34,7 @@ pub fn text(rows: &[Row]) -> String {
 }
 
 /// How many came out how.
-pub fn tally(rows: &[Row]) -> String {
+pub(crate) fn tally(rows: &[Row]) -> String {
     let count = |state| rows.iter().filter(|r| r.state == state).count();
     let (proven, failed, skipped) = (
         count(State::Proven),
@@ -49,7 +49,7 @@ pub fn tally(rows: &[Row]) -> String {
 }
 
 /// The table with what it rests on: the command, the day, the program.
-pub fn markdown(rows: &[Row], command: &str, day: &str) -> String {
+pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
     let mut text = format!("`{}`, {day}: {}.\n\n", command, tally(rows));
     text += "| | mistake | by | flagged as | after | caught | twin clean |\n|---|---|---|---|---|---|---|\n";
     for row in rows {
@@ -70,7 +70,7 @@ pub fn markdown(rows: &[Row], command: &str, day: &str) -> String {
 ///
 /// # Errors
 /// When the template cannot be filled in.
-pub fn page(rows: &[Row], command: &str, day: &str) -> Result<String, ReportError> {
+pub(crate) fn page(rows: &[Row], command: &str, day: &str) -> Result<String, ReportError> {
     let control = |row: &Row| {
         let [_, _, by, flagged, after, caught, clean] = cells(row);
         track_record::Control {

@@ -28,7 +28,7 @@ const PIECE: usize = 1 << 16;
 const BESIDE: usize = 8;
 
 /// A store that is served from now on.
-pub struct Serving {
+pub(crate) struct Serving {
     listener: TcpListener,
     app: Router,
 }
@@ -38,7 +38,7 @@ impl Serving {
     ///
     /// # Errors
     /// When there is no such folder, or the address cannot be had.
-    pub async fn open(folder: &Path, addr: SocketAddr) -> Result<Serving, String> {
+    pub(crate) async fn open(folder: &Path, addr: SocketAddr) -> Result<Serving, String> {
         let shelf = Shelf::open(folder)?;
         let listener = TcpListener::bind(addr).await;
         let listener =
@@ -57,7 +57,7 @@ impl Serving {
     ///
     /// # Errors
     /// When the system does not tell.
-    pub fn addr(&self) -> std::io::Result<SocketAddr> {
+    pub(crate) fn addr(&self) -> std::io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
@@ -65,7 +65,7 @@ impl Serving {
     ///
     /// # Errors
     /// When the system ends it.
-    pub async fn until(
+    pub(crate) async fn until(
         self,
         end: impl Future<Output = ()> + Send + 'static,
     ) -> std::io::Result<()> {

@@ -11,7 +11,7 @@ use zip::write::SimpleFileOptions;
 ///
 /// # Errors
 /// When something cannot be read, or there is no room.
-pub fn folder(dir: &Path) -> io::Result<File> {
+pub(crate) fn folder(dir: &Path) -> io::Result<File> {
     let name = dir
         .file_name()
         .unwrap_or_default()

@@ -15,7 +15,7 @@ use crate::batch::{Row, folder};
 const MOST: usize = 5_000;
 const DEPTH: usize = 4;
 
-pub struct Shelf {
+pub(crate) struct Shelf {
     /// Without links in it.
     root: PathBuf,
 }
@@ -23,7 +23,7 @@ pub struct Shelf {
 impl Shelf {
     /// # Errors
     /// When there is no such folder.
-    pub fn open(folder: &Path) -> Result<Shelf, String> {
+    pub(crate) fn open(folder: &Path) -> Result<Shelf, String> {
         let root = folder
             .canonicalize()
             .map_err(|e| format!("{}: {e}", folder.display()))?;
@@ -51,11 +51,11 @@ impl Shelf {
         found.starts_with(&self.root).then_some(found)
     }
 
-    pub fn file(&self, path: &str) -> Option<PathBuf> {
+    pub(crate) fn file(&self, path: &str) -> Option<PathBuf> {
         self.inside(path).filter(|found| found.is_file())
     }
 
-    pub fn run(&self, path: &str) -> Option<PathBuf> {
+    pub(crate) fn run(&self, path: &str) -> Option<PathBuf> {
         self.inside(path)
             .filter(|found| found.join("run.json").is_file())
     }
@@ -64,7 +64,7 @@ impl Shelf {
     ///
     /// # Errors
     /// When it cannot be made.
-    pub fn list(&self, words: &str) -> Result<String, String> {
+    pub(crate) fn list(&self, words: &str) -> Result<String, String> {
         let mut found = Found::default();
         found.look(&self.root, "", 0);
         found
@@ -78,7 +78,7 @@ impl Shelf {
     ///
     /// # Errors
     /// When one cannot be read.
-    pub fn compare(&self, runs: &[(String, PathBuf)]) -> Result<String, String> {
+    pub(crate) fn compare(&self, runs: &[(String, PathBuf)]) -> Result<String, String> {
         let rows: Result<Vec<Row>, String> =
             runs.iter().map(|(_, dir)| folder::alone(dir)).collect();
         let rows = rows?;

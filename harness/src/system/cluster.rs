@@ -14,33 +14,33 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(host: &Arc<dyn Host>, nodes: usize, port: u16) -> Self {
+    pub(crate) fn new(host: &Arc<dyn Host>, nodes: usize, port: u16) -> Self {
         Self {
             host: Arc::clone(host),
             addrs: (0..nodes).map(|i| addr(host.site(), i, port)).collect(),
         }
     }
 
-    pub fn index(&self, id: ProcId) -> Result<usize, String> {
+    pub(crate) fn index(&self, id: ProcId) -> Result<usize, String> {
         match id {
             ProcId::Node(n) if (n as usize) < self.addrs.len() => Ok(n as usize),
             _ => Err(format!("{id} is no server of this service")),
         }
     }
 
-    pub fn addr(&self, id: ProcId) -> Result<SocketAddr, String> {
+    pub(crate) fn addr(&self, id: ProcId) -> Result<SocketAddr, String> {
         Ok(self.addrs[self.index(id)?])
     }
 
     /// The node whose address this begins with, as in `10.0.0.1:2380`.
-    pub fn node_at(&self, peer: &str) -> Option<ProcId> {
+    pub(crate) fn node_at(&self, peer: &str) -> Option<ProcId> {
         let there = |a: &SocketAddr| peer.starts_with(&format!("{}:", a.ip()));
         let index = self.addrs.iter().position(there)?;
         Some(ProcId::Node(u32::try_from(index).ok()?))
     }
 
     /// Changes how a node is started from now on.
-    pub async fn amend(&self, id: ProcId, change: Amend<'_>) -> Result<(), String> {
+    pub(crate) async fn amend(&self, id: ProcId, change: Amend<'_>) -> Result<(), String> {
         let amended = self.host.amend_node(self.index(id)?, change).await;
         amended.map_err(|e| e.to_string())
     }

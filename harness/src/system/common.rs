@@ -48,7 +48,7 @@ enum Disk {
 
 impl Common {
     /// Takes its keys out of `params`.
-    pub fn take(system: &str, params: &mut Params) -> Result<Self, SystemError> {
+    pub(crate) fn take(system: &str, params: &mut Params) -> Result<Self, SystemError> {
         let own = NAMES.iter().filter_map(|name| params.remove_entry(*name));
         let made: Self = super::params(system, own.collect())?;
         Ok(Self {
@@ -57,7 +57,7 @@ impl Common {
         })
     }
 
-    pub fn around(self, inner: Box<dyn System>) -> Result<Box<dyn System>, SystemError> {
+    pub(crate) fn around(self, inner: Box<dyn System>) -> Result<Box<dyn System>, SystemError> {
         let common = self;
         Ok(Box::new(Configured { common, inner }))
     }

@@ -8,12 +8,16 @@ use serde_json::Value;
 use super::api::cause;
 
 /// Whether a path is answered with a 2xx; its body does not matter.
-pub async fn get(addr: SocketAddr, path: &str) -> Result<(), String> {
+pub(crate) async fn get(addr: SocketAddr, path: &str) -> Result<(), String> {
     ask(addr, path, None).await.map(drop)
 }
 
 /// Sends one request on a connection of its own and reads the JSON answer of a 2xx.
-pub async fn json(addr: SocketAddr, path: &str, body: Option<&Value>) -> Result<Value, String> {
+pub(crate) async fn json(
+    addr: SocketAddr,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, String> {
     let body = ask(addr, path, body).await?;
     if body.trim().is_empty() {
         return Ok(Value::Null);

@@ -57,7 +57,7 @@ impl Which {
     ///
     /// # Errors
     /// As [`Which::find`]; a table is refused at its place in `text`.
-    pub fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
+    pub(crate) fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
         match self {
             Self::Named(word) => {
                 let dir = Path::new(path).parent().unwrap_or(Path::new(""));

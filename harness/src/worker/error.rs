@@ -6,7 +6,7 @@ use thiserror::Error;
 const SHOWN: usize = 160;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum WorkerError {
+pub(crate) enum WorkerError {
     #[error(
         "worker:{worker} printed line {line}, which is no line of the protocol ({why}): `{text}`; see docs/worker-protocol.md"
     )]
@@ -72,7 +72,7 @@ pub enum WorkerError {
 }
 
 /// A line for a message: lossy, without control characters, of bounded length.
-pub fn shown(line: &[u8]) -> String {
+pub(crate) fn shown(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(SHOWN * 4)]);
     let mut out: String = text
         .chars()

@@ -11,7 +11,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 const CHUNK: usize = 64 << 10;
 
 /// Requests out, lines in, with a buffer for each.
-pub struct Link {
+pub(crate) struct Link {
     stdin: Option<File>,
     stdout: File,
     inbox: Vec<u8>,
@@ -24,7 +24,7 @@ pub struct Link {
 
 /// What a read came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub(crate) enum Reading {
     /// The pipe is empty for now.
     Drained,
     /// The worker closed its output: it is exiting or dead.
@@ -36,7 +36,7 @@ impl Link {
     ///
     /// # Errors
     /// Those of `fcntl`.
-    pub fn new(stdin: OwnedFd, stdout: OwnedFd) -> io::Result<Self> {
+    pub(crate) fn new(stdin: OwnedFd, stdout: OwnedFd) -> io::Result<Self> {
         for fd in [stdin.as_fd(), stdout.as_fd()] {
             let flags = OFlag::from_bits_retain(fcntl(fd, FcntlArg::F_GETFL)?);
             fcntl(fd, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
@@ -51,12 +51,12 @@ impl Link {
         })
     }
 
-    pub fn output(&self) -> BorrowedFd<'_> {
+    pub(crate) fn output(&self) -> BorrowedFd<'_> {
         self.stdout.as_fd()
     }
 
     /// The worker's input, when bytes wait for room in it.
-    pub fn blocked_input(&self) -> Option<BorrowedFd<'_>> {
+    pub(crate) fn blocked_input(&self) -> Option<BorrowedFd<'_>> {
         if self.outbox.is_empty() {
             None
         } else {
@@ -65,13 +65,13 @@ impl Link {
     }
 
     /// Where requests are appended until the next [`send`](Self::send).
-    pub fn outbox(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn outbox(&mut self) -> &mut Vec<u8> {
         &mut self.outbox
     }
 
     /// Writes as much as the pipe takes; the rest stays for later. A worker that has
     /// closed its input is noticed when its output closes.
-    pub fn send(&mut self) {
+    pub(crate) fn send(&mut self) {
         let Some(stdin) = &mut self.stdin else {
             self.outbox.clear();
             return;
@@ -93,7 +93,7 @@ impl Link {
     }
 
     /// Closes the worker's input: a worker exits at end of input.
-    pub fn hang_up(&mut self) {
+    pub(crate) fn hang_up(&mut self) {
         self.stdin = None;
     }
 
@@ -101,7 +101,7 @@ impl Link {
     ///
     /// # Errors
     /// Those of `read`, or a line that is longer than the protocol allows.
-    pub fn fill(&mut self) -> io::Result<Reading> {
+    pub(crate) fn fill(&mut self) -> io::Result<Reading> {
         self.inbox.drain(..self.from);
         self.from = 0;
         self.last = (0, 0);
@@ -126,7 +126,7 @@ impl Link {
     }
 
     /// The next whole line, without its newline.
-    pub fn next_line(&mut self) -> Option<&[u8]> {
+    pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
         let rest = &self.inbox[self.from..];
         let end = rest.iter().position(|b| *b == b'\n')?;
         self.last = (self.from, self.from + end);
@@ -135,12 +135,12 @@ impl Link {
     }
 
     /// The line handed out last, until the next [`fill`](Self::fill).
-    pub fn last_line(&self) -> &[u8] {
+    pub(crate) fn last_line(&self) -> &[u8] {
         &self.inbox[self.last.0..self.last.1]
     }
 
     /// The part of a line that has come without its end.
-    pub fn unfinished(&self) -> &[u8] {
+    pub(crate) fn unfinished(&self) -> &[u8] {
         &self.inbox[self.from..]
     }
 }

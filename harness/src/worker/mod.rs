@@ -1,12 +1,12 @@
 //! Workers as the controller sees them: two pipes and the protocol on them.
 
-pub mod check;
+pub(crate) mod check;
 mod error;
 mod link;
 mod session;
 #[cfg(test)]
 mod session_tests;
 
-pub use error::WorkerError;
-pub use link::{Link, Reading};
-pub use session::{Asked, Heard, Session};
+pub(crate) use error::WorkerError;
+pub(crate) use link::{Link, Reading};
+pub(crate) use session::{Asked, Heard, Session};

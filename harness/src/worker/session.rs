@@ -17,7 +17,7 @@ const STAMPS: usize = 1 << 16;
 
 /// A request without its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub(crate) struct Asked {
     pub op: OpName,
     /// The client slot that waits for it; none for init, ping and close.
     pub slot: Option<usize>,
@@ -29,7 +29,7 @@ pub struct Asked {
 
 /// What a worker said.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Heard {
+pub(crate) enum Heard {
     /// `after` of a grant resolved to a stamp: no earlier was the try sent that was granted.
     Answer {
         asked: Asked,
@@ -45,7 +45,7 @@ pub enum Heard {
 }
 
 /// A running worker.
-pub struct Session {
+pub(crate) struct Session {
     pub worker: usize,
     link: Link,
     first_id: u64,
@@ -59,12 +59,12 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(worker: usize, link: Link) -> Self {
+    pub(crate) fn new(worker: usize, link: Link) -> Self {
         Session::beginning_at(1, worker, link)
     }
 
     /// With this id for the first request.
-    pub fn beginning_at(first_id: u64, worker: usize, link: Link) -> Self {
+    pub(crate) fn beginning_at(first_id: u64, worker: usize, link: Link) -> Self {
         Session {
             worker,
             link,
@@ -78,29 +78,29 @@ impl Session {
         }
     }
 
-    pub fn link(&self) -> &Link {
+    pub(crate) fn link(&self) -> &Link {
         &self.link
     }
 
     /// What was asked and has not left yet.
-    pub fn outbox(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn outbox(&mut self) -> &mut Vec<u8> {
         self.link.outbox()
     }
 
-    pub fn send(&mut self) {
+    pub(crate) fn send(&mut self) {
         self.link.send();
     }
 
-    pub fn hang_up(&mut self) {
+    pub(crate) fn hang_up(&mut self) {
         self.link.hang_up();
     }
 
-    pub fn lines(&self) -> u64 {
+    pub(crate) fn lines(&self) -> u64 {
         self.lines
     }
 
     /// Stages a request; it leaves at the next [`send`](Self::send).
-    pub fn ask(&mut self, op: Op, asked: Asked) -> u64 {
+    pub(crate) fn ask(&mut self, op: Op, asked: Asked) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         self.pending.insert(id, asked);
@@ -113,23 +113,23 @@ impl Session {
     }
 
     /// Lets an operation go on that stopped at a point.
-    pub fn go(&mut self, id: u64) {
+    pub(crate) fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());
     }
 
     /// Whether the worker has closed its output.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closed
     }
 
     /// Notes that the worker has closed its output; nothing is read any more.
-    pub fn close_output(&mut self) {
+    pub(crate) fn close_output(&mut self) {
         self.closed = true;
     }
 
     /// The oldest request that should have been answered by now. The time in which the worker
     /// could not run, up to `resumed`, does not count.
-    pub fn overdue(&self, now: i64, resumed: i64) -> Option<(u64, Asked)> {
+    pub(crate) fn overdue(&self, now: i64, resumed: i64) -> Option<(u64, Asked)> {
         let late = |a: &Asked| now.saturating_sub(a.stamp.time.max(resumed)) > a.budget;
         self.pending
             .iter()
@@ -138,12 +138,12 @@ impl Session {
             .min_by_key(|(id, _)| *id)
     }
 
-    pub fn asked(&self, id: u64) -> Option<&Asked> {
+    pub(crate) fn asked(&self, id: u64) -> Option<&Asked> {
         self.pending.get(&id)
     }
 
     /// Everything that was never answered, oldest first; nothing is pending afterwards.
-    pub fn abandon(&mut self) -> Vec<(u64, Asked)> {
+    pub(crate) fn abandon(&mut self) -> Vec<(u64, Asked)> {
         let mut left: Vec<_> = self.pending.drain().collect();
         left.sort_unstable_by_key(|(id, _)| *id);
         self.abandoned.extend(left.iter().map(|(id, _)| *id));
@@ -154,7 +154,7 @@ impl Session {
     ///
     /// # Errors
     /// The first thing that is wrong; what came before it was handed on.
-    pub fn read(&mut self, mut each: impl FnMut(Heard)) -> Result<Reading, WorkerError> {
+    pub(crate) fn read(&mut self, mut each: impl FnMut(Heard)) -> Result<Reading, WorkerError> {
         let reading = match self.link.fill() {
             Ok(r) => r,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => Reading::Drained,

@@ -19,7 +19,7 @@ use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 
 /// The same fault by the agents of its targets; the fault itself where it needs none.
-pub fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault> {
+pub(crate) fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault> {
     match fault.place() != Place::Controller && targets.iter().any(|p| p.agent().is_some()) {
         true => Box::new(Shared(fault)),
         false => fault,

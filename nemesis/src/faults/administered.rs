@@ -16,14 +16,14 @@ use crate::receipt::{Reason, Receipt};
 
 const CANNOT: &str = "cannot be changed so while it serves (docs/faults.md says who can)";
 
-pub fn suits(service: Abilities) -> Result<(), Reason> {
+pub(crate) fn suits(service: Abilities) -> Result<(), Reason> {
     service
         .admin
         .then_some(())
         .ok_or_else(|| Reason::new(CANNOT))
 }
 
-pub fn admin(env: &dyn Env) -> Result<&dyn Admin, Reason> {
+pub(crate) fn admin(env: &dyn Env) -> Result<&dyn Admin, Reason> {
     env.admin()
         .ok_or_else(|| Reason(format!("this system {CANNOT}")))
 }
@@ -67,14 +67,14 @@ impl<R: Request> Fault for R {
 }
 
 /// The server for the try of this number: all that run in turn, since only one of them may take the request.
-pub fn via(env: &dyn Env, attempt: usize) -> ProcId {
+pub(crate) fn via(env: &dyn Env, attempt: usize) -> ProcId {
     let all = Proc::ids(&env.procs()).into_iter();
     let nodes = all.filter(|id| matches!(id, ProcId::Node(_)));
     nodes.cycle().nth(attempt).unwrap_or(ProcId::Node(0))
 }
 
 /// A change that stays, with what was read before and after it.
-pub fn for_good(seen: Result<[impl Into<Value>; 2], Reason>) -> Installed {
+pub(crate) fn for_good(seen: Result<[impl Into<Value>; 2], Reason>) -> Installed {
     let receipt = seen.map_or_else(Receipt::indeterminate, |[was, is]| {
         let seen = [("was".into(), was.into()), ("is".into(), is.into())];
         Receipt::installed().evidence(Map::from_iter(seen))

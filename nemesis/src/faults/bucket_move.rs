@@ -16,11 +16,11 @@ use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::Reason;
 
-pub const ABOUT: &str = "move all buckets of names to one group, or spread them again";
+pub(crate) const ABOUT: &str = "move all buckets of names to one group, or spread them again";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BucketMove {}
+pub(crate) struct BucketMove {}
 
 #[async_trait]
 impl Request for BucketMove {

@@ -20,7 +20,7 @@ use crate::vdso::patch::{self, Patched};
 use crate::vdso::readback;
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "bend the clocks that processes read: jump, drift, strobe";
+pub(crate) const ABOUT: &str = "bend the clocks that processes read: jump, drift, strobe";
 
 /// A reading may be this far off what was asked for, nanoseconds.
 const SLACK: i64 = 2_000_000;
@@ -28,7 +28,7 @@ const WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Clock {
+pub(crate) struct Clock {
     clock: Which,
     /// Seconds added; negative goes back.
     jump_s: f64,

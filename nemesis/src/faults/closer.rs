@@ -17,7 +17,7 @@ use crate::net::sockets::Connection;
 
 /// Which connections are closed.
 #[derive(Clone, Copy, Debug)]
-pub enum When {
+pub(crate) enum When {
     /// Those that are open at the beginning, at once.
     Now,
     /// Each, so long after it was opened; or after the beginning, if it was open then.
@@ -27,7 +27,7 @@ pub enum When {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Rule {
+pub(crate) struct Rule {
     pub when: When,
     /// How long after the other end the target learns of it; `Duration::MAX`: when the fault heals.
     pub lag: Duration,
@@ -43,7 +43,7 @@ enum State {
     Closed { told: Duration },
 }
 
-pub struct Closer {
+pub(crate) struct Closer {
     rule: Rule,
     peers: Vec<IpAddr>,
     connections: HashMap<Connection, State>,
@@ -56,7 +56,7 @@ pub struct Closer {
 
 impl Closer {
     /// Of the connections that are `open`, those to `peers` are concerned.
-    pub fn new(rule: Rule, peers: &[IpAddr], open: &[Connection]) -> Self {
+    pub(crate) fn new(rule: Rule, peers: &[IpAddr], open: &[Connection]) -> Self {
         let mut closer = Closer {
             rule,
             peers: peers.into(),

@@ -31,7 +31,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub const ABOUT: &str =
+pub(crate) const ABOUT: &str =
     "close connections: at once, after a time or so many bytes; half-open, slowly";
 
 /// For our own connections, and the rules.
@@ -46,7 +46,7 @@ const MOST_BYTES: u32 = 100_000;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Params")]
-pub struct ConnectionClose {
+pub(crate) struct ConnectionClose {
     from: From,
     rule: Rule,
 }

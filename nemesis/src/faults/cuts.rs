@@ -14,7 +14,7 @@ use crate::receipt::Reason;
 /// How the targets are divided.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Shape {
+pub(crate) enum Shape {
     /// The targets, still together, against everyone else that `from` names: with target `one` it
     /// is isolate-one, with `minority` a minority, with `leader` isolate-leader.
     #[default]
@@ -30,7 +30,7 @@ pub enum Shape {
 /// Whom `isolate` cuts the targets from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum From {
+pub(crate) enum From {
     #[default]
     Nodes,
     Workers,
@@ -40,7 +40,7 @@ pub enum From {
 /// Which way packets are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Direction {
+pub(crate) enum Direction {
     #[default]
     Both,
     /// The targets hear nothing (of two halves: the first hears nothing of the second).
@@ -53,7 +53,11 @@ pub enum Direction {
 ///
 /// # Errors
 /// When that is nobody.
-pub fn others(from: From, all: &[ProcId], targets: &[ProcId]) -> Result<Vec<ProcId>, Reason> {
+pub(crate) fn others(
+    from: From,
+    all: &[ProcId],
+    targets: &[ProcId],
+) -> Result<Vec<ProcId>, Reason> {
     // Nothing that is drawn matters to this shape.
     let rng = &mut Order::default().rng();
     let links = cuts(Shape::Isolate, Direction::Out, from, all, targets, rng)?;
@@ -65,7 +69,7 @@ pub fn others(from: From, all: &[ProcId], targets: &[ProcId]) -> Result<Vec<Proc
 ///
 /// # Errors
 /// When there are too few targets for the shape, or nothing would be cut.
-pub fn cuts(
+pub(crate) fn cuts(
     shape: Shape,
     direction: Direction,
     from: From,

@@ -22,7 +22,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "fill the disk under a node's data (a small file system of its own)";
+pub(crate) const ABOUT: &str = "fill the disk under a node's data (a small file system of its own)";
 
 /// A larger file system is not one that was made for this.
 const LARGEST: u64 = 1 << 30;
@@ -30,7 +30,7 @@ const FILL: &str = ".fencepost-fill";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Disk {
+pub(crate) struct Disk {
     /// Bytes left free.
     leave: u64,
 }

@@ -24,7 +24,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "flip bits in a node's files while it is down, or live";
+pub(crate) const ABOUT: &str = "flip bits in a node's files while it is down, or live";
 
 /// What was written within this time of the last write is what the node works with.
 const RECENT: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ const LAST: usize = 16;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct DiskCorrupt {
+pub(crate) struct DiskCorrupt {
     /// Which files, as paths in the data directory with `*` and `?`; the ends of those written last when not given.
     files: Option<String>,
     /// How many bits of each target.

@@ -17,7 +17,8 @@ use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "fail reads, writes or fsyncs of a node's disk with EIO, once or all";
+pub(crate) const ABOUT: &str =
+    "fail reads, writes or fsyncs of a node's disk with EIO, once or all";
 
 /// How long a node may take to meet the one failure.
 const SOON: Duration = Duration::from_secs(5);
@@ -25,7 +26,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct DiskError {
+pub(crate) struct DiskError {
     /// Which operations: all when not given.
     ops: Vec<Op>,
     /// The next one only.

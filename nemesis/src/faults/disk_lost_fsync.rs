@@ -17,11 +17,12 @@ use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "lose at the next kill what a node wrote, synced or not: a disk that lies";
+pub(crate) const ABOUT: &str =
+    "lose at the next kill what a node wrote, synced or not: a disk that lies";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct DiskLostFsync {
+pub(crate) struct DiskLostFsync {
     /// What was synced is kept: an honest disk at a power cut.
     honest: bool,
 }

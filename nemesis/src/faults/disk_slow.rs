@@ -17,7 +17,7 @@ use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "make reads, writes or fsyncs of a node's disk slow";
+pub(crate) const ABOUT: &str = "make reads, writes or fsyncs of a node's disk slow";
 
 /// So many that their median says something of a distribution with a long tail.
 const PROBES: usize = 9;
@@ -27,7 +27,7 @@ const TRIES: usize = 5;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct DiskSlow {
+pub(crate) struct DiskSlow {
     /// Which operations: all when not given.
     ops: Vec<Op>,
     /// Each takes so much longer …

@@ -16,7 +16,11 @@ use crate::receipt::{Reason, Receipt};
 
 /// Installs with `procs` as they are and, at the same time, with those that have one of `links` over IPv6 too, by their
 /// IPv6 addresses.
-pub async fn install<F>(procs: Vec<Proc>, links: &[Link], on: impl Fn(Vec<Proc>) -> F) -> Installed
+pub(crate) async fn install<F>(
+    procs: Vec<Proc>,
+    links: &[Link],
+    on: impl Fn(Vec<Proc>) -> F,
+) -> Installed
 where
     F: Future<Output = Result<Installed, Reason>>,
 {
@@ -39,7 +43,7 @@ where
 }
 
 /// The targets as `procs` have them; without those that are not there.
-pub fn among(procs: &[Proc], targets: &[Proc]) -> Result<Vec<Proc>, Reason> {
+pub(crate) fn among(procs: &[Proc], targets: &[Proc]) -> Result<Vec<Proc>, Reason> {
     let same = |t: &Proc| procs.iter().find(|p| p.id == t.id).cloned();
     let found: Vec<Proc> = targets.iter().filter_map(same).collect();
     match found.is_empty() {

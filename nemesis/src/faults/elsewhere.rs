@@ -17,7 +17,7 @@ use crate::receipt::{Reason, Receipt};
 const WAIT: Duration = Duration::from_secs(20);
 
 /// The fault that does the same to servers elsewhere; the fault itself where its targets are processes here.
-pub fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) -> Box<dyn Fault> {
+pub(crate) fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) -> Box<dyn Fault> {
     let nodes = targets.iter().any(|p| matches!(p.id, ProcId::Node(_)));
     match (env.elsewhere().filter(|_| nodes), fault.kind()) {
         (Some(_), FaultKind::Pause) => Box::new(Asked {

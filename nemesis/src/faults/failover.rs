@@ -17,13 +17,13 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "hand leadership over, or promote a replica";
+pub(crate) const ABOUT: &str = "hand leadership over, or promote a replica";
 
 const WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Failover {
+pub(crate) struct Failover {
     how: How,
     /// The node that is to lead; the system chooses where it is absent.
     to: Option<ProcId>,

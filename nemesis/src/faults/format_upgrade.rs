@@ -20,12 +20,12 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub const ABOUT: &str =
+pub(crate) const ABOUT: &str =
     "start servers again with their next format, one after another, then put it in force";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FormatUpgrade {}
+pub(crate) struct FormatUpgrade {}
 
 #[async_trait]
 impl Fault for FormatUpgrade {

@@ -17,13 +17,13 @@ use crate::process::{Proc, ProcId, Stat};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "kill processes and start them again with data kept, wiped or older";
+pub(crate) const ABOUT: &str = "kill processes and start them again with data kept, wiped or older";
 
 const WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Kill {
+pub(crate) struct Kill {
     /// What the process finds when it starts again; `snapshot` wants an earlier fault `snapshot`.
     data: Data,
     /// `kill` (default) or `term`.

@@ -14,7 +14,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
 /// The data directory of a node, as we reach it.
-pub fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
+pub(crate) fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     let dir = env.data_dir().and_then(|d| d.data_dir(p.id));
     let dir = dir.ok_or_else(|| Reason(format!("{} has no data directory", p.id)))?;
     let root = PathBuf::from(format!("/proc/{}/root", p.root));
@@ -23,7 +23,7 @@ pub fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
 
 /// The layered disk of one target, with a rule of ours or none. Dropping it takes the rule back. It outlives the target's
 /// process, as the disk does.
-pub struct Layered {
+pub(crate) struct Layered {
     pub id: ProcId,
     rule: String,
     control: Control,
@@ -31,14 +31,14 @@ pub struct Layered {
 }
 
 /// How a rule is put on a disk: [`Layered::put`], but where a test suppresses the effect.
-pub type Put = fn(&Layered, Rule) -> Result<(), Reason>;
+pub(crate) type Put = fn(&Layered, Rule) -> Result<(), Reason>;
 
 impl Layered {
     /// The disks of all targets of an order, each with so many probes.
     ///
     /// # Errors
     /// Where the data of one of them is on a disk of another kind.
-    pub fn all(
+    pub(crate) fn all(
         env: &dyn Env,
         order: &Order,
         targets: &[Proc],
@@ -54,7 +54,7 @@ impl Layered {
     ///
     /// # Errors
     /// Where the target's data is on a disk of another kind.
-    pub fn of(env: &dyn Env, p: &Proc, rule: &str, probes: usize) -> Result<Self, Reason> {
+    pub(crate) fn of(env: &dyn Env, p: &Proc, rule: &str, probes: usize) -> Result<Self, Reason> {
         let dir = reached(env, p)?;
         let control = Control::open(&dir).map_err(|e| match e.kind() {
             io::ErrorKind::NotFound => Reason(format!(
@@ -74,30 +74,30 @@ impl Layered {
         })
     }
 
-    pub fn put(&self, rule: Rule) -> Result<(), Reason> {
+    pub(crate) fn put(&self, rule: Rule) -> Result<(), Reason> {
         let id = self.rule.clone();
         self.ask(&Command::Put { id, rule }).map(drop)
     }
 
     /// What the rule has met so far.
-    pub fn met(&self) -> Result<Met, Reason> {
+    pub(crate) fn met(&self) -> Result<Met, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Ask { id })?.met)
     }
 
     /// Takes the rule back, and says what it met.
-    pub fn take(&self) -> Result<Met, Reason> {
+    pub(crate) fn take(&self) -> Result<Met, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Take { id })?.met)
     }
 
     /// What the disk has lost so far.
-    pub fn lost(&self) -> Result<Lost, Reason> {
+    pub(crate) fn lost(&self) -> Result<Lost, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Ask { id })?.lost)
     }
 
-    pub fn cut_power(&self) -> Result<(), Reason> {
+    pub(crate) fn cut_power(&self) -> Result<(), Reason> {
         self.ask(&Command::Cut { file: None }).map(drop)
     }
 
@@ -107,7 +107,7 @@ impl Layered {
     }
 
     /// What becomes of a probe when the power is cut: whether what was synced is there, and what was written after it.
-    pub fn outlives_the_power(&self) -> Result<Outlives, Reason> {
+    pub(crate) fn outlives_the_power(&self) -> Result<Outlives, Reason> {
         let gone = || Reason(format!("{} has no probe", self.id));
         let Probe(file) = self.probes.first().ok_or_else(gone)?;
         let (synced, not_synced) = ([1; 4096], [2; 4096]);
@@ -127,7 +127,7 @@ impl Layered {
     }
 
     /// How each probe fared with an operation, all at the same time.
-    pub fn probe(&self, op: Op) -> Vec<io::Result<Duration>> {
+    pub(crate) fn probe(&self, op: Op) -> Vec<io::Result<Duration>> {
         std::thread::scope(|s| {
             let begun: Vec<_> = self
                 .probes
@@ -142,7 +142,7 @@ impl Layered {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outlives {
+pub(crate) struct Outlives {
     pub synced: bool,
     pub not_synced: bool,
 }
@@ -183,7 +183,7 @@ impl Probe {
 }
 
 /// Runs what waits for a disk where it holds nobody up.
-pub async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Reason> + Send + 'static,
 ) -> Result<T, Reason> {
     tokio::task::spawn_blocking(work).await?

@@ -14,11 +14,11 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-pub const ABOUT: &str = "add servers that wait for it to their cluster";
+pub(crate) const ABOUT: &str = "add servers that wait for it to their cluster";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MemberAdd {}
+pub(crate) struct MemberAdd {}
 
 #[async_trait]
 impl Request for MemberAdd {

@@ -18,13 +18,13 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-pub const ABOUT: &str = "kill a server, wipe it, and add it to its cluster as a new member";
+pub(crate) const ABOUT: &str = "kill a server, wipe it, and add it to its cluster as a new member";
 
 const CANNOT: &str = "cannot change its members as it is set up (docs/faults.md says who can)";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MemberReplace {}
+pub(crate) struct MemberReplace {}
 
 #[async_trait]
 impl Fault for MemberReplace {

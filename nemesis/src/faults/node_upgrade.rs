@@ -19,16 +19,17 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use crate::release::{Release, compare, is_release};
 
-pub const ABOUT: &str = "start servers again as a newer release, one after another, data kept";
+pub(crate) const ABOUT: &str =
+    "start servers again as a newer release, one after another, data kept";
 
 /// How long the targets may take to tell what they are, before anything is done.
 const ASKED: Duration = Duration::from_secs(20);
 
-pub type NodeUpgrade = OtherRelease<true>;
+pub(crate) type NodeUpgrade = OtherRelease<true>;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OtherRelease<const NEWER: bool> {
+pub(crate) struct OtherRelease<const NEWER: bool> {
     release: String,
     /// Where that release is in an image of somebody else's.
     image: Option<String>,

@@ -27,7 +27,8 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "delay, lose, double, reorder or slow packets; drop replies after apply";
+pub(crate) const ABOUT: &str =
+    "delay, lose, double, reorder or slow packets; drop replies after apply";
 
 /// How long a reply may take before it counts as dropped.
 const REPLY: Duration = Duration::from_millis(400);
@@ -38,7 +39,7 @@ const LEAD: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Packets {
+pub(crate) struct Packets {
     /// On links between the targets and these.
     from: From,
     /// `out` (default): packets that leave the targets; `in`: packets that come to them.

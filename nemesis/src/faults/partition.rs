@@ -27,14 +27,14 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "cut links between nodes, or workers from nodes, by DROP or RST";
+pub(crate) const ABOUT: &str = "cut links between nodes, or workers from nodes, by DROP or RST";
 
 /// For the probes of whole links, and the rules of others.
 const LEAD: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Partition {
+pub(crate) struct Partition {
     shape: Shape,
     from: From,
     direction: Direction,

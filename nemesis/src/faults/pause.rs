@@ -18,7 +18,7 @@ use crate::process::{Members, Proc, Stat, thread_states};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "stop processes (SIGSTOP) and continue them (SIGCONT)";
+pub(crate) const ABOUT: &str = "stop processes (SIGSTOP) and continue them (SIGCONT)";
 
 /// How long a stop or a continue may take to show; a thread in state `D` stops late.
 const WAIT: Duration = Duration::from_secs(3);
@@ -29,7 +29,7 @@ const ANEW: Duration = Duration::from_millis(50);
 /// No parameters.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Pause {}
+pub(crate) struct Pause {}
 
 #[async_trait]
 impl Fault for Pause {

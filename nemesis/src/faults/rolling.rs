@@ -17,14 +17,14 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
 /// Longest time for one node: as long as a service may take to start.
-pub const EACH: Duration = Duration::from_secs(60);
+pub(crate) const EACH: Duration = Duration::from_secs(60);
 /// Longest time for all of them to answer when the fault is healed.
 const SERVING: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// What is done to each node.
 #[async_trait]
-pub trait Change: Send + Sync + 'static {
+pub(crate) trait Change: Send + Sync + 'static {
     /// Makes the change and reads it back by `end`. Answers what the server was and what it is.
     async fn make(
         &self,
@@ -38,7 +38,7 @@ pub trait Change: Send + Sync + 'static {
 }
 
 /// Stops at the first node that fails: one more might cost the quorum.
-pub async fn roll(
+pub(crate) async fn roll(
     change: impl Change,
     env: &dyn Env,
     targets: &[Proc],
@@ -73,14 +73,14 @@ pub async fn roll(
 }
 
 /// Refuses workers as targets.
-pub fn only_nodes(targets: &[ProcId]) -> Result<(), Reason> {
+pub(crate) fn only_nodes(targets: &[ProcId]) -> Result<(), Reason> {
     match targets.iter().find(|id| matches!(id, ProcId::Worker(_))) {
         Some(id) => Err(Reason(format!("{id} is no server, aim at nodes"))),
         None => Ok(()),
     }
 }
 
-pub async fn stop(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
+pub(crate) async fn stop(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
     let one = std::slice::from_ref(node);
     let receipt = if node.agent().is_some() {
         let order = Order {
@@ -96,7 +96,7 @@ pub async fn stop(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
     receipt.reason.map_or(Ok(()), Err)
 }
 
-pub async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(), Reason> {
+pub(crate) async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(), Reason> {
     let nobody = || Reason::new("nothing here starts a process again");
     let started = env.restart().ok_or_else(nobody)?.start(node, data).await;
     started
@@ -105,7 +105,7 @@ pub async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(), Reason
 }
 
 /// Stops it and starts it on its data. As a service manager does: who does not end in time is killed.
-pub async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
+pub(crate) async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
     if stop(env, node, how).await.is_err() {
         stop(env, node, How::Kill).await?;
     }
@@ -113,7 +113,7 @@ pub async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason>
 }
 
 /// Tries, with the number of the try, until it succeeds. At `end` the reason is `what`, with the last error.
-pub async fn until<T, F>(
+pub(crate) async fn until<T, F>(
     end: Instant,
     what: &str,
     attempt: impl Fn(usize) -> F,

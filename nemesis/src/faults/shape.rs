@@ -12,7 +12,7 @@ use crate::net::queue::{Fate, Policy};
 /// How packets are bent. All zero: nothing happens.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// Every packet waits this long.
     pub delay_ms: f64,
     /// … give or take up to this much, uniformly. Packets keep their order.
@@ -35,7 +35,7 @@ pub struct Shape {
 impl Shape {
     /// # Errors
     /// What is out of range.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         for (name, share) in [
             ("loss", self.loss),
             ("duplicate", self.duplicate),
@@ -71,7 +71,7 @@ impl Shape {
 }
 
 /// The state behind a [`Shape`].
-pub struct Shaper {
+pub(crate) struct Shaper {
     shape: Shape,
     rng: ChaCha8Rng,
     /// When the last packet that keeps its order leaves.
@@ -81,7 +81,7 @@ pub struct Shaper {
 }
 
 impl Shaper {
-    pub fn new(shape: Shape, rng: ChaCha8Rng) -> Self {
+    pub(crate) fn new(shape: Shape, rng: ChaCha8Rng) -> Self {
         Shaper {
             shape,
             rng,

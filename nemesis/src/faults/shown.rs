@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_millis(400);
 
 /// What one link showed.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
-pub struct Shown {
+pub(crate) struct Shown {
     #[serde(flatten)]
     pub udp: Behaviour,
     /// A request over TCP arrived; its reply arrived.
@@ -21,7 +21,7 @@ pub struct Shown {
 }
 
 /// What to send so that the effect of a shape shows.
-pub fn load(s: &Shape) -> Load {
+pub(crate) fn load(s: &Shape) -> Load {
     // Enough packets that one in ten thousand runs sees no effect of a rare share.
     let shares = [s.loss, s.duplicate, s.reorder]
         .into_iter()
@@ -46,7 +46,7 @@ pub fn load(s: &Shape) -> Load {
 
 impl Shown {
     /// What of the shape is *not* to be seen, compared with before.
-    pub fn lacks(&self, before: &Shown, shape: &Shape) -> Option<&'static str> {
+    pub(crate) fn lacks(&self, before: &Shown, shape: &Shape) -> Option<&'static str> {
         if shape.drop_replies {
             return match (self.asked, self.answered) {
                 (true, false) if before.answered => None,
@@ -85,7 +85,7 @@ impl Shown {
     }
 
     /// After healing: whether anything of the shape is left.
-    pub fn still_bent(&self, before: &Shown, shape: &Shape) -> bool {
+    pub(crate) fn still_bent(&self, before: &Shown, shape: &Shape) -> bool {
         let slow = shape.delay_ms > 0.0 && self.is_late(before, shape);
         let loses = self.udp.loss() > before.udp.loss().max(shape.loss / 2.0);
         let silent = before.answered && !self.answered;

@@ -12,12 +12,12 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use fencepost_history::FaultKind;
 
-pub const ABOUT: &str = "copy a node's data for a later kill with data = \"snapshot\"";
+pub(crate) const ABOUT: &str = "copy a node's data for a later kill with data = \"snapshot\"";
 
 /// No parameters.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Snapshot {}
+pub(crate) struct Snapshot {}
 
 #[async_trait]
 impl Fault for Snapshot {

@@ -8,10 +8,10 @@ use std::path::Path;
 use super::rule::{Answer, Command};
 
 /// Below the root of the disk; no directory lists it, and only root may open it.
-pub const CONTROL: &str = ".fencepost-disk";
+pub(crate) const CONTROL: &str = ".fencepost-disk";
 
 /// A file by which a fault looks whether it took hold, in the data directory of a node. A layered disk does not count what is done to it.
-pub const PROBE: &str = ".fencepost-probe";
+pub(crate) const PROBE: &str = ".fencepost-probe";
 
 /// No answer is longer.
 const ANSWER: usize = 4096;

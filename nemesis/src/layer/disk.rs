@@ -18,13 +18,13 @@ use super::rules::{Fate, Rules};
 use super::unkept::Unkept;
 
 /// Nothing is remembered by the kernel but pages that were read: names and sizes are asked for each time.
-pub const TTL: Duration = Duration::ZERO;
-pub const BORN: Generation = Generation(0);
+pub(crate) const TTL: Duration = Duration::ZERO;
+pub(crate) const BORN: Generation = Generation(0);
 
 /// No file has this number.
-pub const CONTROL_INO: INodeNo = INodeNo(u64::MAX);
+pub(crate) const CONTROL_INO: INodeNo = INodeNo(u64::MAX);
 
-pub struct Disk {
+pub(crate) struct Disk {
     pub inodes: Inodes,
     pub handles: Handles,
     rules: Rules,
@@ -35,7 +35,7 @@ pub struct Disk {
 impl Disk {
     /// # Errors
     /// When there is no such directory.
-    pub fn over(below: &Path) -> io::Result<Self> {
+    pub(crate) fn over(below: &Path) -> io::Result<Self> {
         Ok(Disk {
             inodes: Inodes::new(below)?,
             handles: Handles::default(),
@@ -46,7 +46,7 @@ impl Disk {
     }
 
     /// Does an operation, or has it fail; `answer` is called once its time has come.
-    pub fn bent<T: Send + 'static>(
+    pub(crate) fn bent<T: Send + 'static>(
         &self,
         op: Op,
         handle: FileHandle,
@@ -68,7 +68,7 @@ impl Disk {
     }
 
     /// What is written into the control file.
-    pub fn command(&self, handle: FileHandle, text: &[u8]) -> io::Result<()> {
+    pub(crate) fn command(&self, handle: FileHandle, text: &[u8]) -> io::Result<()> {
         let command = serde_json::from_slice(text)?;
         let open = self.handles.get(handle)?;
         let Handle::Control(answer) = &*open else {
@@ -80,7 +80,7 @@ impl Disk {
     }
 
     /// What is read there.
-    pub fn answer(&self, handle: FileHandle, offset: u64, size: u32) -> io::Result<Vec<u8>> {
+    pub(crate) fn answer(&self, handle: FileHandle, offset: u64, size: u32) -> io::Result<Vec<u8>> {
         let open = self.handles.get(handle)?;
         let Handle::Control(answer) = &*open else {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
@@ -116,7 +116,7 @@ impl Disk {
     }
 
     /// To be called before a file is changed otherwise than by a write: between these offsets.
-    pub fn changes(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
+    pub(crate) fn changes(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         match self.rules.forget() {
             true => self.unkept.before(file, from, to),
             false => Ok(()),
@@ -124,7 +124,7 @@ impl Disk {
     }
 
     /// Makes something, for whoever asks for it.
-    pub fn make(
+    pub(crate) fn make(
         &self,
         req: &Request,
         parent: INodeNo,
@@ -141,7 +141,7 @@ impl Disk {
         self.inodes.enter(parent, name)
     }
 
-    pub fn create_file(
+    pub(crate) fn create_file(
         &self,
         req: &Request,
         (parent, name): (INodeNo, &OsStr),
@@ -163,7 +163,7 @@ impl Disk {
         Ok((attr, self.handles.add(Handle::File { file, probe }), how))
     }
 
-    pub fn change(&self, ino: INodeNo, change: &Change) -> io::Result<FileAttr> {
+    pub(crate) fn change(&self, ino: INodeNo, change: &Change) -> io::Result<FileAttr> {
         let place = self.inodes.place(ino)?;
         let path = place.path();
         if change.uid.is_some() || change.gid.is_some() {
@@ -191,7 +191,7 @@ impl Disk {
         Ok(self.inodes.attr(&place.metadata()?))
     }
 
-    pub fn list(&self, ino: INodeNo) -> io::Result<Vec<Entry>> {
+    pub(crate) fn list(&self, ino: INodeNo) -> io::Result<Vec<Entry>> {
         let here = |name: &str| Entry {
             ino,
             kind: FileType::Directory,
@@ -210,7 +210,7 @@ impl Disk {
     }
 }
 
-pub struct Change {
+pub(crate) struct Change {
     pub mode: Option<u32>,
     pub uid: Option<u32>,
     pub gid: Option<u32>,
@@ -241,7 +241,7 @@ fn after(wait: Duration, answer: impl FnOnce() + Send + 'static) {
 }
 
 /// What the control file looks like.
-pub fn control() -> FileAttr {
+pub(crate) fn control() -> FileAttr {
     FileAttr {
         ino: CONTROL_INO,
         size: 0,

@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use fuser::{FileHandle, FileType, INodeNo};
 use parking_lot::Mutex;
 
-pub struct Entry {
+pub(crate) struct Entry {
     pub ino: INodeNo,
     pub kind: FileType,
     pub name: OsString,
 }
 
-pub enum Handle {
+pub(crate) enum Handle {
     File {
         file: File,
         /// A fault looks here whether it took hold.
@@ -33,7 +33,7 @@ pub enum Handle {
 
 impl Handle {
     /// The file or directory, and whether it is a probe.
-    pub fn file(&self) -> io::Result<(&File, bool)> {
+    pub(crate) fn file(&self) -> io::Result<(&File, bool)> {
         match self {
             Handle::File { file, probe } => Ok((file, *probe)),
             Handle::Directory { file, .. } => Ok((file, false)),
@@ -43,24 +43,24 @@ impl Handle {
 }
 
 #[derive(Default)]
-pub struct Handles {
+pub(crate) struct Handles {
     last: AtomicU64,
     all: Mutex<HashMap<u64, Arc<Handle>>>,
 }
 
 impl Handles {
-    pub fn add(&self, handle: Handle) -> FileHandle {
+    pub(crate) fn add(&self, handle: Handle) -> FileHandle {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         self.all.lock().insert(number, Arc::new(handle));
         FileHandle(number)
     }
 
-    pub fn get(&self, handle: FileHandle) -> io::Result<Arc<Handle>> {
+    pub(crate) fn get(&self, handle: FileHandle) -> io::Result<Arc<Handle>> {
         let found = self.all.lock().get(&handle.0).cloned();
         found.ok_or_else(|| io::Error::from_raw_os_error(libc::EBADF))
     }
 
-    pub fn remove(&self, handle: FileHandle) {
+    pub(crate) fn remove(&self, handle: FileHandle) {
         self.all.lock().remove(&handle.0);
     }
 }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 /// A file by a descriptor that can do nothing but name it.
 #[derive(Clone, Debug)]
-pub struct Place(Arc<File>);
+pub(crate) struct Place(Arc<File>);
 
 impl Place {
     fn of(path: &Path) -> io::Result<Self> {
@@ -26,21 +26,21 @@ impl Place {
     }
 
     /// By which the file itself is reached, as long as this value lives.
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
 
     /// Of a directory: where that name is in it.
-    pub fn below(&self, name: &OsStr) -> PathBuf {
+    pub(crate) fn below(&self, name: &OsStr) -> PathBuf {
         self.path().join(name)
     }
 
     /// Of a symbolic link.
-    pub fn target(&self) -> io::Result<OsString> {
+    pub(crate) fn target(&self) -> io::Result<OsString> {
         Ok(nix::fcntl::readlinkat(&*self.0, "")?)
     }
 
-    pub fn metadata(&self) -> io::Result<Metadata> {
+    pub(crate) fn metadata(&self) -> io::Result<Metadata> {
         self.0.metadata()
     }
 }
@@ -51,14 +51,14 @@ struct Known {
     lookups: u64,
 }
 
-pub struct Inodes {
+pub(crate) struct Inodes {
     root: Place,
     root_ino: u64,
     known: Mutex<HashMap<u64, Known>>,
 }
 
 impl Inodes {
-    pub fn new(root: &Path) -> io::Result<Self> {
+    pub(crate) fn new(root: &Path) -> io::Result<Self> {
         let root = Place::of(root)?;
         Ok(Inodes {
             root_ino: root.metadata()?.ino(),
@@ -67,7 +67,7 @@ impl Inodes {
         })
     }
 
-    pub fn place(&self, ino: INodeNo) -> io::Result<Place> {
+    pub(crate) fn place(&self, ino: INodeNo) -> io::Result<Place> {
         if ino == INodeNo::ROOT {
             return Ok(self.root.clone());
         }
@@ -77,7 +77,7 @@ impl Inodes {
     }
 
     /// Finds a name in a directory, for the kernel to know.
-    pub fn enter(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
+    pub(crate) fn enter(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let place = Place::of(&self.place(parent)?.below(name))?;
         let attr = self.attr(&place.metadata()?);
         let mut known = self.known.lock();
@@ -88,7 +88,7 @@ impl Inodes {
         Ok(attr)
     }
 
-    pub fn forget(&self, ino: INodeNo, lookups: u64) {
+    pub(crate) fn forget(&self, ino: INodeNo, lookups: u64) {
         let mut all = self.known.lock();
         if let Some(known) = all.get_mut(&ino.0) {
             known.lookups = known.lookups.saturating_sub(lookups);
@@ -99,14 +99,14 @@ impl Inodes {
     }
 
     /// The kernel's number of a file: its own one, but for the root's.
-    pub fn number(&self, ino: u64) -> INodeNo {
+    pub(crate) fn number(&self, ino: u64) -> INodeNo {
         match ino == self.root_ino {
             true => INodeNo::ROOT,
             false => INodeNo(ino),
         }
     }
 
-    pub fn attr(&self, m: &Metadata) -> FileAttr {
+    pub(crate) fn attr(&self, m: &Metadata) -> FileAttr {
         FileAttr {
             ino: self.number(m.ino()),
             size: m.size(),
@@ -136,7 +136,7 @@ fn time(seconds: i64, nanos: i64) -> SystemTime {
     whole + Duration::from_nanos(nanos.unsigned_abs())
 }
 
-pub fn kind(t: fs::FileType) -> FileType {
+pub(crate) fn kind(t: fs::FileType) -> FileType {
     if t.is_dir() {
         FileType::Directory
     } else if t.is_symlink() {

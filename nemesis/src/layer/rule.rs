@@ -36,7 +36,7 @@ pub struct Latency {
 
 impl Latency {
     /// A killed process waits for the operation that it is in: nothing may take longer than a kill waits.
-    pub const MOST_MS: f64 = 5_000.0;
+    pub(crate) const MOST_MS: f64 = 5_000.0;
 
     /// Standard deviations from the median to the 99th percentile.
     const P99: f64 = 2.326;

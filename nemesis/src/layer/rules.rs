@@ -11,7 +11,7 @@ use super::rule::{Effect, Met, Op, Rule};
 
 /// What happens to one operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fate {
+pub(crate) struct Fate {
     /// Its answer is held back for so long.
     pub wait: Duration,
     /// It is not done, and answered with EIO.
@@ -21,7 +21,7 @@ pub struct Fate {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forgets {
+pub(crate) enum Forgets {
     ButWhatWasSynced,
     All,
 }
@@ -58,16 +58,16 @@ impl Live {
 }
 
 #[derive(Default)]
-pub struct Rules(Mutex<BTreeMap<String, Live>>);
+pub(crate) struct Rules(Mutex<BTreeMap<String, Live>>);
 
 impl Rules {
-    pub fn put(&self, id: String, rule: Rule) -> Met {
+    pub(crate) fn put(&self, id: String, rule: Rule) -> Met {
         self.0.lock().insert(id, Live::new(rule));
         Met::default()
     }
 
     /// What a rule has met so far; nothing where there is none of that id.
-    pub fn met(&self, id: &str) -> Met {
+    pub(crate) fn met(&self, id: &str) -> Met {
         self.0
             .lock()
             .get(id)
@@ -75,7 +75,7 @@ impl Rules {
     }
 
     /// Ends a rule, and says what it met.
-    pub fn take(&self, id: &str) -> Met {
+    pub(crate) fn take(&self, id: &str) -> Met {
         self.0
             .lock()
             .remove(id)
@@ -83,12 +83,12 @@ impl Rules {
     }
 
     /// Whether anything that is written now may be lost.
-    pub fn forget(&self) -> bool {
+    pub(crate) fn forget(&self) -> bool {
         let forgets = |live: &Live| matches!(live.rule.effect, Effect::Forget { .. });
         self.0.lock().values().any(forgets)
     }
 
-    pub fn meet(&self, op: Op, probe: bool) -> Fate {
+    pub(crate) fn meet(&self, op: Op, probe: bool) -> Fate {
         let mut fate = Fate::default();
         for live in self.0.lock().values_mut() {
             if live.rule.on.contains(&op) {

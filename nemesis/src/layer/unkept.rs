@@ -68,14 +68,14 @@ fn read_page(file: &File, number: u64, size: u64) -> io::Result<Vec<u8>> {
 
 /// The files of one disk, by inode.
 #[derive(Default)]
-pub struct Unkept(Mutex<HashMap<u64, Kept>>);
+pub(crate) struct Unkept(Mutex<HashMap<u64, Kept>>);
 
 impl Unkept {
     /// To be called before bytes of a file are changed, or cut off: up to `to`.
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn before(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
+    pub(crate) fn before(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         let mut all = self.0.lock();
         let kept = match all.entry(file.metadata()?.ino()) {
             hash_map::Entry::Occupied(known) => known.into_mut(),
@@ -88,13 +88,13 @@ impl Unkept {
     ///
     /// # Errors
     /// When the file is no file.
-    pub fn synced(&self, file: &File) -> io::Result<()> {
+    pub(crate) fn synced(&self, file: &File) -> io::Result<()> {
         self.0.lock().remove(&file.metadata()?.ino());
         Ok(())
     }
 
     /// Everything is safe as it is now.
-    pub fn keep(&self) {
+    pub(crate) fn keep(&self) {
         self.0.lock().clear();
     }
 
@@ -102,7 +102,7 @@ impl Unkept {
     ///
     /// # Errors
     /// When a file cannot be put back.
-    pub fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
+    pub(crate) fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
         let mut all = self.0.lock();
         let gone: Vec<Kept> = match only {
             Some(ino) => all.remove(&ino).into_iter().collect(),

@@ -12,13 +12,13 @@ use crate::process::Proc;
 use crate::receipt::Reason;
 
 /// A built-in chain, and the option that names the other end of its packets.
-pub type Hook = (&'static str, &'static str);
-pub const OUT: Hook = ("OUTPUT", "-d");
-pub const IN: Hook = ("INPUT", "-s");
+pub(crate) type Hook = (&'static str, &'static str);
+pub(crate) const OUT: Hook = ("OUTPUT", "-d");
+pub(crate) const IN: Hook = ("INPUT", "-s");
 
 /// The table `mangle` of one version of IP, in the calling thread's namespace.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Mangle {
+pub(crate) enum Mangle {
     V4,
     V6,
 }
@@ -26,7 +26,7 @@ pub enum Mangle {
 impl Mangle {
     /// # Errors
     /// When the tool is missing or refuses.
-    pub fn run(self, line: &str) -> Result<String, Reason> {
+    pub(crate) fn run(self, line: &str) -> Result<String, Reason> {
         let tool = match self {
             Mangle::V4 => "iptables",
             Mangle::V6 => "ip6tables",
@@ -39,7 +39,7 @@ impl Mangle {
     }
 
     /// As nft lists it.
-    pub fn table(self) -> &'static str {
+    pub(crate) fn table(self) -> &'static str {
         match self {
             Mangle::V4 => "table ip mangle",
             Mangle::V6 => "table ip6 mangle",
@@ -50,7 +50,7 @@ impl Mangle {
     ///
     /// # Errors
     /// When a tool is missing or refuses.
-    pub fn delete_if_empty(self) -> Result<(), Reason> {
+    pub(crate) fn delete_if_empty(self) -> Result<(), Reason> {
         if !self.run("-S")?.contains("-A ") && nft::rules()?.contains(self.table()) {
             nft::apply(&format!("delete {}\n", self.table()))?;
         }
@@ -59,7 +59,7 @@ impl Mangle {
 }
 
 /// The rules of one fault in one namespace. Dropping it removes them.
-pub struct Divert {
+pub(crate) struct Divert {
     pub ns: NetNs,
     /// Of the queue.
     pub number: u16,
@@ -76,7 +76,7 @@ impl Divert {
     ///
     /// # Errors
     /// When `p` has no namespace of its own.
-    pub async fn prepare(p: &Proc, run_id: &str, order: &Order) -> Result<Self, Reason> {
+    pub(crate) async fn prepare(p: &Proc, run_id: &str, order: &Order) -> Result<Self, Reason> {
         let ns = NetNs::of(p)?;
         let (mangle, first) = match p.addr {
             Some(IpAddr::V6(_)) => (Mangle::V6, 17_000),
@@ -98,7 +98,11 @@ impl Divert {
     ///
     /// # Errors
     /// When iptables refuses.
-    pub async fn add(&mut self, hooks: &'static [Hook], peers: &[IpAddr]) -> Result<(), Reason> {
+    pub(crate) async fn add(
+        &mut self,
+        hooks: &'static [Hook],
+        peers: &[IpAddr],
+    ) -> Result<(), Reason> {
         self.hooks = hooks;
         let (chain, mangle) = (&self.chain, self.mangle);
         let queue = format!("-j NFQUEUE --queue-num {} --queue-bypass", self.number);
@@ -120,7 +124,7 @@ impl Divert {
     ///
     /// # Errors
     /// When iptables refuses.
-    pub fn remove(&mut self) -> Result<(), Reason> {
+    pub(crate) fn remove(&mut self) -> Result<(), Reason> {
         let (chain, mangle) = (&self.chain, self.mangle);
         self.ns.run(|| {
             if self.hooks.is_empty() || !mangle.run("-S")?.contains(chain) {
@@ -142,7 +146,7 @@ impl Divert {
     }
 
     /// Whether the rules of others are byte for byte as before.
-    pub async fn left_no_trace(&self) -> bool {
+    pub(crate) async fn left_no_trace(&self) -> bool {
         let now = self.ns.enter(nft::foreign_rules).await;
         now.is_ok_and(|now| now == self.was)
     }

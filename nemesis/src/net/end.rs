@@ -21,11 +21,11 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
 /// How long a probe waits for what should arrive.
-pub const WAIT: Duration = Duration::from_millis(400);
+pub(crate) const WAIT: Duration = Duration::from_millis(400);
 /// Bytes: more than any probe sends at once.
 const MOST: usize = 2048;
 
-pub struct End {
+pub(crate) struct End {
     pub udp: SocketAddr,
     pub tcp: SocketAddr,
     sockets: Sockets,
@@ -43,7 +43,7 @@ enum Sockets {
 
 /// A number, and zeros up to its size.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Datagram {
+pub(crate) struct Datagram {
     /// Where it goes, or came from.
     pub peer: SocketAddr,
     pub number: u32,
@@ -51,7 +51,7 @@ pub struct Datagram {
 }
 
 impl End {
-    pub async fn open(p: &Proc) -> Result<End, Reason> {
+    pub(crate) async fn open(p: &Proc) -> Result<End, Reason> {
         let Some(agent) = p.agent().cloned() else {
             let near = Near::open(place_of(p)?).await?;
             let (udp, tcp) = near.addrs()?;
@@ -75,7 +75,7 @@ impl End {
 
     /// # Errors
     /// When its agent is gone: that is no loss on the link.
-    pub async fn send(&self, datagram: Datagram) -> Result<(), Reason> {
+    pub(crate) async fn send(&self, datagram: Datagram) -> Result<(), Reason> {
         match &self.sockets {
             Sockets::Near(near) => {
                 near.send(datagram).await;
@@ -87,12 +87,12 @@ impl End {
         }
     }
 
-    pub fn is_far(&self) -> bool {
+    pub(crate) fn is_far(&self) -> bool {
         matches!(self.sockets, Sockets::Far { .. })
     }
 
     /// One that has arrived, without waiting.
-    pub fn receive(&self) -> Option<Datagram> {
+    pub(crate) fn receive(&self) -> Option<Datagram> {
         match &self.sockets {
             Sockets::Near(near) => near.receive(),
             Sockets::Far { received, .. } => received.lock().try_recv().ok(),
@@ -100,12 +100,12 @@ impl End {
     }
 
     /// Late arrivals of an earlier probe say nothing about the next one.
-    pub fn drain(&self) {
+    pub(crate) fn drain(&self) {
         while self.receive().is_some() {}
     }
 
     /// How a connection to each fares, in a word.
-    pub async fn connect_all(&self, to: Vec<SocketAddr>) -> Result<Vec<String>, Reason> {
+    pub(crate) async fn connect_all(&self, to: Vec<SocketAddr>) -> Result<Vec<String>, Reason> {
         match &self.sockets {
             Sockets::Near(near) => Ok(connect_all(&near.ns, &to).await),
             Sockets::Far { agent, id, .. } => agent.call(&Ask::Connect(*id, to)).await,
@@ -113,14 +113,14 @@ impl End {
     }
 
     /// Empties the listener's queue for [`End::connection`]. An agent listens anew for that.
-    pub async fn hang_up(&self) {
+    pub(crate) async fn hang_up(&self) {
         if let Sockets::Near(near) = &self.sockets {
             while let Ok(Ok(_)) = timeout(Duration::ZERO, near.tcp.accept()).await {}
         }
     }
 
     /// Both ends of a new connection, this one first; `None` where none comes about.
-    pub async fn connection(
+    pub(crate) async fn connection(
         &self,
         other: &End,
         wait: Duration,
@@ -160,20 +160,20 @@ impl End {
 }
 
 /// The namespace and address of a process of this machine.
-pub fn place_of(p: &Proc) -> Result<(NetNs, IpAddr), Reason> {
+pub(crate) fn place_of(p: &Proc) -> Result<(NetNs, IpAddr), Reason> {
     let none = || Reason(format!("{} has no address", p.id));
     Ok((NetNs::of(p)?, p.addr.ok_or_else(none)?))
 }
 
 /// Sockets on this machine.
-pub struct Near {
+pub(crate) struct Near {
     ns: NetNs,
     udp: UdpSocket,
     tcp: TcpListener,
 }
 
 impl Near {
-    pub async fn open((ns, addr): (NetNs, IpAddr)) -> Result<Near, Reason> {
+    pub(crate) async fn open((ns, addr): (NetNs, IpAddr)) -> Result<Near, Reason> {
         let bind = move || {
             let udp = std::net::UdpSocket::bind((addr, 0))?;
             let tcp = std::net::TcpListener::bind((addr, 0))?;
@@ -206,7 +206,7 @@ impl Near {
     }
 
     /// Serves [`Ask::End`].
-    pub async fn lend(self, wire: &mut Wire) -> Result<(), Reason> {
+    pub(crate) async fn lend(self, wire: &mut Wire) -> Result<(), Reason> {
         wire.send(&self.addrs()).await?;
         loop {
             tokio::select! {
@@ -221,7 +221,7 @@ impl Near {
     }
 
     /// Serves [`Ask::Accept`].
-    pub async fn lend_connection(self, wire: &mut Wire) -> Result<(), Reason> {
+    pub(crate) async fn lend_connection(self, wire: &mut Wire) -> Result<(), Reason> {
         wire.send(&self.addrs().map(|(_, tcp)| tcp)).await?;
         let (tcp, _) = tokio::select! {
             accepted = self.tcp.accept() => accepted?,
@@ -297,7 +297,7 @@ async fn tcp_socket(ns: &NetNs, from: IpAddr) -> Result<TcpSocket, Reason> {
 }
 
 /// As [`End::connect_all`].
-pub async fn connect_all(ns: &NetNs, to: &[SocketAddr]) -> Vec<String> {
+pub(crate) async fn connect_all(ns: &NetNs, to: &[SocketAddr]) -> Vec<String> {
     join_all(to.iter().map(|to| connect(ns, *to))).await
 }
 

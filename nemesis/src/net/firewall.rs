@@ -6,37 +6,37 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
 /// How commands are carried out on this machine: [`nft::apply`], unless a test suppresses them.
-pub type Apply = fn(&str) -> Result<(), Reason>;
+pub(crate) type Apply = fn(&str) -> Result<(), Reason>;
 
 #[derive(Clone)]
-pub enum Firewall {
+pub(crate) enum Firewall {
     Near(NetNs),
     Far(Agent, ProcId),
 }
 
 impl Firewall {
-    pub fn of(p: &Proc) -> Result<Self, Reason> {
+    pub(crate) fn of(p: &Proc) -> Result<Self, Reason> {
         match p.agent() {
             Some(agent) => Ok(Self::Far(agent.clone(), p.id)),
             None => NetNs::of(p).map(Self::Near),
         }
     }
 
-    pub async fn foreign_rules(&self) -> Result<String, Reason> {
+    pub(crate) async fn foreign_rules(&self) -> Result<String, Reason> {
         match self {
             Self::Near(ns) => ns.enter(nft::foreign_rules).await,
             Self::Far(agent, id) => agent.call(&Ask::ForeignRules(*id)).await,
         }
     }
 
-    pub async fn apply(&self, commands: String, apply: Apply) -> Result<(), Reason> {
+    pub(crate) async fn apply(&self, commands: String, apply: Apply) -> Result<(), Reason> {
         match self {
             Self::Near(ns) => ns.enter(move || apply(&commands)).await,
             Self::Far(agent, id) => agent.call(&Ask::Apply(*id, commands)).await,
         }
     }
 
-    pub async fn delete_table(&self, table: String) -> Result<(), Reason> {
+    pub(crate) async fn delete_table(&self, table: String) -> Result<(), Reason> {
         match self {
             Self::Near(ns) => ns.enter(move || nft::delete_table(&table)).await,
             Self::Far(agent, id) => agent.call(&Ask::DeleteTable(*id, table)).await,
@@ -44,7 +44,7 @@ impl Firewall {
     }
 
     /// The same for whoever cannot wait, and has nobody to tell of a failure.
-    pub fn drop_table(self, table: String) {
+    pub(crate) fn drop_table(self, table: String) {
         if let Self::Near(ns) = &self {
             let _ = ns.run(|| nft::delete_table(&table));
         } else if let Ok(runtime) = tokio::runtime::Handle::try_current() {

@@ -14,7 +14,7 @@ use crate::receipt::Reason;
 
 /// What to send.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub(crate) struct Load {
     pub packets: u32,
     pub gap: Duration,
     /// Payload of each, bytes.
@@ -25,7 +25,7 @@ pub struct Load {
 
 /// What came of it. Each packet goes there, is echoed, and comes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct Behaviour {
+pub(crate) struct Behaviour {
     pub sent: u32,
     /// Distinct packets that came back.
     pub back: u32,
@@ -42,7 +42,7 @@ pub struct Behaviour {
 }
 
 impl Behaviour {
-    pub fn loss(&self) -> f64 {
+    pub(crate) fn loss(&self) -> f64 {
         1.0 - f64::from(self.back) / f64::from(self.sent.max(1))
     }
 }
@@ -52,7 +52,7 @@ impl Probe {
     ///
     /// # Errors
     /// When a socket fails in another way than losing packets.
-    pub async fn behaviour(&self, link: Link, load: Load) -> Result<Behaviour, Reason> {
+    pub(crate) async fn behaviour(&self, link: Link, load: Load) -> Result<Behaviour, Reason> {
         let (near, far) = self.both(link)?;
         near.drain();
         far.drain();
@@ -119,7 +119,7 @@ impl Probe {
     ///
     /// # Errors
     /// When sockets cannot be made.
-    pub async fn connection(
+    pub(crate) async fn connection(
         &self,
         link: Link,
         wait: Duration,
@@ -133,7 +133,7 @@ impl Probe {
     ///
     /// # Errors
     /// When sockets cannot be made.
-    pub async fn ask(&self, link: Link, wait: Duration) -> Result<(bool, bool), Reason> {
+    pub(crate) async fn ask(&self, link: Link, wait: Duration) -> Result<(bool, bool), Reason> {
         let Some((mut here, mut there)) = self.connection(link, wait).await? else {
             return Ok((false, false));
         };

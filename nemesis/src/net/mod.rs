@@ -1,14 +1,14 @@
 //! Working inside other network namespaces: entering them, probing links, changing rules.
 
-pub mod divert;
+pub(crate) mod divert;
 pub(crate) mod end;
 pub(crate) mod firewall;
-pub mod measure;
-pub mod nft;
-pub mod ns;
-pub mod packet;
-pub mod probe;
-pub mod queue;
-pub mod sockets;
+pub(crate) mod measure;
+pub(crate) mod nft;
+pub(crate) mod ns;
+pub(crate) mod packet;
+pub(crate) mod probe;
+pub(crate) mod queue;
+pub(crate) mod sockets;
 
-pub use ns::NetNs;
+pub(crate) use ns::NetNs;

@@ -12,7 +12,7 @@ const SBIN: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 ///
 /// # Errors
 /// When nft is missing or refuses.
-pub fn apply(commands: &str) -> Result<(), Reason> {
+pub(crate) fn apply(commands: &str) -> Result<(), Reason> {
     run("nft", &["-f", "-"], commands).map(|_| ())
 }
 
@@ -20,7 +20,7 @@ pub fn apply(commands: &str) -> Result<(), Reason> {
 ///
 /// # Errors
 /// When nft is missing or refuses.
-pub fn delete_table(table: &str) -> Result<(), Reason> {
+pub(crate) fn delete_table(table: &str) -> Result<(), Reason> {
     match apply(&format!("delete table inet {table}\n")) {
         Err(_) if !rules()?.contains(table) => Ok(()),
         other => other,
@@ -31,7 +31,7 @@ pub fn delete_table(table: &str) -> Result<(), Reason> {
 ///
 /// # Errors
 /// When nft is missing or refuses.
-pub fn rules() -> Result<String, Reason> {
+pub(crate) fn rules() -> Result<String, Reason> {
     run("nft", &["-s", "list", "ruleset"], "")
 }
 
@@ -40,7 +40,7 @@ pub fn rules() -> Result<String, Reason> {
 ///
 /// # Errors
 /// As [`rules`].
-pub fn foreign_rules() -> Result<String, Reason> {
+pub(crate) fn foreign_rules() -> Result<String, Reason> {
     rules().map(|text| foreign(&text))
 }
 
@@ -91,7 +91,7 @@ fn without_ours<'a>(table: &[&'a str]) -> (Vec<&'a str>, bool) {
 ///
 /// # Errors
 /// A hint on how to get it.
-pub fn have(tool: &str, package: &str) -> Result<(), Reason> {
+pub(crate) fn have(tool: &str, package: &str) -> Result<(), Reason> {
     run(tool, &["--version"], "")
         .map(|_| ())
         .map_err(|_| Reason(format!("{tool} is missing: install the package {package}")))
@@ -101,7 +101,7 @@ pub fn have(tool: &str, package: &str) -> Result<(), Reason> {
 ///
 /// # Errors
 /// When it cannot be started or exits with an error: its first line of complaint.
-pub fn run(tool: &str, args: &[&str], input: &str) -> Result<String, Reason> {
+pub(crate) fn run(tool: &str, args: &[&str], input: &str) -> Result<String, Reason> {
     let path = std::env::var("PATH").unwrap_or_default();
     let failed = |e: &dyn std::fmt::Display| Reason(format!("{tool}: {e}"));
     let mut child = Command::new(tool)

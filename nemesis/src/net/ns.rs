@@ -11,7 +11,7 @@ use crate::receipt::Reason;
 
 /// A network namespace, kept open: it outlives the process whose it was.
 #[derive(Clone, Debug)]
-pub struct NetNs {
+pub(crate) struct NetNs {
     file: Arc<File>,
 }
 
@@ -19,7 +19,7 @@ impl NetNs {
     /// # Errors
     /// When the process shares our own network (a fault there would hit everyone), or its
     /// namespace cannot be opened.
-    pub fn of(p: &Proc) -> Result<NetNs, Reason> {
+    pub(crate) fn of(p: &Proc) -> Result<NetNs, Reason> {
         let Some(path) = &p.netns else {
             let text = format!("{} has no network namespace of its own", p.id);
             return Err(Reason(text));
@@ -45,7 +45,10 @@ impl NetNs {
     ///
     /// # Errors
     /// When entering is refused (it needs `CAP_SYS_ADMIN` over the namespace), or `f` fails.
-    pub fn run<T: Send>(&self, f: impl FnOnce() -> Result<T, Reason> + Send) -> Result<T, Reason> {
+    pub(crate) fn run<T: Send>(
+        &self,
+        f: impl FnOnce() -> Result<T, Reason> + Send,
+    ) -> Result<T, Reason> {
         let inside = || {
             self.enter_for_good()?;
             f()
@@ -58,7 +61,7 @@ impl NetNs {
     ///
     /// # Errors
     /// When that is refused.
-    pub fn enter_for_good(&self) -> Result<(), Reason> {
+    pub(crate) fn enter_for_good(&self) -> Result<(), Reason> {
         setns(&*self.file, CloneFlags::CLONE_NEWNET)
             .map_err(|e| Reason(format!("cannot enter a network namespace: {e}")))
     }
@@ -67,7 +70,7 @@ impl NetNs {
     ///
     /// # Errors
     /// As there.
-    pub async fn enter<T: Send + 'static>(
+    pub(crate) async fn enter<T: Send + 'static>(
         &self,
         f: impl FnOnce() -> Result<T, Reason> + Send + 'static,
     ) -> Result<T, Reason> {

@@ -2,10 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-pub const FIN: u8 = 0x01;
-pub const SYN: u8 = 0x02;
-pub const RST: u8 = 0x04;
-pub const ACK: u8 = 0x10;
+pub(crate) const FIN: u8 = 0x01;
+pub(crate) const SYN: u8 = 0x02;
+pub(crate) const RST: u8 = 0x04;
+pub(crate) const ACK: u8 = 0x10;
 
 const TCP: u8 = 6;
 const HOPS: u8 = 64;
@@ -19,7 +19,7 @@ fn short(packet: &[u8], at: usize) -> Option<u16> {
 }
 
 /// An IP packet. Extension headers of IPv6 count as its protocol.
-pub struct Packet<'a> {
+pub(crate) struct Packet<'a> {
     pub from: IpAddr,
     pub to: IpAddr,
     protocol: u8,
@@ -28,7 +28,7 @@ pub struct Packet<'a> {
 
 impl<'a> Packet<'a> {
     /// `None` where it is malformed.
-    pub fn parse(p: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(p: &'a [u8]) -> Option<Self> {
         let first = *p.first()?;
         match first >> 4 {
             4 => Some(Packet {
@@ -50,7 +50,7 @@ impl<'a> Packet<'a> {
 
 /// A TCP segment, without its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Segment<'a> {
+pub(crate) struct Segment<'a> {
     pub from: SocketAddr,
     pub to: SocketAddr,
     pub seq: u32,
@@ -62,7 +62,7 @@ pub struct Segment<'a> {
 
 impl<'a> Segment<'a> {
     /// One without payload.
-    pub fn bare(from: SocketAddr, to: SocketAddr, flags: u8, seq: u32) -> Self {
+    pub(crate) fn bare(from: SocketAddr, to: SocketAddr, flags: u8, seq: u32) -> Self {
         Segment {
             from,
             to,
@@ -75,7 +75,7 @@ impl<'a> Segment<'a> {
     }
 
     /// `None` of other protocols, and where it is malformed.
-    pub fn parse(packet: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(packet: &'a [u8]) -> Option<Self> {
         let ip = Packet::parse(packet).filter(|ip| ip.protocol == TCP)?;
         let tcp = ip.body;
         Some(Segment {
@@ -90,12 +90,12 @@ impl<'a> Segment<'a> {
     }
 
     /// Whether any of these flags is set.
-    pub fn has(&self, flags: u8) -> bool {
+    pub(crate) fn has(&self, flags: u8) -> bool {
         self.flags & flags != 0
     }
 
     /// As a raw socket takes it, which fills in the checksum of an IPv4 header itself.
-    pub fn packet(&self) -> Vec<u8> {
+    pub(crate) fn packet(&self) -> Vec<u8> {
         let mut tcp = [
             &self.from.port().to_be_bytes()[..],
             &self.to.port().to_be_bytes(),

@@ -15,14 +15,14 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
 /// A direction of a link.
-pub type Link = (ProcId, ProcId);
+pub(crate) type Link = (ProcId, ProcId);
 
 const DATAGRAMS: u32 = 3;
 /// Further ones, each with a wait of its own, where an agent passes them on: it may be kept from running.
 const BY_AGENTS: u32 = 4;
 
 /// Ends of all links that are to be probed.
-pub struct Probe {
+pub(crate) struct Probe {
     ends: BTreeMap<ProcId, End>,
 }
 
@@ -31,7 +31,7 @@ impl Probe {
     ///
     /// # Errors
     /// When one has no namespace or no address, or sockets cannot be made there.
-    pub async fn open(procs: &[&Proc]) -> Result<Probe, Reason> {
+    pub(crate) async fn open(procs: &[&Proc]) -> Result<Probe, Reason> {
         let opened = try_join_all(procs.iter().copied().map(End::open)).await?;
         let ends = procs.iter().map(|p| p.id).zip(opened).collect();
         Ok(Probe { ends })
@@ -50,7 +50,7 @@ impl Probe {
     ///
     /// # Errors
     /// When a socket fails in another way than losing packets.
-    pub async fn datagrams(
+    pub(crate) async fn datagrams(
         &self,
         links: &BTreeSet<Link>,
         cut: &BTreeSet<Link>,
@@ -105,7 +105,7 @@ impl Probe {
     ///
     /// # Errors
     /// When the agent of any end does not answer: its silence is no cut.
-    pub async fn connections(
+    pub(crate) async fn connections(
         &self,
         links: &BTreeSet<Link>,
     ) -> Result<BTreeMap<Link, String>, Reason> {

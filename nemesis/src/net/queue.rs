@@ -29,7 +29,7 @@ const LONGEST_QUEUE: u32 = 16_384;
 
 /// What to do with one packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub(crate) enum Fate {
     Drop,
     /// Let it pass at this time (since the queue began), and once more if `twice`.
     Pass {
@@ -39,7 +39,7 @@ pub enum Fate {
 }
 
 /// What a queue does. Times count from its beginning.
-pub trait Policy: Send + 'static {
+pub(crate) trait Policy: Send + 'static {
     fn fate(&mut self, now: Duration, packet: &[u8]) -> Fate;
 
     /// Packets of its own making that are due. Asked a last time, with `Duration::MAX`, when the queue ends.
@@ -59,7 +59,7 @@ struct Counts {
 
 /// What the queue has done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub seen: u64,
     pub dropped: u64,
     pub held: u64,
@@ -67,7 +67,7 @@ pub struct Tally {
 }
 
 /// A running queue. Dropping it lets everything that it holds pass, and ends its thread.
-pub struct Running {
+pub(crate) struct Running {
     stop: Arc<AtomicBool>,
     counts: Arc<Counts>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -78,7 +78,7 @@ impl Running {
     ///
     /// # Errors
     /// When the kernel has no NFQUEUE, the number is taken, or the namespace cannot be entered.
-    pub fn start(ns: &NetNs, number: u16, policy: impl Policy) -> Result<Running, Reason> {
+    pub(crate) fn start(ns: &NetNs, number: u16, policy: impl Policy) -> Result<Running, Reason> {
         let stop = Arc::new(AtomicBool::new(false));
         let counts = Arc::new(Counts::default());
         let (said, hear) = mpsc::channel();
@@ -109,7 +109,7 @@ impl Running {
         }
     }
 
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         let c = &self.counts;
         let get = |n: &AtomicU64| n.load(Ordering::Relaxed);
         Tally {

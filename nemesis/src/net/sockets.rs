@@ -5,13 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use crate::receipt::Reason;
 
 /// The end in this namespace, and the other.
-pub type Connection = (SocketAddr, SocketAddr);
+pub(crate) type Connection = (SocketAddr, SocketAddr);
 
 const ESTABLISHED: &str = "01";
 
 /// # Errors
 /// When `/proc` cannot be read.
-pub fn established() -> Result<Vec<Connection>, Reason> {
+pub(crate) fn established() -> Result<Vec<Connection>, Reason> {
     let read = |name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}"));
     // The second is missing without IPv6. A JVM's connections are there also where they are IPv4.
     let text = read("tcp")? + &read("tcp6").unwrap_or_default();

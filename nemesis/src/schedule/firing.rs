@@ -36,7 +36,7 @@ pub(super) struct Firing {
 }
 
 impl Firing {
-    pub fn new(
+    pub(crate) fn new(
         cause: Cause,
         ids: impl IntoIterator<Item = String>,
         hold: Option<Duration>,
@@ -59,12 +59,12 @@ impl Firing {
         }
     }
 
-    pub fn has(&self, id: &str) -> bool {
+    pub(crate) fn has(&self, id: &str) -> bool {
         self.ids.iter().any(|i| i == id)
     }
 
     /// An install came to its end. True when it was the last of this firing.
-    pub fn settled(
+    pub(crate) fn settled(
         &mut self,
         id: &str,
         targets: &[ProcId],
@@ -85,17 +85,17 @@ impl Firing {
         last
     }
 
-    pub fn healed(&mut self, id: &str) {
+    pub(crate) fn healed(&mut self, id: &str) {
         self.ids.retain(|i| i != id);
     }
 
     /// Nothing holds and nothing is being installed.
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.ids.is_empty() && self.unsettled.is_empty()
     }
 
     /// Notes progress towards `until`.
-    pub fn on_cue(&mut self, cue: &Cue) {
+    pub(crate) fn on_cue(&mut self, cue: &Cue) {
         let concerns = self.cause.lock.is_none() || self.cause.lock == cue.lock;
         if self.since.is_none() || !concerns || self.hit.contains(&cue.worker) {
             return;
@@ -113,7 +113,7 @@ impl Firing {
     }
 
     /// When time alone ends it.
-    pub fn due(&self) -> Option<Duration> {
+    pub(crate) fn due(&self) -> Option<Duration> {
         let since = self.since.filter(|_| !self.healing)?;
         match (self.until, self.hold) {
             (Some(_), hold) if self.met => Some(since + hold.unwrap_or_default()),
@@ -123,7 +123,7 @@ impl Firing {
     }
 
     /// Why it has to end now, if it has to.
-    pub fn ripe(&self, now: Duration) -> Option<&'static str> {
+    pub(crate) fn ripe(&self, now: Duration) -> Option<&'static str> {
         (self.due()? <= now).then_some(match self.until {
             None => "its time is over",
             Some(_) if self.met => "what it waited for has happened",
@@ -132,7 +132,7 @@ impl Firing {
     }
 
     /// The ids to heal, the last installed first; once only.
-    pub fn heal(&mut self) -> Vec<String> {
+    pub(crate) fn heal(&mut self) -> Vec<String> {
         if self.healing || !self.unsettled.is_empty() {
             return Vec::new();
         }

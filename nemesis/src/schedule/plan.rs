@@ -120,7 +120,7 @@ fn is_zero(n: &u32) -> bool {
 
 impl On {
     /// Whether worker and lock pass the filters.
-    pub fn concerns(&self, worker: u32, lock: Option<&str>) -> bool {
+    pub(crate) fn concerns(&self, worker: u32, lock: Option<&str>) -> bool {
         self.worker.is_none_or(|w| w == worker)
             && self.lock.as_deref().is_none_or(|l| Some(l) == lock)
     }

@@ -92,7 +92,7 @@ impl From<Span> for String {
 
 impl Span {
     /// The shortest length that [`Span::draw`] can give.
-    pub fn at_least(&self, ttl: Duration) -> Duration {
+    pub(crate) fn at_least(&self, ttl: Duration) -> Duration {
         match self {
             Span::Fixed(d) => *d,
             Span::Ttl(n) => Duration::from_secs_f64((ttl.as_secs_f64() * n).min(LONGEST)),

@@ -28,7 +28,7 @@ impl Rig {
     }
 
     /// The same where packets can be led to a queue, with an environment over it.
-    pub fn with_queues(ids: &[ProcId]) -> Option<(Rig, TestEnv)> {
+    pub(crate) fn with_queues(ids: &[ProcId]) -> Option<(Rig, TestEnv)> {
         let rig = Rig::new(ids)?;
         if let Err(r) = nft::have("nft", "nftables").and(nft::have("iptables", "iptables")) {
             fencepost_testkit::needs::left_out(r);

@@ -72,11 +72,11 @@ listing! {
 /// Offset of our `gettimeofday`.
 const TIMEOFDAY: usize = 36 * 4;
 /// `svc #0`.
-pub const SVC: [u8; 4] = 0xd400_0001_u32.to_le_bytes();
+pub(crate) const SVC: [u8; 4] = 0xd400_0001_u32.to_le_bytes();
 /// `bti c`, `bti jc`, `paciasp`, `pacibsp`: where branch targets are enforced, a call may land on nothing else.
 const LANDING_PADS: [u32; 4] = [0xd503_245f, 0xd503_24df, 0xd503_233f, 0xd503_237f];
 
-pub fn processor() -> Processor {
+pub(crate) fn processor() -> Processor {
     Processor {
         instructions: WORDS.iter().flat_map(|w| w.to_le_bytes()).collect(),
         functions: vec![

@@ -37,7 +37,7 @@ impl Bend {
             .max(0)
     }
 
-    pub fn is_nothing(&self) -> bool {
+    pub(crate) fn is_nothing(&self) -> bool {
         self.offset == 0 && self.rate == 0
     }
 }
@@ -55,13 +55,13 @@ impl Bends {
 }
 
 /// Our own wall clock, nanoseconds since the epoch.
-pub fn wall_now() -> i64 {
+pub(crate) fn wall_now() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     nanos(since.unwrap_or_default())
 }
 
 /// Our own monotonic clock, nanoseconds.
-pub fn monotonic_now() -> i64 {
+pub(crate) fn monotonic_now() -> i64 {
     let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC);
     now.map_or(0, |t| nanos(Duration::from(t)))
 }

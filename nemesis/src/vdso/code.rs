@@ -7,7 +7,7 @@ use crate::receipt::Reason;
 ///
 /// # Errors
 /// The line to show where we have none.
-pub fn native() -> Result<Processor, Reason> {
+pub(crate) fn native() -> Result<Processor, Reason> {
     match std::env::consts::ARCH {
         #[cfg(target_arch = "x86_64")]
         "x86_64" => Ok(super::x86_64::processor()),

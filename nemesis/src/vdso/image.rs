@@ -50,7 +50,7 @@ impl Image {
     }
 
     /// Offset of an exported function.
-    pub fn symbol(&self, name: &str) -> Option<usize> {
+    pub(crate) fn symbol(&self, name: &str) -> Option<usize> {
         let (mut symtab, mut strtab) = (None, None);
         for entry in self.segment(2)?.chunks_exact(16) {
             let (tag, value) = (u64_at(entry, 0)?, usize::try_from(u64_at(entry, 8)?).ok()?);

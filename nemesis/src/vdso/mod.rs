@@ -12,7 +12,7 @@ mod code;
 pub mod image;
 pub mod patch;
 mod processor;
-pub mod readback;
+pub(crate) mod readback;
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 mod registers;
 #[cfg(target_arch = "x86_64")]

@@ -157,7 +157,7 @@ pub fn found(pid: i32) -> Result<Option<Patched>, Reason> {
 ///
 /// # Errors
 /// The line to show where they cannot.
-pub fn supported() -> Result<(), Reason> {
+pub(crate) fn supported() -> Result<(), Reason> {
     code::native().map(drop)
 }
 
@@ -202,7 +202,7 @@ impl Patched {
     }
 
     /// Of the same kind in a process that was forked from this one: same addresses, same bytes.
-    pub fn in_child(&self, pid: i32) -> Patched {
+    pub(crate) fn in_child(&self, pid: i32) -> Patched {
         Patched {
             pid,
             ..self.clone()
@@ -210,7 +210,7 @@ impl Patched {
     }
 
     /// Whether the process, as it is now, has our code at the same place.
-    pub fn is_in(&self, pid: i32) -> bool {
+    pub(crate) fn is_in(&self, pid: i32) -> bool {
         let Ok(now) = Image::of(pid) else {
             return false;
         };

@@ -3,12 +3,12 @@
 use super::bend::Bends;
 
 /// In front of our code in a vDSO: by it a bent process is known.
-pub const MARK: &[u8; 16] = b"fencepost-clock1";
+pub(crate) const MARK: &[u8; 16] = b"fencepost-clock1";
 /// Bytes in front of the instructions: the mark, then `Bends`, so that one write changes both clocks.
-pub const HEAD: usize = MARK.len() + Bends::SIZE;
+pub(crate) const HEAD: usize = MARK.len() + Bends::SIZE;
 
 /// Our code for one processor, and the way into it. All offsets are bytes.
-pub struct Processor {
+pub(crate) struct Processor {
     /// Position-independent; they find `Bends` right in front of them.
     pub instructions: Vec<u8>,
     /// The functions that tell time, `clock_gettime` first: the symbol, and where in `instructions` ours begins.
@@ -25,19 +25,19 @@ pub struct Processor {
 
 impl Processor {
     /// The code with these bends in it.
-    pub fn assembled(&self, bends: &Bends) -> Vec<u8> {
+    pub(crate) fn assembled(&self, bends: &Bends) -> Vec<u8> {
         [&MARK[..], &bends.bytes(), &self.instructions].concat()
     }
 
     /// Where to write what, so that the function at `from` in an image goes on at `to`. `None`: it cannot be done.
-    pub fn detour(&self, image: &[u8], from: usize, to: usize) -> Option<(usize, Vec<u8>)> {
+    pub(crate) fn detour(&self, image: &[u8], from: usize, to: usize) -> Option<(usize, Vec<u8>)> {
         let at = from + (self.kept)(image.get(from..)?);
         let jump = (self.jump)(to as i64 - at as i64)?;
         (at + jump.len() <= image.len()).then_some((at, jump))
     }
 
     /// Offset of an instruction in an image that makes a system call.
-    pub fn syscall_in(&self, image: &[u8]) -> Option<usize> {
+    pub(crate) fn syscall_in(&self, image: &[u8]) -> Option<usize> {
         let mut places = (0..image.len()).step_by(self.alignment);
         places.find(|at| image[*at..].starts_with(self.syscall))
     }

@@ -12,8 +12,8 @@ use super::code;
 use super::image::Image;
 use crate::receipt::Reason;
 
-pub const REALTIME: i32 = libc::CLOCK_REALTIME;
-pub const MONOTONIC: i32 = libc::CLOCK_MONOTONIC;
+pub(crate) const REALTIME: i32 = libc::CLOCK_REALTIME;
+pub(crate) const MONOTONIC: i32 = libc::CLOCK_MONOTONIC;
 
 /// What the child answers: an error step (0: none), errno, and the readings in nanoseconds.
 #[derive(Clone, Copy, Default)]
@@ -33,7 +33,7 @@ const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "l
 ///
 /// # Errors
 /// When the process is gone or stopped, has just executed another program, or we may not trace it.
-pub fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
+pub(crate) fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
     let image = Image::of(pid)?;
     let processor = code::native()?;
     let address = |at: usize| image.base + at as u64;
@@ -173,7 +173,7 @@ mod trace {
         Err(libc::ETIMEDOUT)
     }
 
-    pub fn read(pid: c_int, gettime: u64, syscall: u64, instruction: &[u8]) -> Answer {
+    pub(crate) fn read(pid: c_int, gettime: u64, syscall: u64, instruction: &[u8]) -> Answer {
         let mut answer = Answer::default();
         let fail = |step, errno| Answer {
             step,

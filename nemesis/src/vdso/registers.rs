@@ -26,15 +26,15 @@ fn transfer<T>(
 
 /// The general registers.
 #[derive(Clone, Copy)]
-pub struct Registers(user_regs_struct);
+pub(crate) struct Registers(user_regs_struct);
 
 impl Registers {
-    pub fn zeroed() -> Registers {
+    pub(crate) fn zeroed() -> Registers {
         // SAFETY: plain data.
         Registers(unsafe { std::mem::zeroed() })
     }
 
-    pub fn of(pid: c_int) -> Result<Registers, c_int> {
+    pub(crate) fn of(pid: c_int) -> Result<Registers, c_int> {
         let mut r = Registers::zeroed();
         transfer(
             libc::PTRACE_GETREGSET,
@@ -46,7 +46,7 @@ impl Registers {
         Ok(r)
     }
 
-    pub fn put(mut self, pid: c_int) -> Result<(), c_int> {
+    pub(crate) fn put(mut self, pid: c_int) -> Result<(), c_int> {
         transfer(
             libc::PTRACE_SETREGSET,
             pid,
@@ -61,12 +61,12 @@ impl Registers {
 #[cfg(target_arch = "x86_64")]
 impl Registers {
     /// Address of the next instruction.
-    pub fn pc(&self) -> u64 {
+    pub(crate) fn pc(&self) -> u64 {
         self.0.rip
     }
 
     /// What a function or a system call returned.
-    pub fn result(&self) -> u64 {
+    pub(crate) fn result(&self) -> u64 {
         self.0.rax
     }
 
@@ -78,7 +78,7 @@ impl Registers {
     }
 
     /// About to make a system call by the instruction at `pc`.
-    pub fn system_call(mut self, pc: u64, number: u64, args: [u64; 6]) -> Registers {
+    pub(crate) fn system_call(mut self, pc: u64, number: u64, args: [u64; 6]) -> Registers {
         let r = &mut self.0;
         r.rax = number;
         [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] = args;
@@ -86,7 +86,7 @@ impl Registers {
     }
 
     /// At the start of the function at `pc`, which will return to address 0. `stack`: a multiple of 16, in zeroed memory.
-    pub fn call(mut self, pc: u64, args: [u64; 2], stack: u64) -> Registers {
+    pub(crate) fn call(mut self, pc: u64, args: [u64; 2], stack: u64) -> Registers {
         self.0.rsp = stack - 8;
         [self.0.rdi, self.0.rsi] = args;
         self.at(pc)
@@ -95,7 +95,7 @@ impl Registers {
 
 #[cfg(target_arch = "aarch64")]
 impl Registers {
-    pub fn pc(&self) -> u64 {
+    pub(crate) fn pc(&self) -> u64 {
         self.0.pc
     }
 
@@ -110,7 +110,7 @@ impl Registers {
         self
     }
 
-    pub fn system_call(mut self, pc: u64, number: u64, args: [u64; 6]) -> Registers {
+    pub(crate) fn system_call(mut self, pc: u64, number: u64, args: [u64; 6]) -> Registers {
         self.0.regs[8] = number;
         self.0.regs[..6].copy_from_slice(&args);
         self.at(pc)
@@ -126,7 +126,7 @@ impl Registers {
 
 /// The scalable vector registers of AArch64. Every system call discards them, also one of ours in the middle of a `memcpy`
 /// (Linux, Documentation/arch/arm64/sve.rst).
-pub struct Vectors {
+pub(crate) struct Vectors {
     /// Enough for the longest vectors, of 2,048 bits.
     bytes: [u8; 9 * 1024],
     len: usize,
@@ -138,7 +138,7 @@ impl Vectors {
     const FLAGS: usize = 12;
 
     /// `None` where the processor has none, or the thread does not use them now.
-    pub fn of(pid: c_int) -> Option<Vectors> {
+    pub(crate) fn of(pid: c_int) -> Option<Vectors> {
         let mut bytes = [0; _];
         let len = transfer(
             libc::PTRACE_GETREGSET,
@@ -151,7 +151,7 @@ impl Vectors {
         Some(Vectors { bytes, len }).filter(|v| v.bytes[Self::FLAGS] & 1 == 1)
     }
 
-    pub fn put(&mut self, pid: c_int) -> Result<(), c_int> {
+    pub(crate) fn put(&mut self, pid: c_int) -> Result<(), c_int> {
         transfer(
             libc::PTRACE_SETREGSET,
             pid,

@@ -118,7 +118,7 @@ unsafe extern "C" {
     static fencepost_clock_end: u8;
 }
 
-pub fn processor() -> Processor {
+pub(crate) fn processor() -> Processor {
     let start = &raw const fencepost_clock_gettime;
     let offset = |label: *const u8| label as usize - start as usize;
     // SAFETY: the labels bound one read-only object of this binary.

@@ -27,11 +27,11 @@ const fn advised(text: &'static str) -> Remedy {
     Remedy { text, proof: None }
 }
 
-pub const FENCE: Remedy = proved(
+pub(crate) const FENCE: Remedy = proved(
     "A store that checks fencing tokens, numbers that grow with every grant, would have refused the write.",
     "kleppmann-pause-fenced",
 );
-pub const PROTECTED: Remedy = proved(
+pub(crate) const PROTECTED: Remedy = proved(
     "The store checks fencing tokens. On one that does not, the same write replaces newer data.",
     "kleppmann-pause",
 );
@@ -103,7 +103,7 @@ pub const WORKER: Remedy = advised(
     "Ask `fencepost worker-check` about this lock client: it says line by line what is wrong with it.",
 );
 
-pub const POINT: Remedy = advised(
+pub(crate) const POINT: Remedy = advised(
     "A lock client without the point `before-store-write` is stopped when it is granted the lock, and has often written by \
      then. Add the point (docs/worker-protocol.md), or take a kit (workloads/kits), which has it.",
 );
@@ -182,7 +182,7 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
 }
 
 /// Every remedy that a scenario proves.
-pub const PROVED: &[&Remedy] = &[
+pub(crate) const PROVED: &[&Remedy] = &[
     &FENCE,
     &PROTECTED,
     &NO_FENCE,

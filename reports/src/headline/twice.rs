@@ -5,7 +5,7 @@ use fencepost_checker::fold::{F, Grant};
 use crate::load::Run;
 use crate::words::{clip, seconds};
 
-pub struct Twice {
+pub(crate) struct Twice {
     /// Who was granted the story's lock while it surely was another's, since when that had it, and whether a store could
     /// still tell the two apart.
     pub how: String,
@@ -13,7 +13,7 @@ pub struct Twice {
     pub stray: bool,
 }
 
-pub fn of(run: &Run) -> Option<Twice> {
+pub(crate) fn of(run: &Run) -> Option<Twice> {
     let close = &run.scan.close;
     let told = |g: &&Grant| close.told(g.ok.index) || close.told(g.acquire.index);
     let held: Vec<&Grant> = close.grants.iter().filter(told).collect();

@@ -63,7 +63,7 @@ impl Run {
     }
 
     /// What the command line that made the run gave for an option, such as `--system`.
-    pub fn option(&self, name: &str) -> Option<&str> {
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
         let mut words = self.facts.command.iter().map(String::as_str);
         words
             .find_map(|word| match word.strip_prefix(name)? {
@@ -81,7 +81,7 @@ impl Run {
 }
 
 /// `word` as one shell word.
-pub fn quote(word: &str) -> String {
+pub(crate) fn quote(word: &str) -> String {
     let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
     quoted
         .expect("invariant: only a zero byte can be refused")

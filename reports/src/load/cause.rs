@@ -8,14 +8,14 @@ use super::Run;
 use crate::scan::close::{Act, Answer};
 use crate::words::seconds;
 
-pub struct Cause<'a> {
+pub(crate) struct Cause<'a> {
     act: &'a Act,
     /// Its worker's death, after it had asked.
     killed: Option<(&'a Fault, Stamp)>,
 }
 
 impl Cause<'_> {
-    pub fn of(run: &Run) -> Option<Cause<'_>> {
+    pub(crate) fn of(run: &Run) -> Option<Cause<'_>> {
         let close = &run.scan.close;
         let index = close.cause?;
         let act = close.acts.iter().find(|a| a.op.invoke.index == index)?;
@@ -29,12 +29,12 @@ impl Cause<'_> {
     }
 
     /// Whether whoever could free the lock does not know that it should.
-    pub fn orphaned(&self) -> bool {
+    pub(crate) fn orphaned(&self) -> bool {
         self.act.op.f == F::Acquire || self.act.answer != Answer::Ok
     }
 
     /// In one sentence, after one that names the lock.
-    pub fn said(&self) -> String {
+    pub(crate) fn said(&self) -> String {
         let op = &self.act.op;
         let (who, at) = (op.who.whole(), seconds(op.invoke.time));
         let done = seconds(self.act.answered.unwrap_or(op.invoke).time);
@@ -62,7 +62,7 @@ impl Cause<'_> {
 }
 
 /// What the story of such a lock begins with.
-pub fn steps(run: &Run) -> Vec<Step> {
+pub(crate) fn steps(run: &Run) -> Vec<Step> {
     let Some(Cause { act, killed }) = Cause::of(run) else {
         return Vec::new();
     };

@@ -8,7 +8,7 @@ use fencepost_history::{Event, ReadError, Reader, Value, json};
 
 /// Calls `each` with every event until it returns `false`; then gives one
 /// sentence for each thing that was odd about the file.
-pub fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<String> {
+pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<String> {
     let mut odd = Vec::new();
     let mut reader = match Reader::open(path) {
         Ok(reader) => reader,
@@ -48,7 +48,7 @@ fn file_name(path: &Path) -> String {
 }
 
 /// A value as JSON text, strings without quotes.
-pub fn plain(value: &Value) -> String {
+pub(crate) fn plain(value: &Value) -> String {
     if let Value::Str(s) = value {
         return s.to_string();
     }
@@ -58,7 +58,7 @@ pub fn plain(value: &Value) -> String {
 }
 
 /// An event as a line of `history.jsonl`.
-pub fn line_of(event: &Event) -> String {
+pub(crate) fn line_of(event: &Event) -> String {
     let mut out = Vec::new();
     json::write_event(&mut out, event);
     String::from_utf8_lossy(&out).trim_end().to_string()

@@ -23,7 +23,7 @@ pub struct Log {
 
 /// The logs of `folder` between `from` and `to`, nanoseconds since the run began at `started` (RFC 3339, to the second, so that a
 /// line may belong to a second before or after). Lines without a time are left out.
-pub fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
+pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
     let Some(began) = time_of_day(started) else {
         return Vec::new();
     };

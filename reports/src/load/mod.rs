@@ -1,14 +1,14 @@
 //! A run folder, read as far as it can be.
 
-pub mod about;
-pub mod cause;
-pub mod events;
-pub mod logs;
+pub(crate) mod about;
+pub(crate) mod cause;
+pub(crate) mod events;
+pub(crate) mod logs;
 mod pass;
 mod run;
-pub mod store;
-pub mod story;
-pub mod verdict;
+pub(crate) mod store;
+pub(crate) mod story;
+pub(crate) mod verdict;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,15 +29,15 @@ use crate::scan::Asked;
 use crate::words::clip;
 use logs::Log;
 pub use pass::Pass;
-pub use run::{Focus, Run};
+pub(crate) use run::{Focus, Run};
 use story::Story;
 use verdict::Answers;
 
 /// Evidence events shown per check, events shown in all, and events shown
 /// around the story.
-pub const MAX_EVIDENCE: usize = 24;
-pub const MAX_SHOWN: usize = 400;
-pub const MAX_CONTEXT: usize = 200;
+pub(crate) const MAX_EVIDENCE: usize = 24;
+pub(crate) const MAX_SHOWN: usize = 400;
+pub(crate) const MAX_CONTEXT: usize = 200;
 
 impl Run {
     /// Reads what `pass` has not gathered of the folder, and the history again as far as a story needs; holds no file whole.

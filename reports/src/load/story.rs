@@ -91,7 +91,7 @@ fn shares(check: &Check, story: &[Step]) -> bool {
 }
 
 /// The release that freed the lock of this story under its holder, by somebody whose lock it was not.
-pub fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
+pub(crate) fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
     let story = &told.result.story;
     let indexes = story.iter().map(|s| s.index);
     let span = indexes.clone().min().zip(indexes.max());

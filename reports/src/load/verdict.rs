@@ -71,7 +71,7 @@ impl Answers {
     }
 }
 
-pub fn expected_word(expected: Expected) -> &'static str {
+pub(crate) fn expected_word(expected: Expected) -> &'static str {
     match expected {
         Expected::NotViolated => "not violated",
         named => named.name(),

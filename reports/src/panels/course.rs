@@ -9,7 +9,7 @@ use crate::load::Run;
 use crate::plot::{Curves, Points, Scale};
 use crate::words::{clip, count, span};
 
-pub const PANEL: Panel = Panel { id: "course", title: "Over time", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "course", title: "Over time", open: false, body };
 
 const MAX_POINTS: i64 = 160;
 /// Servers that get a row.

@@ -9,7 +9,7 @@ use crate::load::Run;
 use crate::load::events::plain;
 use crate::words::{clip, count, seconds};
 
-pub const PANEL: Panel = Panel { id: "events", title: "Events", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "events", title: "Events", open: false, body };
 
 const MAX_TEXT: usize = 700;
 

@@ -11,7 +11,7 @@ use crate::scan::receipts::{Stage, Told};
 use crate::words::{clip, seconds, span};
 use fencepost_history::Value;
 
-pub const PANEL: Panel = Panel {
+pub(crate) const PANEL: Panel = Panel {
     id: "faults",
     title: "Faults",
     open: false,

@@ -5,7 +5,7 @@ use crate::ReportError;
 use crate::load::Run;
 
 /// One part of the page.
-pub struct Panel {
+pub(crate) struct Panel {
     /// Anchor of the section, unique on the page.
     pub id: &'static str,
     pub title: &'static str,
@@ -19,7 +19,7 @@ pub struct Panel {
 macro_rules! panels {
     ($($name:ident),* $(,)?) => {
         $(mod $name;)*
-        pub const ALL: &[Panel] = &[$($name::PANEL),*];
+        pub(crate) const ALL: &[Panel] = &[$($name::PANEL),*];
     };
 }
 

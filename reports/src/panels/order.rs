@@ -11,7 +11,7 @@ use crate::load::Run;
 use crate::order::{circle, draw, names};
 
 
-pub const PANEL: Panel = Panel { id: "order", title: "Why it cannot be right", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "order", title: "Why it cannot be right", open: false, body };
 
 #[derive(Template)]
 #[template(

@@ -9,7 +9,7 @@ use crate::scan::latency::percentile_ms;
 use crate::scan::parts::Part;
 use crate::words::{clip, count, list, ms, rate, span};
 
-pub const PANEL: Panel = Panel { id: "parts", title: "Around the faults", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "parts", title: "Around the faults", open: false, body };
 
 #[derive(Template)]
 #[template(

@@ -11,7 +11,7 @@ use crate::plot::{Curves, Points, Scale};
 use crate::scan::latency::{Bucket, Series, percentile_ms};
 use crate::words::{count, ms, rate, span};
 
-pub const PANEL: Panel = Panel { id: "performance", title: "Latency", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "performance", title: "Latency", open: false, body };
 
 const MAX_ERRORS: usize = 12;
 const MAX_POINTS: i64 = 80;

@@ -7,7 +7,7 @@ use crate::ReportError;
 use crate::load::Run;
 use crate::words::seconds;
 
-pub const PANEL: Panel = Panel {
+pub(crate) const PANEL: Panel = Panel {
     id: "phases",
     title: "Phases",
     open: false,

@@ -6,7 +6,7 @@ use super::Panel;
 use crate::ReportError;
 use crate::load::Run;
 
-pub const PANEL: Panel = Panel { id: "repeat", title: "Again", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "repeat", title: "Again", open: false, body };
 
 #[derive(Template)]
 #[template(

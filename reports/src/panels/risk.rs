@@ -11,7 +11,7 @@ use crate::load::verdict::Check;
 use crate::risk::{at_most, share};
 use crate::words::{count, seconds};
 
-pub const PANEL: Panel = Panel { id: "risk", title: "How sure", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "risk", title: "How sure", open: false, body };
 
 #[derive(Template)]
 #[template(

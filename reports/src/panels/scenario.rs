@@ -7,7 +7,7 @@ use super::Panel;
 use crate::ReportError;
 use crate::load::Run;
 
-pub const PANEL: Panel = Panel { id: "scenario", title: "Scenario", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "scenario", title: "Scenario", open: false, body };
 
 const MAX_TEXT: usize = 60_000;
 

@@ -8,7 +8,7 @@ use crate::load::Run;
 use crate::sequence::{self, Row};
 use crate::words::{clip, count, seconds};
 
-pub const PANEL: Panel = Panel { id: "story", title: "What happened", open: true, body };
+pub(crate) const PANEL: Panel = Panel { id: "story", title: "What happened", open: true, body };
 
 #[derive(Template)]
 #[template(

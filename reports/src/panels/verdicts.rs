@@ -9,7 +9,7 @@ use crate::load::{MAX_EVIDENCE, Run};
 use crate::words::{Tone, clip, count, seconds};
 use fencepost_checker::verdict::Verdict;
 
-pub const PANEL: Panel = Panel {
+pub(crate) const PANEL: Panel = Panel {
     id: "verdicts",
     title: "Verdicts",
     open: true,

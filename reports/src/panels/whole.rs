@@ -10,7 +10,7 @@ use crate::scan::receipts::Told;
 use crate::svg::esc;
 use crate::words::{clip, count, rate, seconds};
 
-pub const PANEL: Panel = Panel { id: "run", title: "The whole run", open: true, body };
+pub(crate) const PANEL: Panel = Panel { id: "run", title: "The whole run", open: true, body };
 
 #[derive(Template)]
 #[template(

@@ -8,7 +8,7 @@ use crate::load::Run;
 use crate::load::logs::Log;
 use crate::words::{seconds, span};
 
-pub const PANEL: Panel = Panel { id: "why", title: "At that time", open: false, body };
+pub(crate) const PANEL: Panel = Panel { id: "why", title: "At that time", open: false, body };
 
 #[derive(Template)]
 #[template(

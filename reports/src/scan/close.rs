@@ -23,7 +23,7 @@ pub enum Answer {
 
 /// Until when a client held by right, as a reader sees it: its lease ran out, or it gave the lock back. A loss that its worker
 /// reports is no end of its own: the checks count that from the last request before, to be careful.
-pub fn held_until(g: &Grant) -> Option<i64> {
+pub(crate) fn held_until(g: &Grant) -> Option<i64> {
     let ended = g.end.filter(|(how, _)| *how != End::Lost);
     let ended = ended.map(|(_, at)| at.time);
     match (g.passed, ended) {
@@ -52,7 +52,7 @@ impl Act {
     }
 
     /// Its client was stopped between asking and doing.
-    pub fn held_up(&self) -> bool {
+    pub(crate) fn held_up(&self) -> bool {
         self.op.act != self.op.invoke
     }
 
@@ -107,7 +107,7 @@ impl Close {
     }
 
     /// Whether the story is about this operation, or its answer.
-    pub fn tells(&self, act: &Act) -> bool {
+    pub(crate) fn tells(&self, act: &Act) -> bool {
         self.told(act.op.invoke.index) || act.answered.is_some_and(|at| self.told(at.index))
     }
 
@@ -221,7 +221,7 @@ impl Close {
     }
 
     /// The answer to a call that was invoked at this event, where nothing held it up: both are one step of a story.
-    pub fn answer_of(&self, index: u64) -> Option<u64> {
+    pub(crate) fn answer_of(&self, index: u64) -> Option<u64> {
         let mut acts = self.acts.iter();
         let act = acts.find(|a| a.op.invoke.index == index && !a.held_up())?;
         act.answered.map(|at| at.index)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-pub const MAX_BUCKETS: usize = 240;
+pub(crate) const MAX_BUCKETS: usize = 240;
 const FIRST_WIDTH: i64 = 100_000_000;
 /// Operations by name that get a row of their own; a history has six.
 const MAX_NAMES: usize = 12;
@@ -158,7 +158,7 @@ fn record(histogram: &mut Histogram<u64>, micros: u64) {
 }
 
 /// Percentile in milliseconds; `None` without samples.
-pub fn percentile_ms(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
+pub(crate) fn percentile_ms(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
     (!histogram.is_empty()).then(|| histogram.value_at_percentile(percentile) as f64 / 1_000.0)
 }
 

@@ -1,12 +1,12 @@
 //! The one pass over a history, through the checker's fold: counts, latencies, parts of the load, receipts, the story's
 //! lock from close by, and the whole run for the page's script.
 
-pub mod close;
-pub mod latency;
-pub mod outage;
-pub mod parts;
-pub mod receipts;
-pub mod whole;
+pub(crate) mod close;
+pub(crate) mod latency;
+pub(crate) mod outage;
+pub(crate) mod parts;
+pub(crate) mod receipts;
+pub(crate) mod whole;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -117,7 +117,7 @@ impl Scan {
     }
 
     /// Keeps what was asked for of an event. False once no later one can add to that.
-    pub fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
+    pub(crate) fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
         self.close.push(&event, seen, fold);
         let index = event.index;
         if self.wanted.contains(&index) {
@@ -252,7 +252,7 @@ impl Scan {
     }
 
     /// When load began and ended, from the phases; the whole history without them.
-    pub fn load_span(&self) -> (i64, i64) {
+    pub(crate) fn load_span(&self) -> (i64, i64) {
         let at = |wanted: &[&str]| {
             let found = self
                 .phases

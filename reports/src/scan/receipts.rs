@@ -67,7 +67,7 @@ impl Told {
     }
 
     /// How far it set a clock, by what the processes read afterwards: nanoseconds, below 0 where back. `None` below a second.
-    pub fn jumped(&self) -> Option<i64> {
+    pub(crate) fn jumped(&self) -> Option<i64> {
         let nodes = members(&self.installed.as_ref()?.receipt);
         let processes = nodes.iter().flat_map(|(_, node)| members(node));
         let clocks = ["wall_ms", "monotonic_ms"];
@@ -92,14 +92,14 @@ fn members(value: &Value) -> &[(Arc<str>, Value)] {
 
 /// Receipts by the number of their fault in the fold.
 #[derive(Default)]
-pub struct Receipts {
+pub(crate) struct Receipts {
     all: Vec<[Option<Stage>; 2]>,
     affects: Vec<Vec<String>>,
 }
 
 impl Receipts {
     /// An event about the fault of this number.
-    pub fn push(&mut self, number: usize, told: &body::Told, event: &Event) {
+    pub(crate) fn push(&mut self, number: usize, told: &body::Told, event: &Event) {
         if number >= MAX {
             return;
         }
@@ -127,7 +127,7 @@ impl Receipts {
     }
 
     /// The faults with their receipts, and how many more there were.
-    pub fn join(mut self, faults: &[Fault]) -> (Vec<Told>, u64) {
+    pub(crate) fn join(mut self, faults: &[Fault]) -> (Vec<Told>, u64) {
         self.all.resize(faults.len().min(MAX), [None, None]);
         self.affects.resize(self.all.len(), Vec::new());
         let stages = self.all.into_iter().zip(self.affects);

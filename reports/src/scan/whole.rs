@@ -73,7 +73,7 @@ pub struct Whole {
 
 impl Whole {
     /// Where there is no room for all, details stay around these moments; without any, around the beginning.
-    pub fn keep_around(&mut self, mut moments: Vec<i64>) {
+    pub(crate) fn keep_around(&mut self, mut moments: Vec<i64>) {
         moments.sort_unstable();
         self.around = moments;
     }

@@ -38,7 +38,7 @@ struct Pen<'a> {
 
 /// The figure, `width` units wide; a `narrow` one leaves the times to the list of steps. `step` is the number under which the
 /// story tells a row, `linked` whether an event is shown on the page.
-pub fn draw(
+pub(crate) fn draw(
     it: &Sequence,
     narrow: bool,
     step: &dyn Fn(&Row) -> Option<usize>,

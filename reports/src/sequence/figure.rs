@@ -4,7 +4,7 @@ use fencepost_checker::fold::Stamp;
 
 /// Where something happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub(crate) enum Place {
     /// One of the clients, by number.
     Client(usize),
     Service,
@@ -13,7 +13,7 @@ pub enum Place {
 
 /// How much a row matters for what the reader must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub(crate) enum Weight {
     /// Always there.
     Story,
     /// Changes the store, or who holds the lock.
@@ -24,7 +24,7 @@ pub enum Weight {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
+pub(crate) enum Tone {
     Plain,
     Good,
     Bad,
@@ -33,7 +33,7 @@ pub enum Tone {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub(crate) enum What {
     /// A call and, in the same row, its answer.
     Call {
         from: Place,
@@ -53,7 +53,7 @@ pub enum What {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Row {
+pub(crate) struct Row {
     pub at: Stamp,
     pub what: What,
     pub text: String,
@@ -63,14 +63,14 @@ pub struct Row {
 
 impl Row {
     /// Something that happens in one place.
-    pub fn is_note(&self) -> bool {
+    pub(crate) fn is_note(&self) -> bool {
         matches!(self.what, What::Note(_))
     }
 }
 
 /// One client's hold of the lock, in rows.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Hold {
+pub(crate) struct Hold {
     pub client: usize,
     /// Time of the grant, of the end of its right to it, and of the end of its belief in it.
     pub from: Stamp,
@@ -81,7 +81,7 @@ pub struct Hold {
 
 /// The figure before it is drawn.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Sequence {
+pub(crate) struct Sequence {
     pub clients: Vec<String>,
     pub service: String,
     pub store: Option<String>,

@@ -5,6 +5,6 @@ mod draw;
 mod figure;
 mod rows;
 
-pub use draw::draw;
-pub use figure::Row;
-pub use rows::rows;
+pub(crate) use draw::draw;
+pub(crate) use figure::Row;
+pub(crate) use rows::rows;

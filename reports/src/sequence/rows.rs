@@ -14,7 +14,7 @@ const MAX_ROWS: usize = 16;
 const MAX_CLIENTS: usize = 3;
 
 /// The sequence of the story that is told; `None` without one, or where one client is all there is.
-pub fn rows(run: &Run) -> Option<Sequence> {
+pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let story = run.story.as_ref()?;
     let first = story.steps.iter().map(|s| s.index).min()?;
     let last = story.steps.iter().map(|s| s.index).max()?;

@@ -17,7 +17,7 @@ use super::session::Session;
 use crate::protocol::{Fence, Mode};
 use crate::wire::etcd::{EtcdLink, created_at, etcdserverpb as pb, exists, op};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "etcd",
     about: "etcd: lease and lock service, fence = create revision of the lock's key",
     params: &[],

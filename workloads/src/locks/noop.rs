@@ -11,7 +11,7 @@ use super::client::{
 };
 use crate::protocol::Fence;
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "noop",
     about: "no lock: grants everything at once (harness overhead, and a control that must fail)",
     params: &[],

@@ -21,7 +21,7 @@ use super::redis::random_owner;
 use crate::protocol::{Fence, Mode};
 use crate::wire::postgres::{PgAddr, PgConn};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "postgres",
     about: "PostgreSQL: session or transaction advisory lock, row lock, or none; fence from a sequence",
     params: &["variant", "user", "dbname", "password"],

@@ -22,7 +22,7 @@ use super::client::{
 };
 use crate::protocol::{Fence, Mode};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "raftlock",
     about: "raftlock: sessions, FIFO waiters, fence from the log position",
     params: &[],

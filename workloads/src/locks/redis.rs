@@ -18,7 +18,7 @@ use super::waiting::Retry;
 use crate::protocol::{Fence, Mode};
 use crate::wire::redis::{RedisLink, eval};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "redis",
     about: "one Redis server: SET NX PX, owner-checked scripts, fence from INCR",
     params: &["retry_ms"],
@@ -57,7 +57,7 @@ pub(super) fn keys(key: &str) -> Keys {
 }
 
 /// 20 random bytes, in hex.
-pub fn random_owner() -> String {
+pub(crate) fn random_owner() -> String {
     let bytes: [u8; 20] = rand::rng().random();
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
@@ -66,7 +66,7 @@ pub fn random_owner() -> String {
 ///
 /// # Errors
 /// Definite where it is missing, zero, or another mode is asked for.
-pub fn exclusive_ttl(want: &Want) -> Result<Duration, CallError> {
+pub(crate) fn exclusive_ttl(want: &Want) -> Result<Duration, CallError> {
     if want.mode != Mode::Exclusive {
         return Err(CallError::definite("this lock has the exclusive mode only"));
     }
@@ -88,7 +88,7 @@ pub(super) struct Ask<'a> {
 }
 
 impl<'a> Ask<'a> {
-    pub fn new(want: &'a Want, ttl: Duration, owner: String) -> Self {
+    pub(crate) fn new(want: &'a Want, ttl: Duration, owner: String) -> Self {
         Ask {
             want,
             ttl,
@@ -98,14 +98,14 @@ impl<'a> Ask<'a> {
     }
 
     /// A script that acquires. ARGV: owner, TTL, `extra`.
-    pub fn script(&self, script: &str, extra: &[&str]) -> Cmd {
+    pub(crate) fn script(&self, script: &str, extra: &[&str]) -> Cmd {
         let ttl = ms(self.ttl);
         let args = [&[self.owner.as_str(), &ttl][..], extra].concat();
         eval(script, &[&self.names.lock, &self.names.fence], &args)
     }
 
     /// What it came to, where it was granted; `sent`: when it was sent.
-    pub fn grant(&self, fence: Option<u64>, sent: Instant) -> Grant {
+    pub(crate) fn grant(&self, fence: Option<u64>, sent: Instant) -> Grant {
         Grant {
             key: self.want.key.clone(),
             mode: self.want.mode,
@@ -125,7 +125,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Runs a script that answers a fence, or false where the lock is busy. ARGV: owner, TTL, `extra`.
-    pub async fn granted(
+    pub(crate) async fn granted(
         &self,
         script: &str,
         ask: &Ask<'_>,
@@ -138,12 +138,12 @@ impl Server {
     }
 
     /// The next fence, in a call of its own.
-    pub async fn next_fence(&self, names: &Keys) -> Result<u64, CallError> {
+    pub(crate) async fn next_fence(&self, names: &Keys) -> Result<u64, CallError> {
         self.link.call(redis::cmd("INCR").arg(&names.fence)).await
     }
 
     /// Runs one of the owner-checked scripts; false: not the owner. ARGV: owner, `extra`.
-    pub async fn checked(
+    pub(crate) async fn checked(
         &self,
         script: &str,
         grant: &Grant,
@@ -155,7 +155,7 @@ impl Server {
     }
 
     /// Runs an owner-checked script as the renewal for `ttl`. ARGV: owner, TTL, `extra`.
-    pub async fn renewed(
+    pub(crate) async fn renewed(
         &self,
         script: &str,
         grant: &Grant,

@@ -19,7 +19,7 @@ use super::redis::{ACQUIRE, Ask, RELEASE, RENEW, exclusive_ttl, keys, ms, random
 use super::waiting::Retry;
 use crate::wire::redis::{RedisLink, eval};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "redis-failover",
     about: "Redis primary with replicas, followed through Sentinel; WAIT as an option",
     params: &["master", "wait_replicas", "retry_ms"],

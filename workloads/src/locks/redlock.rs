@@ -20,7 +20,7 @@ use super::redis::{ACQUIRE, Ask, RELEASE, RENEW, exclusive_ttl, keys, ms, random
 use super::waiting::Retry;
 use crate::wire::redis::{RedisLink, eval};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "redlock",
     about: "Redlock on independent Redis masters, without a fence or with a counter as one",
     params: &[

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// A session, kept alive by the grants that need it.
 #[derive(Clone, Debug)]
-pub struct Session<Id> {
+pub(crate) struct Session<Id> {
     pub id: Id,
     pub ttl: Duration,
     /// When the last answered keepalive, or the opening, was sent.
@@ -13,19 +13,19 @@ pub struct Session<Id> {
 
 impl<Id> Session<Id> {
     /// Whether a new grant can rest on it without a keepalive first.
-    pub fn is_fresh(&self) -> bool {
+    pub(crate) fn is_fresh(&self) -> bool {
         self.sent.elapsed() < self.ttl / 2
     }
 
     /// When the next keepalive is due.
-    pub fn due(&self) -> Instant {
+    pub(crate) fn due(&self) -> Instant {
         self.sent + self.ttl / 3
     }
 
     /// `ttl` and `sent` of a grant whose acquire began at `began`: what was left
     /// of the session then. The service counts from the last keepalive, not from
     /// the grant, and a controller counts from the acquire's invocation.
-    pub fn lease(&self, began: Instant) -> (Duration, Instant) {
+    pub(crate) fn lease(&self, began: Instant) -> (Duration, Instant) {
         let end = self.sent + self.ttl;
         let left = end.saturating_duration_since(began);
         (self.ttl.min(left), self.sent.max(began))

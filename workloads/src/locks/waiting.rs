@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use super::client::{CallError, ConfError, Grant, LockContext};
 
 /// Seeded retry delays of one client.
-pub struct Retry {
+pub(crate) struct Retry {
     rng: parking_lot::Mutex<StdRng>,
     mean: Duration,
 }
@@ -18,7 +18,7 @@ impl Retry {
     ///
     /// # Errors
     /// A parameter of the wrong kind.
-    pub fn from(cx: &LockContext) -> Result<Self, ConfError> {
+    pub(crate) fn from(cx: &LockContext) -> Result<Self, ConfError> {
         let mean = cx.millis("retry_ms", 20)?;
         let own = (u64::from(cx.worker) << 32) | u64::from(cx.client);
         let rng = StdRng::seed_from_u64(cx.seed ^ own.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -29,7 +29,7 @@ impl Retry {
     }
 
     /// Begins to wait for at most `wait`.
-    pub fn within(&self, wait: Duration) -> Waiting<'_> {
+    pub(crate) fn within(&self, wait: Duration) -> Waiting<'_> {
         Waiting {
             retry: self,
             until: Instant::now() + wait,
@@ -40,7 +40,7 @@ impl Retry {
     ///
     /// # Errors
     /// That, or what a try says.
-    pub async fn until_granted<F>(
+    pub(crate) async fn until_granted<F>(
         &self,
         wait: Duration,
         mut once: impl FnMut() -> F,
@@ -69,14 +69,14 @@ impl Retry {
 }
 
 /// One wait.
-pub struct Waiting<'a> {
+pub(crate) struct Waiting<'a> {
     retry: &'a Retry,
     until: Instant,
 }
 
 impl Waiting<'_> {
     /// Sleeps until the next try; false when the time is up.
-    pub async fn again(&self) -> bool {
+    pub(crate) async fn again(&self) -> bool {
         let left = self.until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return false;

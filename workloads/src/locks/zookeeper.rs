@@ -21,7 +21,7 @@ use super::client::{
 use super::redis::random_owner;
 use crate::protocol::{Fence, Mode};
 
-pub const KIND: LockKind = LockKind {
+pub(crate) const KIND: LockKind = LockKind {
     name: "zookeeper",
     about: "ZooKeeper: ephemeral sequential nodes, fence = czxid; exclusive and shared",
     params: &[],

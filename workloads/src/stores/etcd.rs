@@ -24,7 +24,7 @@ use crate::locks::client::{CallError, ConfError, param};
 use crate::protocol::{Fence, Item};
 use crate::wire::etcd::{EtcdLink, created_at, etcdserverpb as pb, op, put};
 
-pub const KIND: StoreKind = StoreKind {
+pub(crate) const KIND: StoreKind = StoreKind {
     name: "etcd",
     about: "etcd: a transaction that compares the fence, or the lock's own key (guarded)",
     home: Home::Cluster,

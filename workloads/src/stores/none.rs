@@ -9,7 +9,7 @@ use super::store::{
 use crate::locks::client::{CallError, ConfError};
 use crate::protocol::Item;
 
-pub const KIND: StoreKind = StoreKind {
+pub(crate) const KIND: StoreKind = StoreKind {
     name: "none",
     about: "accepts everything, remembers nothing",
     home: Home::Nowhere,

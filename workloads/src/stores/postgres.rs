@@ -20,7 +20,7 @@ use crate::locks::client::{CallError, ConfError, param};
 use crate::protocol::Item;
 use crate::wire::postgres::{PgAddr, PgConn};
 
-pub const KIND: StoreKind = StoreKind {
+pub(crate) const KIND: StoreKind = StoreKind {
     name: "postgres",
     about: "PostgreSQL: UPDATE … WHERE highest <= token, or compare-and-set",
     home: Home::Server,

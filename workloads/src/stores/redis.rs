@@ -19,7 +19,7 @@ use crate::locks::client::{CallError, ConfError, param};
 use crate::protocol::Item;
 use crate::wire::redis::{RedisLink, RespConn, eval};
 
-pub const KIND: StoreKind = StoreKind {
+pub(crate) const KIND: StoreKind = StoreKind {
     name: "redis",
     about: "a Redis server: fence checked in Lua, log in a list",
     home: Home::Server,

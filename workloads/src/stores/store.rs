@@ -74,7 +74,7 @@ pub struct FinalState {
 }
 
 /// For stores that keep nothing.
-pub fn no_admin(_: StoreContext) -> Result<Box<dyn StoreAdmin>, ConfError> {
+pub(crate) fn no_admin(_: StoreContext) -> Result<Box<dyn StoreAdmin>, ConfError> {
     struct Nothing;
     #[async_trait]
     impl StoreAdmin for Nothing {

@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use super::store::Access;
 use crate::locks::client::CallError;
 
-pub fn text<T: serde::Serialize>(v: &T) -> String {
+pub(crate) fn text<T: serde::Serialize>(v: &T) -> String {
     serde_json::to_string(v).expect("invariant: items encode")
 }
 
@@ -13,7 +13,7 @@ pub fn text<T: serde::Serialize>(v: &T) -> String {
 ///
 /// # Errors
 /// Definite: it is no JSON of this kind.
-pub fn parse<T: serde::de::DeserializeOwned>(
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(
     contents: Option<String>,
 ) -> Result<Option<T>, CallError> {
     contents
@@ -23,7 +23,7 @@ pub fn parse<T: serde::de::DeserializeOwned>(
 }
 
 /// The beginning of an operation's line in the log; the server knows how it ends, and closes it.
-pub fn head(op: &str, at: &Access, more: Json) -> String {
+pub(crate) fn head(op: &str, at: &Access, more: Json) -> String {
     let mut head = json!({"op": op, "key": at.key, "fence": at.fence, "owner": at.owner});
     if let (Some(head), Json::Object(more)) = (head.as_object_mut(), more) {
         head.extend(more);
@@ -34,7 +34,7 @@ pub fn head(op: &str, at: &Access, more: Json) -> String {
 }
 
 /// The nth line of the log, counted from 0, with its place in it.
-pub fn numbered(n: usize, line: &str) -> String {
+pub(crate) fn numbered(n: usize, line: &str) -> String {
     let rest = line.strip_prefix('{').unwrap_or(line);
     format!("{{\"seq\":{},{rest}", n + 1)
 }

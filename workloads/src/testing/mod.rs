@@ -2,9 +2,9 @@
 //! test is skipped with the reason printed.
 #![allow(clippy::unwrap_used)]
 
-pub mod proxy;
+pub(crate) mod proxy;
 pub mod record;
-pub mod trial;
+pub(crate) mod trial;
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -93,7 +93,7 @@ pub fn params(json: serde_json::Value) -> Params {
     json.as_object().unwrap().clone()
 }
 
-pub fn lock_context(
+pub(crate) fn lock_context(
     name: &str,
     addrs: &[&str],
     json: serde_json::Value,
@@ -127,7 +127,7 @@ pub fn lock(name: &str, addrs: &[&str], client: u32) -> BoxedLock {
     crate::locks::open(name, cx).unwrap()
 }
 
-pub fn store_context(kind: &str, addr: &str, fenced: bool) -> StoreContext {
+pub(crate) fn store_context(kind: &str, addr: &str, fenced: bool) -> StoreContext {
     StoreContext {
         conf: StoreConf {
             kind: kind.into(),
@@ -152,7 +152,7 @@ pub fn want(key: &str, ttl_ms: u64, wait_ms: u64) -> Want {
     }
 }
 
-pub fn access(key: &str, fence: u64) -> Access {
+pub(crate) fn access(key: &str, fence: u64) -> Access {
     Access {
         key: key.into(),
         owner: format!("o{fence}").into(),

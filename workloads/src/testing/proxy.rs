@@ -34,7 +34,7 @@ impl Proxy {
     }
 
     /// Loses the answer to what is sent next, and with it the connection; later ones pass.
-    pub fn lose_next_answer(&self) {
+    pub(crate) fn lose_next_answer(&self) {
         self.mode.store(LOSE, Ordering::SeqCst);
     }
 

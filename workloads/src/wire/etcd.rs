@@ -14,12 +14,12 @@ use tonic::{Code, Response, Status};
 use crate::locks::client::{CallError, ConfError};
 
 #[allow(clippy::all, missing_docs)]
-pub mod etcdserverpb {
+pub(crate) mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
 }
 
 #[allow(clippy::all, missing_docs)]
-pub mod v3lockpb {
+pub(crate) mod v3lockpb {
     tonic::include_proto!("v3lockpb");
 }
 
@@ -32,7 +32,7 @@ use v3lockpb::lock_client::LockClient;
 const MAX_ANSWER: usize = 64 << 20;
 
 /// One client's way to a cluster; it stays with a server until a call fails.
-pub struct EtcdLink {
+pub(crate) struct EtcdLink {
     endpoints: Vec<Endpoint>,
     at: AtomicUsize,
     channel: Mutex<Option<Channel>>,
@@ -44,7 +44,7 @@ impl EtcdLink {
     ///
     /// # Errors
     /// No address, or one that is none.
-    pub fn new(addrs: &[&str], first: usize, timeout: Duration) -> Result<Self, ConfError> {
+    pub(crate) fn new(addrs: &[&str], first: usize, timeout: Duration) -> Result<Self, ConfError> {
         let endpoints = addrs
             .iter()
             .map(|a| {
@@ -68,7 +68,7 @@ impl EtcdLink {
     ///
     /// # Errors
     /// Definite: nothing was sent.
-    pub async fn channel(&self) -> Result<Channel, CallError> {
+    pub(crate) async fn channel(&self) -> Result<Channel, CallError> {
         if let Some(channel) = self.channel.lock().clone() {
             return Ok(channel);
         }
@@ -93,7 +93,7 @@ impl EtcdLink {
     ///
     /// # Errors
     /// Definite where etcd says that it refused the request.
-    pub async fn bounded<T>(
+    pub(crate) async fn bounded<T>(
         &self,
         within: Duration,
         call: impl Future<Output = Result<Response<T>, Status>>,
@@ -111,18 +111,21 @@ impl EtcdLink {
         result
     }
 
-    pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, CallError> {
+    pub(crate) async fn range(
+        &self,
+        request: pb::RangeRequest,
+    ) -> Result<pb::RangeResponse, CallError> {
         let mut kv = KvClient::new(self.channel().await?).max_decoding_message_size(MAX_ANSWER);
         self.bounded(self.timeout, kv.range(request)).await
     }
 
-    pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, CallError> {
+    pub(crate) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, CallError> {
         let channel = self.channel().await?;
         self.txn_on(channel, request).await
     }
 
     /// The same on a channel that is open already.
-    pub async fn txn_on(
+    pub(crate) async fn txn_on(
         &self,
         channel: Channel,
         request: pb::TxnRequest,
@@ -132,7 +135,7 @@ impl EtcdLink {
     }
 
     /// A new lease: its id and its TTL in seconds as granted.
-    pub async fn grant(&self, ttl: i64) -> Result<(i64, u64), CallError> {
+    pub(crate) async fn grant(&self, ttl: i64) -> Result<(i64, u64), CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let request = pb::LeaseGrantRequest { ttl, id: 0 };
         let got = self
@@ -141,7 +144,7 @@ impl EtcdLink {
         Ok((got.id, u64::try_from(got.ttl).unwrap_or(0)))
     }
 
-    pub async fn revoke(&self, id: i64) -> Result<(), CallError> {
+    pub(crate) async fn revoke(&self, id: i64) -> Result<(), CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let request = pb::LeaseRevokeRequest { id };
         self.bounded(self.timeout, lease.lease_revoke(request))
@@ -150,7 +153,7 @@ impl EtcdLink {
     }
 
     /// Prolongs a lease once; its TTL in seconds, 0 when it is gone.
-    pub async fn keepalive(&self, id: i64) -> Result<u64, CallError> {
+    pub(crate) async fn keepalive(&self, id: i64) -> Result<u64, CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let requests = futures_util::stream::iter([pb::LeaseKeepAliveRequest { id }]);
         let call = async {
@@ -165,7 +168,7 @@ impl EtcdLink {
     }
 
     /// Waits in the queue of lock `name` under a lease; the key that holds it.
-    pub async fn lock(
+    pub(crate) async fn lock(
         &self,
         name: &str,
         lease: i64,
@@ -223,7 +226,7 @@ fn source_of(e: &dyn std::error::Error) -> String {
 }
 
 /// `compare`: the key was created at this revision, and is the same key still.
-pub fn created_at(key: &str, revision: i64) -> pb::Compare {
+pub(crate) fn created_at(key: &str, revision: i64) -> pb::Compare {
     pb::Compare {
         result: pb::compare::CompareResult::Equal as i32,
         target: pb::compare::CompareTarget::Create as i32,
@@ -233,14 +236,14 @@ pub fn created_at(key: &str, revision: i64) -> pb::Compare {
 }
 
 /// `compare`: there is a key of this name.
-pub fn exists(key: &str) -> pb::Compare {
+pub(crate) fn exists(key: &str) -> pb::Compare {
     pb::Compare {
         result: pb::compare::CompareResult::Greater as i32,
         ..created_at(key, 0)
     }
 }
 
-pub fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> pb::RequestOp {
+pub(crate) fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> pb::RequestOp {
     op(pb::request_op::Request::RequestPut(pb::PutRequest {
         key: key.into(),
         value: value.into(),
@@ -248,7 +251,7 @@ pub fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> pb::RequestOp 
     }))
 }
 
-pub fn op(request: pb::request_op::Request) -> pb::RequestOp {
+pub(crate) fn op(request: pb::request_op::Request) -> pb::RequestOp {
     pb::RequestOp {
         request: Some(request),
     }

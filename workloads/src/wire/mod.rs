@@ -1,6 +1,6 @@
 //! Connections shared by lock clients and stores.
 
-pub mod etcd;
-pub mod postgres;
-pub mod redis;
-pub mod tcp;
+pub(crate) mod etcd;
+pub(crate) mod postgres;
+pub(crate) mod redis;
+pub(crate) mod tcp;

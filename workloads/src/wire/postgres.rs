@@ -16,7 +16,7 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// Where and as whom to connect. Params: `user` and `dbname` (default
 /// `postgres`), `password`.
 #[derive(Clone)]
-pub struct PgAddr {
+pub(crate) struct PgAddr {
     config: Config,
     timeout: Duration,
 }
@@ -24,7 +24,7 @@ pub struct PgAddr {
 impl PgAddr {
     /// # Errors
     /// An address that is not `host:port`, or a parameter of the wrong kind.
-    pub fn new(addr: &str, params: &Params, within: Duration) -> Result<Self, ConfError> {
+    pub(crate) fn new(addr: &str, params: &Params, within: Duration) -> Result<Self, ConfError> {
         let parts = addr
             .rsplit_once(':')
             .and_then(|(h, p)| Some((h, p.parse().ok()?)));
@@ -58,7 +58,7 @@ impl PgAddr {
     ///
     /// # Errors
     /// Definite: no lock and no data is touched yet.
-    pub async fn connect(&self, setup: &str) -> Result<PgConn, CallError> {
+    pub(crate) async fn connect(&self, setup: &str) -> Result<PgConn, CallError> {
         let definite = |e: String| CallError::definite(format!("connect: {e}"));
         let (client, connection) = match timeout(self.timeout, self.config.connect(NoTls)).await {
             Ok(Ok(pair)) => pair,
@@ -83,7 +83,7 @@ impl PgAddr {
 }
 
 /// One connection. Drop it after an unknown error.
-pub struct PgConn {
+pub(crate) struct PgConn {
     client: Client,
     /// Cancelled when the connection has ended.
     pub closed: CancellationToken,
@@ -91,7 +91,7 @@ pub struct PgConn {
 }
 
 impl PgConn {
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         !self.client.is_closed()
     }
 
@@ -99,7 +99,7 @@ impl PgConn {
     ///
     /// # Errors
     /// Definite where the server refused them.
-    pub async fn run(&self, sql: &str) -> Result<(), CallError> {
+    pub(crate) async fn run(&self, sql: &str) -> Result<(), CallError> {
         self.bounded(self.timeout, self.client.batch_execute(sql))
             .await
     }
@@ -108,7 +108,7 @@ impl PgConn {
     ///
     /// # Errors
     /// Definite where the server refused it; `busy` where `lock_timeout` ended it.
-    pub async fn one(
+    pub(crate) async fn one(
         &self,
         sql: &str,
         params: &[(&(dyn ToSql + Sync), Type)],
@@ -125,7 +125,7 @@ impl PgConn {
     ///
     /// # Errors
     /// As [`PgConn::one`].
-    pub async fn many(
+    pub(crate) async fn many(
         &self,
         sql: &str,
         params: &[(&(dyn ToSql + Sync), Type)],

@@ -147,7 +147,7 @@ impl RedisLink {
 
 /// `EVAL script`, with keys and arguments. Not EVALSHA: its answer NOSCRIPT
 /// would make one operation two calls.
-pub fn eval(script: &str, keys: &[&str], args: &[&str]) -> Cmd {
+pub(crate) fn eval(script: &str, keys: &[&str], args: &[&str]) -> Cmd {
     let mut cmd = redis::cmd("EVAL");
     cmd.arg(script).arg(keys.len());
     for word in keys.iter().chain(args) {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::locks::client::CallError;
 
 /// What can be made from a fresh socket.
-pub trait FromSocket: Sized {
+pub(crate) trait FromSocket: Sized {
     fn from_socket(socket: TcpStream) -> Self;
 
     /// Whether the other side kept it open and sent nothing unasked.
@@ -20,7 +20,7 @@ pub trait FromSocket: Sized {
 }
 
 /// See [`FromSocket::is_open`].
-pub fn is_open(socket: &TcpStream) -> bool {
+pub(crate) fn is_open(socket: &TcpStream) -> bool {
     let blocked = |e: std::io::Error| e.kind() == std::io::ErrorKind::WouldBlock;
     socket.try_read(&mut [0]).is_err_and(blocked)
 }
@@ -29,14 +29,14 @@ pub fn is_open(socket: &TcpStream) -> bool {
 const KEPT: usize = 2;
 
 /// Idle connections to one address.
-pub struct Slot<C> {
+pub(crate) struct Slot<C> {
     addr: String,
     timeout: Duration,
     idle: Mutex<Vec<C>>,
 }
 
 impl<C: FromSocket> Slot<C> {
-    pub fn new(addr: String, timeout: Duration) -> Self {
+    pub(crate) fn new(addr: String, timeout: Duration) -> Self {
         Slot {
             addr,
             timeout,
@@ -48,7 +48,7 @@ impl<C: FromSocket> Slot<C> {
     ///
     /// # Errors
     /// Definite: without a connection nothing was sent.
-    pub async fn take(&self) -> Result<C, CallError> {
+    pub(crate) async fn take(&self) -> Result<C, CallError> {
         while let Some(conn) = self.idle.lock().pop() {
             if conn.is_open() {
                 return Ok(conn);
@@ -58,7 +58,7 @@ impl<C: FromSocket> Slot<C> {
     }
 
     /// Gives back a connection on which nothing is outstanding.
-    pub fn put(&self, conn: C) {
+    pub(crate) fn put(&self, conn: C) {
         let mut idle = self.idle.lock();
         if idle.len() < KEPT {
             idle.push(conn);
@@ -70,7 +70,7 @@ impl<C: FromSocket> Slot<C> {
 ///
 /// # Errors
 /// Definite: nothing was sent.
-pub async fn connect(addr: &str, within: Duration) -> Result<TcpStream, CallError> {
+pub(crate) async fn connect(addr: &str, within: Duration) -> Result<TcpStream, CallError> {
     let socket = match timeout(within, TcpStream::connect(addr)).await {
         Ok(Ok(socket)) => socket,
         Ok(Err(e)) => return Err(CallError::definite(format!("connect {addr}: {e}"))),
@@ -83,7 +83,7 @@ pub async fn connect(addr: &str, within: Duration) -> Result<TcpStream, CallErro
 }
 
 /// A connection that answers each line by a line, in order.
-pub struct LineConn {
+pub(crate) struct LineConn {
     socket: TcpStream,
     buf: Vec<u8>,
 }
@@ -106,7 +106,11 @@ impl LineConn {
     ///
     /// # Errors
     /// Unknown: from the first byte sent on, it may have had its effect.
-    pub async fn exchange(&mut self, bytes: &[u8], within: Duration) -> Result<Vec<u8>, CallError> {
+    pub(crate) async fn exchange(
+        &mut self,
+        bytes: &[u8],
+        within: Duration,
+    ) -> Result<Vec<u8>, CallError> {
         match timeout(within, self.try_exchange(bytes)).await {
             Ok(Ok(line)) => Ok(line),
             Ok(Err(e)) => Err(CallError::unknown(e.to_string())),

@@ -8,7 +8,7 @@ use crate::locks::client::{ConfError, Mistake, param};
 use crate::protocol::Params;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Behaviour {
+pub(crate) struct Behaviour {
     /// `watchdog`: renew at a third of the TTL. Default true.
     pub watchdog: bool,
     /// `deadline_check`: refuse to write past the own deadline. Default true.
@@ -32,7 +32,7 @@ pub struct Behaviour {
 impl Behaviour {
     /// # Errors
     /// A parameter of the wrong kind.
-    pub fn from(params: &Params, mistake: Option<&Mistake>) -> Result<Self, ConfError> {
+    pub(crate) fn from(params: &Params, mistake: Option<&Mistake>) -> Result<Self, ConfError> {
         let margin: Option<u64> = param(params, "margin_ms", None)?;
         let errs = |name| mistake.is_some_and(|m| m.name == name);
         let (dead, hangs) = (errs("dead-watchdog"), errs("hung-renewal"));

@@ -161,7 +161,7 @@ impl Bench {
         got["value"]["claims"].as_array().unwrap().len()
     }
 
-    pub fn stored(&self) -> Vec<Value> {
+    pub(crate) fn stored(&self) -> Vec<Value> {
         let text = std::fs::read_to_string(self.log.path()).unwrap();
         text.lines()
             .map(|l| serde_json::from_str(l).unwrap())

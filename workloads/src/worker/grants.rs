@@ -20,7 +20,7 @@ use crate::protocol::{Claim, WorkerEvent};
 /// Part of a lease that a client gives up at its end, so that it stops before
 /// the service does: 5 % of the TTL and 10 ms, unless configured otherwise.
 #[derive(Clone, Copy, Debug)]
-pub struct Margin(pub Option<Duration>);
+pub(crate) struct Margin(pub Option<Duration>);
 
 impl Margin {
     fn of(self, ttl: Duration) -> Duration {
@@ -30,7 +30,7 @@ impl Margin {
 
 /// One grant of one client.
 #[derive(Clone)]
-pub struct Held {
+pub(crate) struct Held {
     pub grant: Grant,
     pub client: u32,
     /// `None`: no lease, held until lost or released.
@@ -41,14 +41,14 @@ pub struct Held {
 }
 
 /// All grants by owner.
-pub struct Grants {
+pub(crate) struct Grants {
     held: HashMap<Arc<str>, Held>,
     margin: Margin,
     grace: Duration,
 }
 
 impl Grants {
-    pub fn new(margin: Margin, grace: Duration) -> Self {
+    pub(crate) fn new(margin: Margin, grace: Duration) -> Self {
         Grants {
             held: HashMap::new(),
             margin,
@@ -61,7 +61,7 @@ impl Grants {
     }
 
     /// Notes a new grant and answers the token that ends its watchdog.
-    pub fn insert(&mut self, client: u32, grant: Grant) -> CancellationToken {
+    pub(crate) fn insert(&mut self, client: u32, grant: Grant) -> CancellationToken {
         let stop = CancellationToken::new();
         let deadline = self.deadline(grant.sent, grant.ttl);
         let held = Held {
@@ -76,7 +76,7 @@ impl Grants {
     }
 
     /// Moves a live grant's deadline after a renewal that was sent at `sent`.
-    pub fn extend(&mut self, owner: &str, sent: Instant, ttl: Duration) {
+    pub(crate) fn extend(&mut self, owner: &str, sent: Instant, ttl: Duration) {
         let deadline = self.deadline(sent, Some(ttl));
         if let Some(h) = self.held.get_mut(owner)
             && h.live
@@ -86,37 +86,37 @@ impl Grants {
         }
     }
 
-    pub fn get(&self, owner: &str) -> Option<&Held> {
+    pub(crate) fn get(&self, owner: &str) -> Option<&Held> {
         self.held.get(owner)
     }
 
     /// Whether the grant is believed held at `now`.
-    pub fn holds(&self, owner: &str, now: Instant) -> bool {
+    pub(crate) fn holds(&self, owner: &str, now: Instant) -> bool {
         self.held
             .get(owner)
             .is_some_and(|h| h.live && h.deadline.is_none_or(|d| now < d))
     }
 
     /// When a grant is lost unless it is renewed; `None` without a lease, or once it is lost.
-    pub fn end(&self, held: &Held) -> Option<Instant> {
+    pub(crate) fn end(&self, held: &Held) -> Option<Instant> {
         held.deadline.filter(|_| held.live).map(|d| d + self.grace)
     }
 
     /// Whether a grant is past its deadline, and within its grace period.
-    pub fn in_jeopardy(&self, held: &Held, now: Instant) -> bool {
+    pub(crate) fn in_jeopardy(&self, held: &Held, now: Instant) -> bool {
         held.deadline.is_some_and(|d| d <= now) && self.end(held).is_some_and(|end| now < end)
     }
 
     /// Forgets a grant that is to be released. The caller still gets one that
     /// was lost: the service may see it otherwise.
-    pub fn remove(&mut self, owner: &str) -> Option<Grant> {
+    pub(crate) fn remove(&mut self, owner: &str) -> Option<Grant> {
         let held = self.held.remove(owner)?;
         held.stop.cancel();
         Some(held.grant)
     }
 
     /// Gives up one grant; `None` if it was not believed held.
-    pub fn lose(&mut self, owner: &str, reason: &str, after: u64) -> Option<WorkerEvent> {
+    pub(crate) fn lose(&mut self, owner: &str, reason: &str, after: u64) -> Option<WorkerEvent> {
         let held = self.held.get_mut(owner).filter(|h| h.live)?;
         held.live = false;
         held.stop.cancel();
@@ -130,7 +130,7 @@ impl Grants {
     }
 
     /// Gives up every grant whose deadline and grace period have passed.
-    pub fn sweep(&mut self, now: Instant, after: u64) -> Vec<WorkerEvent> {
+    pub(crate) fn sweep(&mut self, now: Instant, after: u64) -> Vec<WorkerEvent> {
         let mut over: Vec<Arc<str>> = self
             .held
             .values()
@@ -144,7 +144,7 @@ impl Grants {
     }
 
     /// What is believed held and not in jeopardy, ends not looked at: sweep first.
-    pub fn claims(&self, now: Instant) -> Vec<Claim> {
+    pub(crate) fn claims(&self, now: Instant) -> Vec<Claim> {
         self.held
             .values()
             .filter(|h| h.live && !self.in_jeopardy(h, now))
@@ -157,7 +157,7 @@ impl Grants {
     }
 
     /// Takes every grant out, live ones first to be released at `close`.
-    pub fn drain(&mut self) -> Vec<Held> {
+    pub(crate) fn drain(&mut self) -> Vec<Held> {
         self.held
             .drain()
             .map(|(_, h)| {

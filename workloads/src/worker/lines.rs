@@ -16,7 +16,7 @@ use crate::protocol::{Reply, WorkerEvent};
 const CHUNK: usize = 64 * 1024;
 
 /// Incoming lines.
-pub struct Input {
+pub(crate) struct Input {
     from: Pin<Box<dyn AsyncRead + Send>>,
     buf: Vec<u8>,
     /// Start of the next line in `buf`.
@@ -25,7 +25,7 @@ pub struct Input {
 
 impl Input {
     /// Standard input: read without threads where it is a pipe.
-    pub fn stdin() -> io::Result<Input> {
+    pub(crate) fn stdin() -> io::Result<Input> {
         let fd = io::stdin().as_fd().try_clone_to_owned()?;
         let from: Pin<Box<dyn AsyncRead + Send>> = match pipe::Receiver::from_owned_fd(fd) {
             Ok(pipe) => Box::pin(pipe),
@@ -49,7 +49,7 @@ impl Input {
     }
 
     /// Waits for more bytes; 0 at the end.
-    pub async fn fill(&mut self) -> io::Result<usize> {
+    pub(crate) async fn fill(&mut self) -> io::Result<usize> {
         self.buf.drain(..self.at);
         self.at = 0;
         self.buf.reserve(CHUNK);
@@ -58,7 +58,7 @@ impl Input {
 
     /// The next complete line that was read, without its newline. Empty lines
     /// are passed over.
-    pub fn next_line(&mut self) -> Option<&[u8]> {
+    pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
         loop {
             let rest = &self.buf[self.at..];
             let len = rest.iter().position(|b| *b == b'\n')?;
@@ -71,7 +71,7 @@ impl Input {
     }
 
     /// Bytes of a line that has not ended yet.
-    pub fn pending(&self) -> usize {
+    pub(crate) fn pending(&self) -> usize {
         self.buf.len() - self.at
     }
 }
@@ -84,11 +84,11 @@ struct Shared {
 
 /// Outgoing lines, in the order of the calls; a task writes them in batches.
 #[derive(Clone)]
-pub struct Out(Arc<Shared>);
+pub(crate) struct Out(Arc<Shared>);
 
 impl Out {
     /// Standard output: written without threads where it is a pipe.
-    pub fn stdout() -> Out {
+    pub(crate) fn stdout() -> Out {
         let pipe = io::stdout()
             .as_fd()
             .try_clone_to_owned()
@@ -100,7 +100,7 @@ impl Out {
     }
 
     /// Lines go to `sink`; when it fails the process has no reader left and ends.
-    pub fn to(sink: impl AsyncWrite + Send + Unpin + 'static) -> Out {
+    pub(crate) fn to(sink: impl AsyncWrite + Send + Unpin + 'static) -> Out {
         let shared = Arc::new(Shared {
             buf: Mutex::new(Vec::new()),
             filled: Notify::new(),
@@ -110,11 +110,11 @@ impl Out {
         Out(shared)
     }
 
-    pub fn reply(&self, reply: &Reply) {
+    pub(crate) fn reply(&self, reply: &Reply) {
         self.push(|buf| reply.write_line(buf));
     }
 
-    pub fn event(&self, event: &WorkerEvent) {
+    pub(crate) fn event(&self, event: &WorkerEvent) {
         self.push(|buf| event.write_line(buf));
     }
 
@@ -124,7 +124,7 @@ impl Out {
     }
 
     /// Waits until everything said so far was written.
-    pub async fn flush(&self) {
+    pub(crate) async fn flush(&self) {
         loop {
             let emptied = self.0.emptied.notified();
             if self.0.buf.lock().is_empty() {

@@ -49,7 +49,7 @@ pub fn worker_blocking(args: WorkerArgs) -> ExitCode {
 
 /// Runs a worker until its input ends. At the end of input without `close` it
 /// stops as if it had crashed: locks stay to their leases.
-pub async fn worker_main(args: WorkerArgs) -> ExitCode {
+pub(crate) async fn worker_main(args: WorkerArgs) -> ExitCode {
     match Input::stdin() {
         Ok(input) => serve(args, input, Out::stdout()).await,
         Err(e) => {

@@ -16,7 +16,7 @@ use fencepost_history::Refusal;
 const WORKS_ON: Duration = Duration::from_millis(50);
 
 /// The client that a request is for; `u32::MAX` for requests to the worker.
-pub fn client_of(op: &Op) -> u32 {
+pub(crate) fn client_of(op: &Op) -> u32 {
     match op {
         Op::Acquire(a) => a.client,
         Op::Release(h) | Op::Read(h) => h.client,
@@ -28,7 +28,7 @@ pub fn client_of(op: &Op) -> u32 {
 }
 
 /// Carries out one request and answers it.
-pub async fn run(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, op: Op) {
+pub(crate) async fn run(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, op: Op) {
     let answer = match op {
         Op::Acquire(a) => return acquire(state, client, number, id, a).await,
         Op::Renew(r) => renew(&state, &client, r).await,
@@ -196,7 +196,7 @@ async fn fire(
 }
 
 /// Frees what is still held and ends the sessions, then answers.
-pub async fn close(state: Arc<State>, clients: Vec<Arc<Client>>, id: u64) {
+pub(crate) async fn close(state: Arc<State>, clients: Vec<Arc<Client>>, id: u64) {
     let mut worst = None;
     for held in state.drain() {
         if let Some(client) = clients.get(held.client as usize)

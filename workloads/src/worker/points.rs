@@ -14,11 +14,11 @@ struct State {
 
 /// Where stopped operations wait, by request id.
 #[derive(Default)]
-pub struct Points(Mutex<State>);
+pub(crate) struct Points(Mutex<State>);
 
 impl Points {
     /// Resolves once `go` came for this id, even if it came already.
-    pub fn wait(&self, id: u64) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn wait(&self, id: u64) -> impl Future<Output = ()> + use<> {
         let (tx, rx) = oneshot::channel();
         let mut state = self.0.lock();
         if state.early.remove(&id) {
@@ -33,7 +33,7 @@ impl Points {
     }
 
     /// Lets the operation of this id go on.
-    pub fn go(&self, id: u64) {
+    pub(crate) fn go(&self, id: u64) {
         let mut state = self.0.lock();
         match state.waiting.remove(&id) {
             // An operation that was dropped meanwhile needs no go.

@@ -22,14 +22,14 @@ struct Running {
 }
 
 /// The state of a worker from its first line to its last.
-pub struct Session {
+pub(crate) struct Session {
     forced_system: Option<String>,
     out: Out,
     running: Option<Running>,
 }
 
 impl Session {
-    pub fn new(forced_system: Option<String>, out: Out) -> Self {
+    pub(crate) fn new(forced_system: Option<String>, out: Out) -> Self {
         Session {
             forced_system,
             out,
@@ -37,14 +37,14 @@ impl Session {
         }
     }
 
-    pub fn go(&self, id: u64) {
+    pub(crate) fn go(&self, id: u64) {
         if let Some(r) = &self.running {
             r.state.points.go(id);
         }
     }
 
     /// Takes one request; its answer comes later unless it needs no service.
-    pub fn handle(&mut self, id: u64, op: Op) {
+    pub(crate) fn handle(&mut self, id: u64, op: Op) {
         if let Op::Init(init) = op {
             let answer = self
                 .init(&init)

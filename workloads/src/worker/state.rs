@@ -21,13 +21,13 @@ const READS: usize = 4096;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// One client: its way to the lock service and to the store.
-pub struct Client {
+pub(crate) struct Client {
     pub lock: BoxedLock,
     pub store: BoxedStore,
 }
 
 /// What the tasks of a worker share.
-pub struct State {
+pub(crate) struct State {
     grants: Mutex<Grants>,
     pub points: Points,
     last_read: AtomicU64,
@@ -41,7 +41,7 @@ pub struct State {
 
 impl State {
     /// Nothing is held or read yet.
-    pub fn new(out: Out, behaviour: Behaviour, ttl: Option<Duration>) -> Self {
+    pub(crate) fn new(out: Out, behaviour: Behaviour, ttl: Option<Duration>) -> Self {
         State {
             grants: Mutex::new(Grants::new(behaviour.margin, behaviour.grace)),
             points: Points::default(),
@@ -53,22 +53,22 @@ impl State {
         }
     }
 
-    pub fn behaviour(&self) -> Behaviour {
+    pub(crate) fn behaviour(&self) -> Behaviour {
         self.behaviour
     }
 
     /// Id of the last request that was read.
-    pub fn last_read(&self) -> u64 {
+    pub(crate) fn last_read(&self) -> u64 {
         self.last_read.load(Ordering::Relaxed)
     }
 
     /// Id of the last request that was surely read by then.
-    pub fn read_before(&self, then: Instant) -> Option<u64> {
+    pub(crate) fn read_before(&self, then: Instant) -> Option<u64> {
         let reads = self.reads.lock();
         reads.iter().rev().find(|(at, _)| *at <= then).map(|r| r.1)
     }
 
-    pub fn note_read(&self, id: u64) {
+    pub(crate) fn note_read(&self, id: u64) {
         self.last_read.store(id, Ordering::Relaxed);
         let mut reads = self.reads.lock();
         if reads.len() == READS {
@@ -77,49 +77,49 @@ impl State {
         reads.push_back((Instant::now(), id));
     }
 
-    pub fn say(&self, event: &WorkerEvent) {
+    pub(crate) fn say(&self, event: &WorkerEvent) {
         self.out.event(event);
     }
 
-    pub fn reply(&self, id: u64, answer: Answer) {
+    pub(crate) fn reply(&self, id: u64, answer: Answer) {
         self.out.reply(&Reply { id, answer });
     }
 
-    pub fn insert(&self, client: u32, grant: Grant) -> tokio_util::sync::CancellationToken {
+    pub(crate) fn insert(&self, client: u32, grant: Grant) -> tokio_util::sync::CancellationToken {
         self.grants.lock().insert(client, grant)
     }
 
-    pub fn extend(&self, owner: &str, sent: Instant, ttl: Duration) {
+    pub(crate) fn extend(&self, owner: &str, sent: Instant, ttl: Duration) {
         self.grants.lock().extend(owner, sent, ttl);
     }
 
     /// Deadline of a grant that is not lost and has one, with its grace period.
-    pub fn deadline(&self, owner: &str) -> Option<Instant> {
+    pub(crate) fn deadline(&self, owner: &str) -> Option<Instant> {
         let grants = self.grants.lock();
         grants.end(grants.get(owner)?)
     }
 
-    pub fn remove(&self, owner: &str) -> Option<Grant> {
+    pub(crate) fn remove(&self, owner: &str) -> Option<Grant> {
         self.grants.lock().remove(owner)
     }
 
-    pub fn find(&self, owner: &str) -> Option<Held> {
+    pub(crate) fn find(&self, owner: &str) -> Option<Held> {
         self.grants.lock().get(owner).cloned()
     }
 
     /// What is believed held now.
-    pub fn claims(&self) -> Vec<Claim> {
+    pub(crate) fn claims(&self) -> Vec<Claim> {
         let now = Instant::now();
         self.sweep();
         self.grants.lock().claims(now)
     }
 
-    pub fn drain(&self) -> Vec<Held> {
+    pub(crate) fn drain(&self) -> Vec<Held> {
         self.grants.lock().drain()
     }
 
     /// Whether a grant is past its deadline, and within its grace period.
-    pub fn in_jeopardy(&self, owner: &str) -> bool {
+    pub(crate) fn in_jeopardy(&self, owner: &str) -> bool {
         let grants = self.grants.lock();
         grants
             .get(owner)
@@ -127,7 +127,7 @@ impl State {
     }
 
     /// Whether a write may go out under this grant, by the client's own check. Waits while it is in jeopardy.
-    pub async fn may_write(&self, owner: &str) -> bool {
+    pub(crate) async fn may_write(&self, owner: &str) -> bool {
         if !self.behaviour.deadline_check {
             return true;
         }
@@ -142,7 +142,7 @@ impl State {
         }
     }
 
-    pub fn lose(&self, owner: &str, reason: &str) {
+    pub(crate) fn lose(&self, owner: &str, reason: &str) {
         let lost = self.grants.lock().lose(owner, reason, self.last_read());
         if let Some(event) = lost {
             self.say(&event);
@@ -150,7 +150,7 @@ impl State {
     }
 
     /// Reports every grant whose deadline has passed.
-    pub fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         if !self.behaviour.own_deadline {
             return;
         }
@@ -162,7 +162,7 @@ impl State {
 }
 
 /// Where a client reports what it learns between calls.
-pub fn signals(state: &Arc<State>) -> Signals {
+pub(crate) fn signals(state: &Arc<State>) -> Signals {
     let state = Arc::downgrade(state);
     Signals::new(move |signal| {
         let Some(state) = state.upgrade() else { return };

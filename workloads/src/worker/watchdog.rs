@@ -13,7 +13,12 @@ use crate::protocol::WorkerEvent;
 /// Watches over one grant until it is lost or `stop`ped: renews it at each
 /// third of its TTL (if `renew`) and reports the loss at its deadline, even
 /// while a renewal hangs.
-pub async fn watch(state: Arc<State>, client: Arc<Client>, grant: Grant, stop: CancellationToken) {
+pub(crate) async fn watch(
+    state: Arc<State>,
+    client: Arc<Client>,
+    grant: Grant,
+    stop: CancellationToken,
+) {
     let Some(ttl) = grant.ttl else { return };
     let behaviour = state.behaviour();
     let mut renewals = 0;

@@ -10,7 +10,7 @@ pub(crate) enum Bad {
 }
 
 impl Bad {
-    pub fn at(at: u64, what: impl Into<String>) -> Bad {
+    pub(crate) fn at(at: u64, what: impl Into<String>) -> Bad {
         Bad::At(at, what.into())
     }
 }
@@ -29,7 +29,7 @@ pub(crate) struct Bytes {
 }
 
 impl Bytes {
-    pub fn new(file: Box<dyn Seekable>) -> Bytes {
+    pub(crate) fn new(file: Box<dyn Seekable>) -> Bytes {
         Bytes {
             file: BufReader::with_capacity(64 * 1024, file),
             at: 0,
@@ -38,27 +38,27 @@ impl Bytes {
     }
 
     /// Bytes that the file has.
-    pub fn size(&mut self) -> io::Result<u64> {
+    pub(crate) fn size(&mut self) -> io::Result<u64> {
         self.file.seek(SeekFrom::End(0))
     }
 
     /// To another stretch.
-    pub fn go(&mut self, at: u64, end: u64) -> Parsed<()> {
+    pub(crate) fn go(&mut self, at: u64, end: u64) -> Parsed<()> {
         self.file.seek(SeekFrom::Start(at)).map_err(Bad::Io)?;
         (self.at, self.end) = (at, end.max(at));
         Ok(())
     }
 
-    pub fn at(&self) -> u64 {
+    pub(crate) fn at(&self) -> u64 {
         self.at
     }
 
-    pub fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         self.end - self.at
     }
 
     /// The next byte, which is not taken; `None` at the end.
-    pub fn peek(&mut self) -> Parsed<Option<u8>> {
+    pub(crate) fn peek(&mut self) -> Parsed<Option<u8>> {
         if self.left() == 0 {
             return Ok(None);
         }
@@ -68,13 +68,13 @@ impl Bytes {
         }
     }
 
-    pub fn byte(&mut self) -> Parsed<u8> {
+    pub(crate) fn byte(&mut self) -> Parsed<u8> {
         let mut one = [0];
         self.fill(&mut one)?;
         Ok(one[0])
     }
 
-    pub fn fill(&mut self, buf: &mut [u8]) -> Parsed<()> {
+    pub(crate) fn fill(&mut self, buf: &mut [u8]) -> Parsed<()> {
         if (buf.len() as u64) > self.left() {
             return self.short();
         }
@@ -87,7 +87,7 @@ impl Bytes {
     }
 
     /// `n` bytes, at most eight, as a number with the highest first.
-    pub fn number(&mut self, n: usize) -> Parsed<u64> {
+    pub(crate) fn number(&mut self, n: usize) -> Parsed<u64> {
         let mut all = [0; 8];
         self.fill(&mut all[8 - n..])?;
         Ok(u64::from_be_bytes(all))

@@ -54,7 +54,7 @@ pub(crate) enum List {
 }
 
 impl Fressian {
-    pub fn new(bytes: Bytes, longest: usize) -> Fressian {
+    pub(crate) fn new(bytes: Bytes, longest: usize) -> Fressian {
         let mut interner = Interner::default();
         Fressian {
             bytes,
@@ -71,7 +71,7 @@ impl Fressian {
     }
 
     /// To another stretch of the file, which has caches of its own.
-    pub fn go(&mut self, at: u64, end: u64, skipping: bool) -> Parsed<()> {
+    pub(crate) fn go(&mut self, at: u64, end: u64, skipping: bool) -> Parsed<()> {
         self.cached.clear();
         self.structs.clear();
         (self.left, self.room) = (self.longest, self.longest);
@@ -80,13 +80,13 @@ impl Fressian {
     }
 
     /// The next value, within the bound of one.
-    pub fn next(&mut self) -> Parsed<Value> {
+    pub(crate) fn next(&mut self) -> Parsed<Value> {
         (self.left, self.depth) = (self.longest, 0);
         self.value()
     }
 
     /// The start of a list, of which each value has the bound of one.
-    pub fn list(&mut self) -> Parsed<Option<List>> {
+    pub(crate) fn list(&mut self) -> Parsed<Option<List>> {
         (self.left, self.depth) = (self.longest, 0);
         let at = self.bytes.at();
         let mut code = self.bytes.byte()?;
@@ -101,7 +101,7 @@ impl Fressian {
     }
 
     /// The start of a map, as the list of its names and values.
-    pub fn map(&mut self) -> Parsed<List> {
+    pub(crate) fn map(&mut self) -> Parsed<List> {
         let at = self.bytes.at();
         let expected = || Bad::at(at, "expected a map");
         if self.bytes.byte()? != MAP {
@@ -111,7 +111,7 @@ impl Fressian {
     }
 
     /// Whether a list has another value. Takes its end.
-    pub fn more(&mut self, list: &mut List) -> Parsed<bool> {
+    pub(crate) fn more(&mut self, list: &mut List) -> Parsed<bool> {
         match list {
             List::Of(0) => return Ok(false),
             List::Of(n) => *n -= 1,
@@ -128,7 +128,7 @@ impl Fressian {
     }
 
     /// The name of what follows, where that is a tag.
-    pub fn tag_ahead(&mut self) -> Parsed<Option<Arc<str>>> {
+    pub(crate) fn tag_ahead(&mut self) -> Parsed<Option<Arc<str>>> {
         Ok(match self.bytes.peek()? {
             Some(code) if is_tag(code) => {
                 self.bytes.byte()?;

@@ -53,7 +53,7 @@ pub(super) fn fields_of(tag: &str) -> Option<u64> {
 pub(super) struct Names(pub [Arc<str>; 6]);
 
 impl Names {
-    pub fn new(interner: &mut Interner) -> Names {
+    pub(crate) fn new(interner: &mut Interner) -> Names {
         Names(["index", "time", "type", "process", "f", "value"].map(|n| interner.get(n)))
     }
 }

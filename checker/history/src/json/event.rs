@@ -14,7 +14,7 @@ pub(crate) struct EventParser {
 
 impl EventParser {
     /// Reads one event; `Err` says what is wrong with the line.
-    pub fn parse(&mut self, line: &[u8]) -> Result<RawEvent, String> {
+    pub(crate) fn parse(&mut self, line: &[u8]) -> Result<RawEvent, String> {
         let text = std::str::from_utf8(line)
             .map_err(|e| format!("column {}: not UTF-8", e.valid_up_to() + 1))?;
         self.fields(text).map_err(|b| b.text())

@@ -16,7 +16,7 @@ pub(crate) struct Bad {
 }
 
 impl Bad {
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         format!("column {}: {}", self.at + 1, self.what)
     }
 }
@@ -68,7 +68,7 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub fn new(text: &'a str) -> Self {
+    pub(crate) fn new(text: &'a str) -> Self {
         Cursor {
             text,
             bytes: text.as_bytes(),
@@ -76,23 +76,23 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    pub fn bad<T>(&self, what: &'static str) -> Result<T, Bad> {
+    pub(crate) fn bad<T>(&self, what: &'static str) -> Result<T, Bad> {
         Err(Bad { at: self.at, what })
     }
 
     #[inline]
-    pub fn peek(&self) -> u8 {
+    pub(crate) fn peek(&self) -> u8 {
         self.bytes.get(self.at).copied().unwrap_or(0)
     }
 
     #[inline]
-    pub fn space(&mut self) {
+    pub(crate) fn space(&mut self) {
         while matches!(self.peek(), b' ' | b'\t' | b'\r' | b'\n') {
             self.at += 1;
         }
     }
 
-    pub fn end(&self) -> Result<(), Bad> {
+    pub(crate) fn end(&self) -> Result<(), Bad> {
         if self.at == self.bytes.len() {
             Ok(())
         } else {
@@ -101,7 +101,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    pub fn expect(&mut self, byte: u8, what: &'static str) -> Result<(), Bad> {
+    pub(crate) fn expect(&mut self, byte: u8, what: &'static str) -> Result<(), Bad> {
         self.space();
         if self.peek() == byte {
             self.at += 1;
@@ -113,7 +113,7 @@ impl<'a> Cursor<'a> {
 
     /// Steps over `byte` if it comes next.
     #[inline]
-    pub fn take(&mut self, byte: u8) -> bool {
+    pub(crate) fn take(&mut self, byte: u8) -> bool {
         self.space();
         let here = self.peek() == byte;
         self.at += usize::from(here);
@@ -122,7 +122,7 @@ impl<'a> Cursor<'a> {
 
     /// A string; borrowed from the line unless it has escapes.
     #[inline]
-    pub fn string(&mut self) -> Result<Cow<'a, str>, Bad> {
+    pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, Bad> {
         self.expect(b'"', "expected a string")?;
         let from = self.at;
         self.plain();
@@ -233,7 +233,7 @@ impl<'a> Cursor<'a> {
 
     /// A whole number without sign that surely fits; the position is left alone otherwise.
     #[inline]
-    pub fn small(&mut self) -> Option<u64> {
+    pub(crate) fn small(&mut self) -> Option<u64> {
         let rest = &self.bytes[self.at.min(self.bytes.len())..];
         let mut n: u64 = 0;
         let mut len = 0;
@@ -254,7 +254,7 @@ impl<'a> Cursor<'a> {
 
     /// A number: integers exact, everything else a float.
     #[inline]
-    pub fn number(&mut self) -> Result<Value, Bad> {
+    pub(crate) fn number(&mut self) -> Result<Value, Bad> {
         let from = self.at;
         let negative = self.peek() == b'-';
         self.at += usize::from(negative);
@@ -293,7 +293,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    pub fn word(&mut self, word: &'static str) -> bool {
+    pub(crate) fn word(&mut self, word: &'static str) -> bool {
         let here = self.bytes[self.at..].starts_with(word.as_bytes());
         if here {
             self.at += word.len();
@@ -301,7 +301,7 @@ impl<'a> Cursor<'a> {
         here
     }
 
-    pub fn value(&mut self, interner: &mut Interner, depth: u32) -> Result<Value, Bad> {
+    pub(crate) fn value(&mut self, interner: &mut Interner, depth: u32) -> Result<Value, Bad> {
         if depth > DEEPEST {
             return self.bad("nested too deeply");
         }

@@ -62,7 +62,7 @@ impl Events for EdnEvents {
 }
 
 impl EdnEvents {
-    pub fn new(source: Source, longest: usize, shape: Shape) -> EdnEvents {
+    pub(crate) fn new(source: Source, longest: usize, shape: Shape) -> EdnEvents {
         EdnEvents {
             source,
             edn: Edn::new(String::new()),
@@ -79,7 +79,7 @@ impl EdnEvents {
     }
 
     /// The next map as it stands.
-    pub fn next_map(&mut self) -> Result<NextMap, Stop> {
+    pub(crate) fn next_map(&mut self) -> Result<NextMap, Stop> {
         let mut want = CHUNK;
         loop {
             let mark = self.edn.mark();

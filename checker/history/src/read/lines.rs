@@ -25,7 +25,7 @@ pub(crate) struct Line<'a> {
 }
 
 impl Lines {
-    pub fn new(source: Source, longest: usize) -> Self {
+    pub(crate) fn new(source: Source, longest: usize) -> Self {
         Lines {
             source,
             buf: vec![0; CHUNK],
@@ -38,7 +38,7 @@ impl Lines {
     }
 
     /// The next line without its newline, counted in `number`.
-    pub fn next(&mut self) -> io::Result<Option<Line<'_>>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<Line<'_>>> {
         let mut searched = self.start;
         loop {
             if let Some(n) = memchr::memchr(b'\n', &self.buf[searched..self.end]) {
@@ -69,7 +69,7 @@ impl Lines {
     }
 
     /// What is wrong with the stream behind what was read.
-    pub fn damage(&mut self) -> Option<String> {
+    pub(crate) fn damage(&mut self) -> Option<String> {
         damage(&mut self.source)
     }
 

@@ -141,7 +141,11 @@ fn closing(text: &str) -> Option<usize> {
 }
 
 impl Operations {
-    pub fn read(mut maps: EdnEvents, shape: &Shape, warnings: &mut Warnings) -> Result<Self, Stop> {
+    pub(crate) fn read(
+        mut maps: EdnEvents,
+        shape: &Shape,
+        warnings: &mut Warnings,
+    ) -> Result<Self, Stop> {
         let (mut all, mut found) = (Vec::new(), Found::default());
         let (mut outer, mut inner) = (Strange::new(MEMBERS), Strange::new(ASKED));
         loop {

@@ -60,7 +60,7 @@ impl Names {
     const FIRST: u64 = 1_000_000_000;
 
     /// Only processes that never invoke are named processes.
-    pub fn number(&mut self, process: &mut Process, kind: EventType) {
+    pub(crate) fn number(&mut self, process: &mut Process, kind: EventType) {
         let Process::Named(name) = process else {
             return;
         };
@@ -77,7 +77,7 @@ impl Names {
         }
     }
 
-    pub fn all(&self) -> Vec<(u64, Arc<str>)> {
+    pub(crate) fn all(&self) -> Vec<(u64, Arc<str>)> {
         let mut all: Vec<_> = self.0.iter().map(|(n, i)| (*i, n.clone())).collect();
         all.sort_unstable();
         all
@@ -96,7 +96,7 @@ fn missing(member: &str, line: u64, others: &[Arc<str>]) -> ReadError {
 }
 
 impl Orderer {
-    pub fn place(
+    pub(crate) fn place(
         &mut self,
         mut raw: RawEvent,
         line: u64,
@@ -167,7 +167,7 @@ impl Orderer {
         })
     }
 
-    pub fn indexed(&self) -> bool {
+    pub(crate) fn indexed(&self) -> bool {
         self.indexed.unwrap_or(true)
     }
 }

@@ -30,14 +30,14 @@ pub(super) enum Stop {
 
 impl Stop {
     /// What ended the reading at this line: a fault of the file's contents, or of its source.
-    pub fn of(e: io::Error, line: u64) -> Stop {
+    pub(crate) fn of(e: io::Error, line: u64) -> Stop {
         match e.kind() {
             io::ErrorKind::InvalidData => Stop::Read(ReadError::malformed(line, e.to_string())),
             _ => Stop::Io(e),
         }
     }
 
-    pub fn at(self, path: &str) -> ReadError {
+    pub(crate) fn at(self, path: &str) -> ReadError {
         match self {
             Stop::Read(e) => e,
             Stop::Io(source) => ReadError::Io {

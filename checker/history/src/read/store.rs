@@ -98,7 +98,11 @@ impl Events for StoreEvents {
 }
 
 impl StoreEvents {
-    pub fn open(file: Box<dyn Seekable>, longest: usize, shape: Shape) -> Result<Self, Stop> {
+    pub(crate) fn open(
+        file: Box<dyn Seekable>,
+        longest: usize,
+        shape: Shape,
+    ) -> Result<Self, Stop> {
         let mut bytes = Bytes::new(file);
         let size = bytes.size().map_err(Stop::Io)?;
         let mut store = StoreEvents {

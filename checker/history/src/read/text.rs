@@ -100,7 +100,7 @@ enum Seen {
 }
 
 impl TextParser {
-    pub fn parse(&mut self, line: &[u8]) -> Seen {
+    pub(crate) fn parse(&mut self, line: &[u8]) -> Seen {
         let Ok(line) = std::str::from_utf8(line) else {
             return Seen::Bad("not UTF-8");
         };

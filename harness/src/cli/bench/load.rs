@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// Which locks the clients want.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Work {
+pub(crate) enum Work {
     /// Each client a lock of its own
     Free,
     /// All clients one lock, for which they wait
@@ -19,7 +19,7 @@ pub enum Work {
 }
 
 impl Work {
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Work::Free => "free",
             Work::Contended => "contended",
@@ -29,7 +29,7 @@ impl Work {
 
 /// One turn of one service.
 #[derive(Debug, Clone, Copy)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub work: Work,
     /// Lease asked for; `None` where the service has none.
     pub ttl: Option<Duration>,
@@ -45,7 +45,7 @@ const WAIT: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(5);
 
 /// What came out of a turn.
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Locks taken and given back, the latter within the turn.
     pub cycles: u64,
     /// Calls that failed.
@@ -85,24 +85,24 @@ impl Outcome {
     }
 
     /// What went wrong, if anything did.
-    pub fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         let short = || "no cycle was over within the turn; give it more --seconds".to_owned();
         let none = self.cycles == 0 && self.failures == 0;
         self.why.clone().or_else(|| none.then(short))
     }
 
-    pub fn cycles_per_s(&self) -> f64 {
+    pub(crate) fn cycles_per_s(&self) -> f64 {
         self.cycles as f64 / self.length.as_secs_f64()
     }
 
     /// A quantile of the acquires, ms.
-    pub fn acquire_ms(&self, quantile: f64) -> f64 {
+    pub(crate) fn acquire_ms(&self, quantile: f64) -> f64 {
         self.acquire.value_at_quantile(quantile) as f64 / 1000.0
     }
 }
 
 /// Runs every client until the plan's end, and closes their sessions.
-pub async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
+pub(crate) async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
     let begin = Instant::now() + plan.warm;
     let mut running = JoinSet::new();
     for (number, client) in clients.into_iter().enumerate() {

@@ -22,7 +22,7 @@ use service::{Service, ServiceError};
 
 /// Measure lock services beside each other: clients in closed loops, the services in turns
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Lock services (`fencepost list systems`); the others are compared with the first
     #[arg(required = true, value_name = "SYSTEM")]
     systems: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Args {
     json: bool,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let systems = match systems(args) {
         Ok(systems) => systems,
         Err(e) => return fail(exit::USAGE, e),

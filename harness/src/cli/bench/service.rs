@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
-pub enum ServiceError {
+pub(crate) enum ServiceError {
     #[error(transparent)]
     System(#[from] SystemError),
     #[error(transparent)]
@@ -30,7 +30,7 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             ServiceError::System(SystemError::NotReady { .. }) | ServiceError::Host(_) => {
                 exit::HARNESS
@@ -41,7 +41,7 @@ impl ServiceError {
 }
 
 /// One that was started for this.
-pub struct Service {
+pub(crate) struct Service {
     pub name: String,
     pub version: String,
     /// Lease of its locks; `None` where they have none.
@@ -56,7 +56,7 @@ impl Service {
     ///
     /// # Errors
     /// An unknown name or parameter, or what host or service say.
-    pub async fn start(
+    pub(crate) async fn start(
         name: &str,
         params: Params,
         on: HostKind,
@@ -99,7 +99,7 @@ impl Service {
     ///
     /// # Errors
     /// Parameters that its lock client does not take.
-    pub fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, ServiceError> {
+    pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, ServiceError> {
         let told = self.system.client(self.host.site());
         let name = told.name.clone();
         let endpoint = |e: system::Endpoint| Endpoint {
@@ -127,7 +127,7 @@ impl Service {
     }
 
     /// Ends its servers.
-    pub async fn stop(self) {
+    pub(crate) async fn stop(self) {
         if let Err(error) = self.host.stop().await {
             tracing::warn!("stopping {}: {error}", self.name);
         }

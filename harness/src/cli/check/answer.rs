@@ -31,7 +31,7 @@ pub(super) fn outcome(report: &Report) -> (&'static str, u8) {
 }
 
 impl Answer {
-    pub fn new(report: Report, warnings: Vec<String>, names: Vec<(u64, Arc<str>)>) -> Self {
+    pub(crate) fn new(report: Report, warnings: Vec<String>, names: Vec<(u64, Arc<str>)>) -> Self {
         let mut answer = Answer {
             report,
             warnings,
@@ -41,7 +41,7 @@ impl Answer {
         answer
     }
 
-    pub fn tell(&self, json: bool) -> ExitCode {
+    pub(crate) fn tell(&self, json: bool) -> ExitCode {
         let (word, code) = outcome(&self.report);
         if json {
             raw(self.object(word, code));
@@ -52,7 +52,7 @@ impl Answer {
     }
 
     /// Writes the page with the picture.
-    pub fn page(&self, name: &str, to: &Path) -> Result<(), String> {
+    pub(crate) fn page(&self, name: &str, to: &Path) -> Result<(), String> {
         let (word, exit_code) = outcome(&self.report);
         let subject = Subject {
             name,

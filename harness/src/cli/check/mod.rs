@@ -32,7 +32,7 @@ use origin::Origin;
 /// Jepsen EDN, text or test.jepsen, also gzip or zstd; `-` is standard input) or a Jepsen store folder is checked for
 /// linearizability against --model; `fencepost list models` names them.
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// A run folder, a history file, or - for standard input
     #[arg(default_value = "runs/latest")]
     path: PathBuf,
@@ -82,7 +82,7 @@ pub struct Args {
     json: bool,
 }
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let path = &args.path;
     if !path.exists() && path != Path::new("-") {
         let what = format!("{}: no such run folder or history file", path.display());

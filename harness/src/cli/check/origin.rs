@@ -15,7 +15,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// What cannot be read twice is copied to a file of its own first, as it comes.
-    pub fn open(path: &Path, reading: Reading) -> Result<Origin, String> {
+    pub(crate) fn open(path: &Path, reading: Reading) -> Result<Origin, String> {
         let stdin = path == Path::new("-");
         let name = match stdin {
             true => "standard input".to_owned(),
@@ -44,12 +44,12 @@ impl Origin {
         }
     }
 
-    pub fn reader(&self) -> Result<Reader, ReadError> {
+    pub(crate) fn reader(&self) -> Result<Reader, ReadError> {
         Reader::of_file(self.again()?, &self.name, &self.reading)
     }
 
     /// All of it, sorted.
-    pub fn whole(&self) -> Result<History, ReadError> {
+    pub(crate) fn whole(&self) -> Result<History, ReadError> {
         read_file(self.again()?, &self.name, &self.reading)
     }
 

@@ -14,7 +14,7 @@ use crate::scenario::{self, HostKind, longest};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Gate {
+pub(crate) struct Gate {
     /// No run begins after this.
     budget: Option<Span>,
     /// Runs at once.
@@ -29,7 +29,7 @@ pub struct Gate {
 /// Scenarios × services × workers × seeds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Runs {
+pub(crate) struct Runs {
     scenarios: Vec<String>,
     /// Each scenario's own where none is named.
     #[serde(default)]
@@ -67,7 +67,7 @@ fn one_seed() -> u64 {
 const SEEDS: u64 = 1000;
 
 impl Gate {
-    pub fn budget(&self) -> Option<Duration> {
+    pub(crate) fn budget(&self) -> Option<Duration> {
         self.budget
             .as_ref()
             .map(|span| longest(span, Duration::from_secs(1)))
@@ -77,7 +77,7 @@ impl Gate {
     ///
     /// # Errors
     /// The first thing that cannot be run.
-    pub fn plan(&self, workers: &[String]) -> Result<Vec<Planned>, String> {
+    pub(crate) fn plan(&self, workers: &[String]) -> Result<Vec<Planned>, String> {
         let mut all = Vec::new();
         for runs in &self.runs {
             runs.plan(workers, &mut all)?;

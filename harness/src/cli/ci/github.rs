@@ -13,7 +13,7 @@ const SHOWN: usize = 10;
 const LONGEST: usize = 2000;
 
 /// Prints annotations, and appends the summary to the job's where there is one.
-pub fn annotate(results: &Results) {
+pub(crate) fn annotate(results: &Results) {
     let bad = |r: &&Row| r.code().is_some_and(|code| code != exit::OK);
     let mut failed: Vec<&Row> = results.rows().iter().filter(bad).collect();
     // What decides the exit code comes first.

@@ -24,7 +24,7 @@ use file::Gate;
 /// The folder of results has ci.json, junit.xml (one suite a run), summary.md, and the folder of every run. The exit code
 /// is that of the first finding: 1 a violation, 9 a limit was passed; then what kept runs from finding any (docs/ci.md).
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Which runs have to be made (docs/ci.md)
     #[arg(default_value = "gate.toml")]
     file: PathBuf,
@@ -76,7 +76,7 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
 /// Runs on every machine.
 const EXAMPLE: &str = include_str!("../../../../examples/gate.toml");
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     if args.example {
         raw(EXAMPLE.trim_end());
         return ExitCode::SUCCESS;

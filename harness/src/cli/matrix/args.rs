@@ -7,7 +7,7 @@ use fencepost_nemesis::schedule::Span;
 
 /// Run services × faults, or scenarios × seeds, and print what held, what broke and how fast it was
 #[derive(clap::Args)]
-pub struct Args {
+pub(crate) struct Args {
     /// Services, separated by commas; all when not given (with --scenarios: each scenario's own)
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
 
-pub use args::Args;
+pub(crate) use args::Args;
 
 use super::explored::{Explored, instead};
 use super::process::{block_on, fail};
@@ -18,7 +18,7 @@ use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, table};
 use crate::out::raw;
 use crate::scenario::longest;
 
-pub fn main(args: &Args) -> ExitCode {
+pub(crate) fn main(args: &Args) -> ExitCode {
     let made = plan::round(args, 0).and_then(|planned| open(args, planned));
     let mut results = match made {
         Ok(results) => results,

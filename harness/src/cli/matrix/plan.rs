@@ -30,7 +30,7 @@ const CLUSTER: [&str; 2] = ["leader", "partition"];
 ///
 /// # Errors
 /// A word that nobody knows.
-pub fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
+pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
     let cells = if args.scenarios.is_empty() {
         columns(args)?
     } else {

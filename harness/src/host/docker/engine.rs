@@ -12,7 +12,7 @@ pub const LABEL: &str = "fencepost.run";
 /// Committing an image of some hundred megabytes takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 /// Where a node's data is inside its container.
-pub const DATA: &str = "/data";
+pub(crate) const DATA: &str = "/data";
 
 /// Connects to the engine that `DOCKER_HOST` or the usual socket names, and settles the API version.
 ///
@@ -47,7 +47,7 @@ pub fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
 }
 
 /// How the names of a run's volumes begin. An engine that dies while it makes one keeps it without container or label.
-pub fn volumes_of(run_id: &str) -> String {
+pub(crate) fn volumes_of(run_id: &str) -> String {
     format!("fencepost-{run_id}.")
 }
 

@@ -31,7 +31,7 @@ pub(in crate::host) struct Exec<'a> {
 
 impl Exec<'_> {
     /// Runs a program to its end.
-    pub async fn to_end(
+    pub(crate) async fn to_end(
         &self,
         id: UnitId,
         program: &str,
@@ -54,7 +54,7 @@ impl Exec<'_> {
     }
 
     /// Starts the node's program. Answers its pid as this machine sees it, and what the engine calls this.
-    pub async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
+    pub(crate) async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
         let exec = self.create(&self.spec.program, &self.spec.args).await?;
         let output = self.attach(&exec).await?;
         tokio::spawn(drain(output, open(&self.log)?));
@@ -81,7 +81,7 @@ impl Exec<'_> {
     }
 
     /// Runs a command to its end, or for so long at most, and keeps what it prints.
-    pub async fn ran(&self, command: &[String], within: Duration) -> Result<Ran, HostError> {
+    pub(crate) async fn ran(&self, command: &[String], within: Duration) -> Result<Ran, HostError> {
         let name = command.first().map_or("", String::as_str);
         let exec = self
             .create(name, command.get(1..).unwrap_or_default())
@@ -111,7 +111,7 @@ impl Exec<'_> {
     }
 
     /// How the program that [`start`](Self::start) started has ended.
-    pub async fn ended(&self, exec: &str) -> Option<String> {
+    pub(crate) async fn ended(&self, exec: &str) -> Option<String> {
         let seen = self.inspect(exec).await.ok()?;
         let code = seen.exit_code.filter(|_| seen.running != Some(true))?;
         Some(in_words(code))

@@ -48,7 +48,7 @@ pub(super) async fn create(docker: &Docker, run_id: &str, bridge: &str) -> Resul
 }
 
 /// A network over all engines of a swarm, without a way out. Answers its first address.
-pub async fn create_overlay(
+pub(crate) async fn create_overlay(
     docker: &Docker,
     run_id: &str,
     labels: HashMap<String, String>,
@@ -258,7 +258,7 @@ pub async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
 }
 
 /// Somebody else (a `heal`) was quicker.
-pub fn gone(e: bollard::errors::Error) -> Result<(), bollard::errors::Error> {
+pub(crate) fn gone(e: bollard::errors::Error) -> Result<(), bollard::errors::Error> {
     match e {
         bollard::errors::Error::DockerResponseServerError {
             status_code: 404 | 409,

@@ -12,7 +12,7 @@ use crate::host::{
 
 /// Gives this machine the witness's address on an overlay: a container that only waits is attached, under `label` in the
 /// place of a run's id, and its interface taken.
-pub async fn plug_controller(
+pub(crate) async fn plug_controller(
     engine: &Docker,
     machine: &Machine,
     label: &str,

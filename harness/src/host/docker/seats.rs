@@ -34,7 +34,7 @@ impl Seats<'_> {
     ///
     /// # Errors
     /// When the engine refuses a container.
-    pub async fn take_below(&self, addr: Ipv4Addr, scratch: &Path) -> Result<(), HostError> {
+    pub(crate) async fn take_below(&self, addr: Ipv4Addr, scratch: &Path) -> Result<(), HostError> {
         let idle = idle::write(scratch).map_err(HostError::io(scratch.display()))?;
         for _ in 0..MOST {
             let failed = |e: bollard::errors::Error| docker_error("a seat", &e);

@@ -14,7 +14,7 @@ use crate::host::{
 };
 
 /// An agent that does not answer for so long is lost. It waits twice as long for its controller.
-pub const SILENCE: Duration = Duration::from_secs(10);
+pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 const PORT: u16 = 7401;
 /// Of the subnet's addresses, agents have those from here to the swarm's own.
 const FIRST_AGENT: u32 = 768;
@@ -50,7 +50,7 @@ impl Brief {
     }
 }
 
-pub fn site(base: Ipv4Addr) -> Site {
+pub(crate) fn site(base: Ipv4Addr) -> Site {
     Site {
         kind: HostKind::Swarm,
         net: NetMode::Overlay,
@@ -60,7 +60,7 @@ pub fn site(base: Ipv4Addr) -> Site {
     }
 }
 
-pub fn agent_addr(base: Ipv4Addr, index: usize) -> SocketAddr {
+pub(crate) fn agent_addr(base: Ipv4Addr, index: usize) -> SocketAddr {
     (
         Ipv4Addr::from(u32::from(base) + FIRST_AGENT + index as u32),
         PORT,
@@ -70,7 +70,7 @@ pub fn agent_addr(base: Ipv4Addr, index: usize) -> SocketAddr {
 
 /// As the methods of a host, where nothing else is said. Whatever starts a process answers its pid.
 #[derive(Serialize, Deserialize)]
-pub enum Call {
+pub(crate) enum Call {
     /// Answers the agent's version. It ends when this connection does.
     Stay,
     /// The heartbeat. Answers what each log has beyond so many bytes, base64.

@@ -25,7 +25,7 @@ const SINCE: &str = "fencepost.since";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Labels of the run's network.
-pub fn record(brief: &Brief) -> HashMap<String, String> {
+pub(crate) fn record(brief: &Brief) -> HashMap<String, String> {
     HashMap::from([
         (BRIEF.into(), brief.text()),
         (SINCE.into(), now().to_string()),
@@ -77,7 +77,7 @@ pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
 }
 
 /// The same by the controller. The tasks of the agents that it has `dismissed` clean up by themselves.
-pub async fn after_run(
+pub(crate) async fn after_run(
     docker: &Docker,
     brief: &Brief,
     dismissed: &[String],
@@ -92,7 +92,7 @@ pub async fn after_run(
 }
 
 /// Takes the controller off the run's network, if it was on this machine.
-pub async fn unplug(docker: &Docker, brief: &Brief) -> Result<(), HostError> {
+pub(crate) async fn unplug(docker: &Docker, brief: &Brief) -> Result<(), HostError> {
     docker::remove_interfaces(&brief.run_id).await?;
     docker::remove_run(docker, &brief.controller())
         .await

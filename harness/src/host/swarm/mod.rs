@@ -31,7 +31,7 @@ mod peer;
 mod pipes;
 mod service;
 mod start;
-pub mod task;
+pub(crate) mod task;
 mod tls;
 
 pub use call::Brief;
@@ -54,7 +54,7 @@ pub(super) struct Swarm {
 }
 
 impl Swarm {
-    pub async fn open(options: HostOptions) -> Result<Self, HostError> {
+    pub(crate) async fn open(options: HostOptions) -> Result<Self, HostError> {
         let engine = docker::engine().await?;
         let mut members = service::members(&engine).await?;
         // This machine's is `engine:0` in any case: where it takes no tasks, its agent is missed.
@@ -284,7 +284,7 @@ impl Host for Swarm {
         };
         let mut all: Vec<MachineFacts> = self.members.iter().map(facts).collect();
         all[0].parts.push("controller".into());
-        let nodes = (0..lock(&self.nodes).len()).map(UnitId::Node);
+        let nodes = (0..self.nodes.lock().len()).map(UnitId::Node);
         for id in nodes.chain((0..self.machine.options.workers).map(UnitId::Worker)) {
             all[self.engine_of(id)?].parts.push(id.to_string());
         }

@@ -28,7 +28,7 @@ use crate::host::{HostError, Unit};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
-pub struct Peer {
+pub(crate) struct Peer {
     pub agent: Agent,
     /// The agent ends when this does.
     stay: Mutex<Option<Wire>>,
@@ -41,7 +41,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn new(agent: Agent, stay: Wire, logs: PathBuf) -> Arc<Self> {
+    pub(crate) fn new(agent: Agent, stay: Wire, logs: PathBuf) -> Arc<Self> {
         let peer = Arc::new(Self {
             agent,
             stay: Mutex::new(Some(stay)),
@@ -61,12 +61,12 @@ impl Peer {
         peer
     }
 
-    pub async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, HostError> {
+    pub(crate) async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, HostError> {
         self.agent.call(&call).await.map_err(HostError::Agent)
     }
 
     /// When it was last known to be there, and why it was given up.
-    pub fn lost(&self) -> Option<(Instant, &Reason)> {
+    pub(crate) fn lost(&self) -> Option<(Instant, &Reason)> {
         Some((*self.heard.lock(), self.lost.get()?))
     }
 
@@ -102,7 +102,7 @@ impl Peer {
     }
 
     /// The unit has this pid until the agent says that it has ended. Of a lost agent's units nobody says so.
-    pub fn watch(
+    pub(crate) fn watch(
         self: &Arc<Self>,
         unit: &Arc<Unit>,
         pid: i32,
@@ -122,7 +122,7 @@ impl Peer {
     }
 
     /// Ends what runs there, fetches the rest of its logs, and lets it go.
-    pub async fn dismiss(&self) -> Result<(), HostError> {
+    pub(crate) async fn dismiss(&self) -> Result<(), HostError> {
         let stopped = self.call(Call::Stop).await;
         while self.beat().await && stopped.is_ok() {}
         *self.stay.lock() = None;

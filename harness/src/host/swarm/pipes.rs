@@ -9,7 +9,7 @@ use tokio::{
 };
 
 /// Both ends of a new pipe, as if a child were between them.
-pub fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
+pub(crate) fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
     let (read, write) = io::pipe()?;
     Ok((
         ChildStdin::from_std(OwnedFd::from(write).into())?,
@@ -18,7 +18,11 @@ pub fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
 }
 
 /// Copies both ways, each to its own end.
-pub async fn carry(wire: Wire, mut from: ChildStdout, mut to: ChildStdin) -> Result<(), Reason> {
+pub(crate) async fn carry(
+    wire: Wire,
+    mut from: ChildStdout,
+    mut to: ChildStdin,
+) -> Result<(), Reason> {
     let (mut comes, mut goes) = split(wire.into_stream());
     let out = async move {
         copy(&mut from, &mut goes).await?;

@@ -18,13 +18,13 @@ use crate::host::{
 };
 
 /// The engine's own, on every machine.
-pub const SOCKET: &str = "/var/run/docker.sock";
+pub(crate) const SOCKET: &str = "/var/run/docker.sock";
 /// Where a task finds the run's certificate.
-pub const SECRET: &str = "/run/secrets/fencepost";
-pub const ASK_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const SECRET: &str = "/run/secrets/fencepost";
+pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// An engine of the swarm.
-pub struct Member {
+pub(crate) struct Member {
     pub id: String,
     pub name: String,
     pub cores: u64,
@@ -33,7 +33,7 @@ pub struct Member {
 }
 
 /// All engines: this machine's first, the others by name.
-pub async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
+pub(crate) async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
     let info = docker.info().await.map_err(|e| docker_error("info", &e))?;
     let manager = info.swarm.filter(|s| s.control_available == Some(true));
     let own = manager
@@ -65,7 +65,7 @@ fn member(node: Node) -> Option<Member> {
 }
 
 /// Hands the run's certificate to the swarm. Answers how a service refers to it.
-pub async fn secret(docker: &Docker, brief: &Brief, pem: &str) -> Result<Value, HostError> {
+pub(crate) async fn secret(docker: &Docker, brief: &Brief, pem: &str) -> Result<Value, HostError> {
     let spec = SecretSpec {
         name: Some(brief.name()),
         labels: Some(HashMap::from([(LABEL.into(), brief.run_id.clone())])),
@@ -81,7 +81,7 @@ pub async fn secret(docker: &Docker, brief: &Brief, pem: &str) -> Result<Value, 
 }
 
 /// Starts `fencepost agent BRIEF ARGS` once on every engine.
-pub async fn create(
+pub(crate) async fn create(
     docker: &Docker,
     name: &str,
     brief: &Brief,
@@ -112,16 +112,16 @@ pub async fn create(
 }
 
 /// A request in the words of the engine's own documentation.
-pub fn from_json<T: serde::de::DeserializeOwned>(request: Value) -> Result<T, HostError> {
+pub(crate) fn from_json<T: serde::de::DeserializeOwned>(request: Value) -> Result<T, HostError> {
     serde_json::from_value(request).map_err(|e| HostError::io("a request to the engine")(e.into()))
 }
 
-pub async fn remove(docker: &Docker, name: &str) -> Result<(), HostError> {
+pub(crate) async fn remove(docker: &Docker, name: &str) -> Result<(), HostError> {
     let removed = docker.delete_service(name).await.or_else(gone);
     removed.map_err(|e| docker_error(name, &e))
 }
 
-pub struct Task {
+pub(crate) struct Task {
     id: String,
     pub engine: String,
     pub state: TaskState,
@@ -129,13 +129,13 @@ pub struct Task {
 }
 
 impl Task {
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         // States are declared in the order in which they come.
         self.state > TaskState::RUNNING
     }
 
     /// Why it has ended: its last words, or the swarm's.
-    pub async fn why(&self, docker: &Docker) -> String {
+    pub(crate) async fn why(&self, docker: &Docker) -> String {
         let options = LogsOptionsBuilder::default().stderr(true).tail("1").build();
         let mut lines = Box::pin(docker.task_logs(&self.id, Some(options)));
         if self.state != TaskState::REJECTED
@@ -148,7 +148,7 @@ impl Task {
 }
 
 /// Those of a service; none where there is no such service.
-pub async fn tasks(docker: &Docker, name: &str) -> Result<Vec<Task>, HostError> {
+pub(crate) async fn tasks(docker: &Docker, name: &str) -> Result<Vec<Task>, HostError> {
     let filters = HashMap::from([("service", vec![name])]);
     let options = ListTasksOptionsBuilder::default().filters(&filters).build();
     let all = docker.list_tasks(Some(options)).await;

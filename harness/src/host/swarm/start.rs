@@ -23,7 +23,7 @@ use crate::host::{FileSpec, HostError, docker, machine::Machine};
 const START_WITHIN: Duration = Duration::from_secs(300);
 
 /// `engine:0` first.
-pub async fn agents(
+pub(crate) async fn agents(
     engine: &Docker,
     brief: &Brief,
     machine: &Machine,

@@ -35,7 +35,7 @@ pub(super) const SCRATCH: &str = "/scratch";
 ///
 /// # Errors
 /// When the agent does not start, or the engine is not known to be clean after it.
-pub async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
+pub(crate) async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
     let mut removed = signal(SignalKind::terminate()).map_err(HostError::io("SIGTERM"))?;
     let engine = docker::engine().await?;
     let ran = tokio::select! {
@@ -49,7 +49,7 @@ pub async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
 ///
 /// # Errors
 /// What the engine refuses.
-pub async fn sweep(brief: &Brief) -> Result<(), HostError> {
+pub(crate) async fn sweep(brief: &Brief) -> Result<(), HostError> {
     let engine = docker::engine().await?;
     remove(&engine, brief).await?;
     clear::unplug(&engine, brief).await

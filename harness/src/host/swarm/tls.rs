@@ -22,7 +22,7 @@ use crate::host::HostError;
 const NAME: &str = "agent.fencepost.invalid";
 
 /// A new certificate and its key, PEM. It is valid whatever a machine's clock says.
-pub fn secret() -> Result<String, HostError> {
+pub(crate) fn secret() -> Result<String, HostError> {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).map_err(unusable)?;
     Ok(format!(
         "{}{}",
@@ -35,14 +35,14 @@ fn unusable(e: impl Into<Box<dyn Error + Send + Sync>>) -> HostError {
     HostError::io("the run's certificate")(io::Error::other(e))
 }
 
-pub struct Tls {
+pub(crate) struct Tls {
     connector: TlsConnector,
     acceptor: TlsAcceptor,
 }
 
 impl Tls {
     /// From a [`secret`].
-    pub fn new(pem: &[u8]) -> Result<Self, HostError> {
+    pub(crate) fn new(pem: &[u8]) -> Result<Self, HostError> {
         Self::showing(pem, pem).map_err(unusable)
     }
 
@@ -67,7 +67,7 @@ impl Tls {
         })
     }
 
-    pub async fn accept(&self, tcp: TcpStream) -> io::Result<Wire> {
+    pub(crate) async fn accept(&self, tcp: TcpStream) -> io::Result<Wire> {
         tcp.set_nodelay(true)?;
         let stream = timeout(SILENCE, self.acceptor.accept(tcp)).await??;
         Ok(Wire::new(Box::new(stream)))

@@ -19,7 +19,7 @@ use crate::worker::Link;
 
 /// What the core needs to know of a scenario. Times in nanoseconds.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub seed: u64,
     pub workers: usize,
     pub clients: u32,
@@ -51,7 +51,7 @@ pub struct Settings {
 
 /// A kind of cycle of the load.
 #[derive(Clone, Debug)]
-pub struct Kind {
+pub(crate) struct Kind {
     /// In proportion to the other kinds'.
     pub share: f64,
     pub mode: Mode,
@@ -69,7 +69,7 @@ pub struct Kind {
 
 /// Clients set aside for one lock: one of worker 0, one each of the next workers.
 #[derive(Clone, Debug)]
-pub struct StoryClients {
+pub(crate) struct StoryClients {
     pub lock: Arc<str>,
     pub rivals: usize,
     /// Under one grant.
@@ -83,7 +83,7 @@ pub struct StoryClients {
 
 impl Settings {
     /// Longest time that any one operation may take before its worker counts as hung, in nanoseconds.
-    pub fn patience(&self) -> i64 {
+    pub(crate) fn patience(&self) -> i64 {
         let waits = self.kinds.iter().map(|k| k.wait);
         let waits = waits.chain(self.story.iter().map(|s| s.wait));
         let wait = waits.max().unwrap_or_default();
@@ -93,13 +93,13 @@ impl Settings {
     }
 
     /// Time in which some acquire is granted where locks work at all, in nanoseconds: one that waits does not fail.
-    pub fn first_grant(&self) -> i64 {
+    pub(crate) fn first_grant(&self) -> i64 {
         (self.timeout + Duration::from_secs(1)).as_nanos() as i64
     }
 }
 
 /// What others ask of the core.
-pub enum Command {
+pub(crate) enum Command {
     /// A worker was started (again).
     Attach {
         worker: usize,
@@ -138,7 +138,7 @@ pub enum Command {
 
 /// The way to the core.
 #[derive(Clone)]
-pub struct CoreHandle {
+pub(crate) struct CoreHandle {
     commands: mpsc::Sender<Command>,
     waker: Waker,
 }
@@ -149,7 +149,7 @@ impl CoreHandle {
     }
 
     /// Hands a command over; after the core's end it has no effect.
-    pub fn tell(&self, command: Command) {
+    pub(crate) fn tell(&self, command: Command) {
         if self.commands.send(command).is_ok() {
             self.waker.wake();
         }
@@ -157,7 +157,7 @@ impl CoreHandle {
 }
 
 /// How a run ended.
-pub struct Ending {
+pub(crate) struct Ending {
     pub recorder: Recorder,
     pub figures: Figures,
     pub interrupted: bool,

@@ -8,7 +8,7 @@ use rand_chacha::rand_core::SeedableRng;
 
 /// A cycle that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Arrival {
+pub(crate) struct Arrival {
     /// Intended start: latency counts from here even when no client was free.
     pub at: i64,
     pub lock: u32,
@@ -16,7 +16,7 @@ pub struct Arrival {
 
 /// Draws arrivals: one in every interval of 1/rate, at a random place in it. So the count is
 /// exact and the seed alone decides the times.
-pub struct Arrivals {
+pub(crate) struct Arrivals {
     interval: f64,
     locks: u32,
     rng: ChaCha8Rng,
@@ -29,7 +29,7 @@ pub struct Arrivals {
 
 impl Arrivals {
     /// `rate` cycles a second over `locks` locks; a rate of 0 never arrives.
-    pub fn new(rate: f64, locks: u32, seed: u64) -> Self {
+    pub(crate) fn new(rate: f64, locks: u32, seed: u64) -> Self {
         let interval = if rate > 0.0 { 1e9 / rate } else { 0.0 };
         Arrivals {
             interval,
@@ -42,7 +42,7 @@ impl Arrivals {
         }
     }
 
-    pub fn start(&mut self, at: i64) {
+    pub(crate) fn start(&mut self, at: i64) {
         self.start = at;
         if self.interval > 0.0 {
             self.draw();
@@ -50,7 +50,7 @@ impl Arrivals {
     }
 
     /// Nothing comes any more, and what waits is given up.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.next = None;
         self.waiting.clear();
     }
@@ -66,7 +66,7 @@ impl Arrivals {
     }
 
     /// Lets everything come that is due; whether something waits then.
-    pub fn come(&mut self, now: i64) -> bool {
+    pub(crate) fn come(&mut self, now: i64) -> bool {
         while let Some(due) = self.next.filter(|a| a.at <= now) {
             self.waiting.push_back(due);
             self.draw();
@@ -75,17 +75,17 @@ impl Arrivals {
     }
 
     /// The one that has waited longest.
-    pub fn take(&mut self) -> Option<Arrival> {
+    pub(crate) fn take(&mut self) -> Option<Arrival> {
         self.waiting.pop_front()
     }
 
     /// When the next one comes.
-    pub fn next(&self) -> Option<i64> {
+    pub(crate) fn next(&self) -> Option<i64> {
         self.next.map(|a| a.at)
     }
 
     /// How many have come so far.
-    pub fn due(&self) -> u64 {
+    pub(crate) fn due(&self) -> u64 {
         self.drawn.saturating_sub(1)
     }
 }

@@ -16,7 +16,7 @@ use super::jobs::Jobs;
 use super::slot::{Ask, Job, Next, Role, Slot, Step};
 use crate::scenario::Workload;
 
-pub struct Clients {
+pub(crate) struct Clients {
     cfg: Arc<Settings>,
     slots: Vec<Slot>,
     /// Clients of the load without a cycle, the longest idle first.
@@ -61,7 +61,7 @@ fn slots(cfg: &Settings) -> Vec<Slot> {
 }
 
 /// How many clients each worker has.
-pub fn clients_of_each(cfg: &Settings) -> Vec<u32> {
+pub(crate) fn clients_of_each(cfg: &Settings) -> Vec<u32> {
     let mut of_each = vec![0; cfg.workers];
     for slot in slots(cfg) {
         of_each[slot.worker] += 1;
@@ -70,7 +70,7 @@ pub fn clients_of_each(cfg: &Settings) -> Vec<u32> {
 }
 
 impl Clients {
-    pub fn new(cfg: Arc<Settings>) -> Self {
+    pub(crate) fn new(cfg: Arc<Settings>) -> Self {
         let slots = slots(&cfg);
         Clients {
             next_process: slots.len() as u64,
@@ -84,18 +84,18 @@ impl Clients {
     }
 
     /// A process id that nobody has had.
-    pub fn next_process(&self) -> u64 {
+    pub(crate) fn next_process(&self) -> u64 {
         self.next_process
     }
 
     /// Whether no client has anything under way.
-    pub fn at_rest(&self) -> bool {
+    pub(crate) fn at_rest(&self) -> bool {
         let rests = |s: &Slot| matches!(s.step, Step::Idle | Step::Parked);
         self.slots.iter().all(rests)
     }
 
     /// A worker is there and carries so many clients: returns those that can work now. The others stay parked.
-    pub fn unpark(&mut self, worker: usize, carries: u32) -> Vec<usize> {
+    pub(crate) fn unpark(&mut self, worker: usize, carries: u32) -> Vec<usize> {
         let parked = |s: &Slot| s.worker == worker && s.client < carries && s.step == Step::Parked;
         let there: Vec<usize> = (0..self.slots.len())
             .filter(|n| parked(&self.slots[*n]))
@@ -107,7 +107,7 @@ impl Clients {
     }
 
     /// A worker is gone, and with it what its clients held.
-    pub fn park(&mut self, worker: usize) {
+    pub(crate) fn park(&mut self, worker: usize) {
         for s in self.slots.iter_mut().filter(|s| s.worker == worker) {
             s.step = Step::Parked;
             s.drop_all();
@@ -117,7 +117,7 @@ impl Clients {
     }
 
     /// The load begins: its clients wait for cycles. Returns those of the story.
-    pub fn begin(&mut self) -> Vec<usize> {
+    pub(crate) fn begin(&mut self) -> Vec<usize> {
         let ready = (0..self.slots.len()).filter(|s| self.slots[*s].step == Step::Idle);
         let (mut load, story): (Vec<usize>, Vec<usize>) =
             ready.partition(|s| self.slots[*s].role == Role::Load);
@@ -128,12 +128,12 @@ impl Clients {
     }
 
     /// A client of the load has nothing to do.
-    pub fn rest(&mut self, slot: usize) {
+    pub(crate) fn rest(&mut self, slot: usize) {
         self.idle.push_back(slot);
     }
 
     /// A client that can start a cycle. Those of a worker that is stopped stay in the queue.
-    pub fn free(&mut self, stopped: impl Fn(usize) -> bool) -> Option<usize> {
+    pub(crate) fn free(&mut self, stopped: impl Fn(usize) -> bool) -> Option<usize> {
         for _ in 0..self.idle.len() {
             let slot = self.idle.pop_front()?;
             if self.slots[slot].step != Step::Idle {
@@ -148,7 +148,7 @@ impl Clients {
     }
 
     /// Begins a cycle of the load, on the lock of its arrival and maybe others of these.
-    pub fn cycle(&mut self, slot: usize, arrival: Arrival, locks: &[Arc<str>]) -> Op {
+    pub(crate) fn cycle(&mut self, slot: usize, arrival: Arrival, locks: &[Arc<str>]) -> Op {
         let cfg = self.cfg.clone();
         let kind = self.kind(&cfg.kinds);
         let coin = self.rng.random();
@@ -201,7 +201,7 @@ impl Clients {
     }
 
     /// What a client of the load does before its next cycle: release once more what it has released.
-    pub fn again(&mut self, slot: usize, now: i64) -> Option<Op> {
+    pub(crate) fn again(&mut self, slot: usize, now: i64) -> Option<Op> {
         let s = &mut self.slots[slot];
         let op = if s.again { s.again() } else { None }?;
         s.op_start = now;
@@ -209,7 +209,7 @@ impl Clients {
     }
 
     /// Begins the next cycle of a story's client, or releases once more what it has released.
-    pub fn story_cycle(&mut self, slot: usize, now: i64) -> Option<Op> {
+    pub(crate) fn story_cycle(&mut self, slot: usize, now: i64) -> Option<Op> {
         let cfg = self.cfg.clone();
         let story = cfg.story.as_ref()?;
         if self.slots[slot].step != Step::Idle {
@@ -244,7 +244,7 @@ impl Clients {
     }
 
     /// How long a story's client waits until its next cycle, in nanoseconds.
-    pub fn story_pause(&mut self) -> Option<i64> {
+    pub(crate) fn story_pause(&mut self) -> Option<i64> {
         let cfg = self.cfg.clone();
         let story = cfg.story.as_ref()?;
         let pause = story.pause.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;
@@ -256,7 +256,7 @@ impl Clients {
     }
 
     /// A client has worked long enough; `None` if it went on meanwhile.
-    pub fn worked(&mut self, slot: usize, process: u64) -> Option<Next> {
+    pub(crate) fn worked(&mut self, slot: usize, process: u64) -> Option<Next> {
         let s = &mut self.slots[slot];
         if s.process != process || s.step != Step::Working {
             return None;
@@ -265,7 +265,7 @@ impl Clients {
     }
 
     /// An operation is asked at this time: what it writes is used up. Its latency counts from here, or from when it was due.
-    pub fn asks(&mut self, slot: usize, op: &Op, at: i64) {
+    pub(crate) fn asks(&mut self, slot: usize, op: &Op, at: i64) {
         if matches!(op, Op::Write(_) | Op::Add(_)) {
             self.next_value += 1;
         }
@@ -274,7 +274,7 @@ impl Clients {
     }
 
     /// An operation was answered. A client whose outcome is unknown goes on under a new process id.
-    pub fn answered(&mut self, slot: usize, answer: &Answer) -> Next {
+    pub(crate) fn answered(&mut self, slot: usize, answer: &Answer) -> Next {
         if let Answer::Info(_) = answer {
             self.renumber(slot);
         }
@@ -286,7 +286,7 @@ impl Clients {
     }
 
     /// Whoever knows how many clients there are knows which of them a process is.
-    pub fn renumber(&mut self, slot: usize) {
+    pub(crate) fn renumber(&mut self, slot: usize) {
         let clients = self.slots.len() as u64;
         let process = &mut self.slots[slot].process;
         *process += clients;

@@ -23,13 +23,13 @@ impl State {
     }
 
     /// Tells the schedule of something that a client did.
-    pub fn cue_of(&mut self, kind: CueKind, slot: usize) {
+    pub(crate) fn cue_of(&mut self, kind: CueKind, slot: usize) {
         let s = &self.clients[slot];
         self.cue(Cue::new(kind, s.worker as u32, Some(s.key.clone())).owner(s.owner()));
     }
 
     /// Tells the schedule what happened, once the load has begun.
-    pub fn cue(&mut self, cue: Cue) {
+    pub(crate) fn cue(&mut self, cue: Cue) {
         if let Some(now) = self.phases.since_load(self.recording.now()) {
             let actions = self.schedule.on_cue(&cue, now);
             self.act(actions);
@@ -37,7 +37,7 @@ impl State {
     }
 
     /// Does what is due by time.
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         if self.phases.under_load() {
             let actions = self.schedule.tick(self.since_load());
             self.act(actions);
@@ -45,7 +45,7 @@ impl State {
     }
 
     /// The time of faults is over.
-    pub fn end_faults(&mut self) {
+    pub(crate) fn end_faults(&mut self) {
         let actions = self.schedule.end(self.since_load());
         self.act(actions);
     }
@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Records what the nemesis reports, and lets the schedule go on.
-    pub fn reported(
+    pub(crate) fn reported(
         &mut self,
         report: &Report,
         holds: bool,
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    pub fn nothing_to_heal(&mut self, id: &str) {
+    pub(crate) fn nothing_to_heal(&mut self, id: &str) {
         self.schedule.nothing_to_heal(id, self.since_load());
     }
 }

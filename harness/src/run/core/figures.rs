@@ -36,7 +36,7 @@ const MEANT: [&str; 6] = [
 const TEXTS: usize = 64;
 
 #[derive(Clone, Debug)]
-pub struct Series {
+pub(crate) struct Series {
     pub ok: u64,
     pub fail: u64,
     pub info: u64,
@@ -46,7 +46,7 @@ pub struct Series {
 
 /// What a run's load came to.
 #[derive(Clone, Debug)]
-pub struct Figures {
+pub(crate) struct Figures {
     /// Cycles that the schedule wanted so far.
     pub due: u64,
     /// Cycles of the load that ended, and those of them that found the lock busy.
@@ -91,7 +91,7 @@ impl Figures {
     }
 
     /// Counts an answer; `ns` runs from the intended start.
-    pub fn answered(&mut self, op: OpName, answer: &Answer, ns: i64) {
+    pub(crate) fn answered(&mut self, op: OpName, answer: &Answer, ns: i64) {
         if let Answer::Fail(text) | Answer::Info(text) = answer
             && (self.errors.len() < TEXTS || self.errors.contains_key(text))
         {
@@ -109,7 +109,7 @@ impl Figures {
     }
 
     /// Acquires that were granted or found the lock busy, and those that failed.
-    pub fn acquires(&self) -> (u64, u64) {
+    pub(crate) fn acquires(&self) -> (u64, u64) {
         let acquire = self.timed().find(|(name, _)| *name == "acquire");
         acquire.map_or((0, 0), |(_, s)| {
             let busy = self
@@ -123,7 +123,7 @@ impl Figures {
 
     /// The error that was heard most often, and how often. Those that the protocol gives a meaning do not count where
     /// there is another.
-    pub fn most_frequent_error(&self) -> Option<(&str, u64)> {
+    pub(crate) fn most_frequent_error(&self) -> Option<(&str, u64)> {
         let meant = |text: &str| MEANT.iter().any(|m| text.starts_with(m));
         let most = |(text, n): &(&Arc<str>, &u64)| (!meant(text), **n);
         let (text, n) = self.errors.iter().max_by_key(most)?;
@@ -131,7 +131,7 @@ impl Figures {
     }
 
     /// Counts a cycle that ran through, from its intended start.
-    pub fn cycled(&mut self, ns: i64) {
+    pub(crate) fn cycled(&mut self, ns: i64) {
         if let Some(s) = self.of(None) {
             s.ok += 1;
             s.latency.saturating_record(micros(ns));
@@ -139,7 +139,7 @@ impl Figures {
     }
 
     /// Name and figures of everything that was timed.
-    pub fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
+    pub(crate) fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
         TIMED
             .iter()
             .map(|(n, _)| *n)
@@ -148,16 +148,16 @@ impl Figures {
     }
 
     /// Cycles a second that ended.
-    pub fn achieved(&self) -> f64 {
+    pub(crate) fn achieved(&self) -> f64 {
         per_second(self.ended, self.load_ns)
     }
 
-    pub fn requests_per_second(&self) -> f64 {
+    pub(crate) fn requests_per_second(&self) -> f64 {
         per_second(self.requests, self.load_ns)
     }
 
     /// `latency.json`: counts, and latencies in microseconds from the intended start.
-    pub fn to_json(&self, target_rate: f64) -> Value {
+    pub(crate) fn to_json(&self, target_rate: f64) -> Value {
         let ops = self.timed().map(|(name, s)| {
             let q = |p: f64| s.latency.value_at_quantile(p);
             let row = json!({
@@ -194,7 +194,7 @@ fn round(x: f64) -> f64 {
 
 /// What a progress bar shows while the core runs.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub(crate) struct Progress {
     pub cycles: AtomicU64,
     pub requests: AtomicU64,
     pub elapsed_ms: AtomicU64,
@@ -204,11 +204,11 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn set_note(&self, text: String) {
+    pub(crate) fn set_note(&self, text: String) {
         *self.note.lock() = text;
     }
 
-    pub fn set(&self, figures: &Figures, phase: u8, elapsed: Duration) {
+    pub(crate) fn set(&self, figures: &Figures, phase: u8, elapsed: Duration) {
         self.cycles.store(figures.ended, Ordering::Relaxed);
         self.requests.store(figures.requests, Ordering::Relaxed);
         let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);

@@ -12,14 +12,14 @@ use crate::run::events;
 use crate::worker::{Asked, Heard, Link, WorkerError};
 
 impl State {
-    pub fn attach(&mut self, worker: usize, link: Link, init: Box<Init>) {
+    pub(crate) fn attach(&mut self, worker: usize, link: Link, init: Box<Init>) {
         let stamp = self.recording.stamp();
         self.workers
             .attach(worker, link, init, stamp, self.cfg.start_timeout);
     }
 
     /// The time for workers to start is over.
-    pub fn greeted_all(&mut self) {
+    pub(crate) fn greeted_all(&mut self) {
         if self.phases.now() == Phase::Setup
             && let Some(worker) = self.workers.missing()
         {
@@ -29,7 +29,7 @@ impl State {
     }
 
     /// Reads what a worker has said and takes it in.
-    pub fn hear(&mut self, worker: usize) {
+    pub(crate) fn hear(&mut self, worker: usize) {
         let (heard, wrong) = self.workers.read(worker, self.recording.now());
         for h in heard {
             match h {
@@ -127,7 +127,7 @@ impl State {
     }
 
     /// Asks a worker for its claims, each twentieth of a TTL.
-    pub fn ping(&mut self, worker: usize, now: i64) {
+    pub(crate) fn ping(&mut self, worker: usize, now: i64) {
         if self.phases.now() < Phase::Closing && self.workers.is_ready(worker) {
             let every = (self.cfg.ttl.as_nanos() as i64 / 20).max(5_000_000);
             self.timers.set(now + every, Timer::Ping { worker });
@@ -137,7 +137,7 @@ impl State {
     }
 
     /// Looks for requests that a running worker has left unanswered for too long.
-    pub fn watch(&mut self, now: i64) {
+    pub(crate) fn watch(&mut self, now: i64) {
         for worker in 0..self.workers.len() {
             match self.workers.silent(worker, now) {
                 Some(Silent::Closed) => {
@@ -157,7 +157,7 @@ impl State {
     }
 
     /// A worker's process has ended.
-    pub fn exited(&mut self, worker: usize, how: &str) {
+    pub(crate) fn exited(&mut self, worker: usize, how: &str) {
         if !self.workers.is_there(worker) {
             return;
         }
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Gives up everything that is still unanswered, and asks every worker to free what it holds and to exit.
-    pub fn close_workers(&mut self, why: &str) {
+    pub(crate) fn close_workers(&mut self, why: &str) {
         for worker in 0..self.workers.len() {
             for (slot, op) in self.workers.abandon(worker) {
                 self.give_up(slot, op, why);

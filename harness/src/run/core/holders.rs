@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub struct Holders {
+pub(crate) struct Holders {
     locks: Vec<Arc<str>>,
     state: Mutex<HashMap<Arc<str>, Lock>>,
 }
@@ -17,12 +17,12 @@ struct Lock {
 }
 
 /// Name of a lock of the load.
-pub fn lock_name(n: u32) -> Arc<str> {
+pub(crate) fn lock_name(n: u32) -> Arc<str> {
     format!("L{n}").into()
 }
 
 impl Holders {
-    pub fn new(locks: u32) -> Self {
+    pub(crate) fn new(locks: u32) -> Self {
         Holders {
             locks: (0..locks).map(lock_name).collect(),
             state: Mutex::new(HashMap::new()),
@@ -30,7 +30,7 @@ impl Holders {
     }
 
     /// Names of all locks of the load.
-    pub fn locks(&self) -> &[Arc<str>] {
+    pub(crate) fn locks(&self) -> &[Arc<str>] {
         &self.locks
     }
 
@@ -42,12 +42,12 @@ impl Holders {
         f(state.entry(key.clone()).or_default())
     }
 
-    pub fn waits(&self, key: &Arc<str>, worker: u32) {
+    pub(crate) fn waits(&self, key: &Arc<str>, worker: u32) {
         self.with(key, |l| l.waiters.push(worker));
     }
 
     /// An acquire was answered.
-    pub fn answered(&self, key: &Arc<str>, worker: u32, granted: bool) {
+    pub(crate) fn answered(&self, key: &Arc<str>, worker: u32, granted: bool) {
         self.with(key, |l| {
             if let Some(at) = l.waiters.iter().position(|w| *w == worker) {
                 l.waiters.swap_remove(at);
@@ -59,16 +59,16 @@ impl Holders {
     }
 
     /// A grant of this worker is over.
-    pub fn leaves(&self, key: &Arc<str>, worker: u32) {
+    pub(crate) fn leaves(&self, key: &Arc<str>, worker: u32) {
         self.with(key, |l| l.holder = l.holder.filter(|h| *h != worker));
     }
 
     /// The holder of a lock, or of the lock granted last by name when none is named.
-    pub fn holder(&self, lock: Option<&str>) -> Option<u32> {
+    pub(crate) fn holder(&self, lock: Option<&str>) -> Option<u32> {
         self.find(lock, |l| l.holder)
     }
 
-    pub fn waiter(&self, lock: Option<&str>) -> Option<u32> {
+    pub(crate) fn waiter(&self, lock: Option<&str>) -> Option<u32> {
         self.find(lock, |l| l.waiters.first().copied())
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-pub struct Jobs {
+pub(crate) struct Jobs {
     /// Number and name of those that are on offer.
     open: Vec<(usize, Arc<str>)>,
     /// The first that was never on offer.
@@ -12,7 +12,7 @@ pub struct Jobs {
 
 impl Jobs {
     /// Half as many are on offer as there are clients: so there is somebody to ask for a job that another works on.
-    pub fn new(clients: usize) -> Jobs {
+    pub(crate) fn new(clients: usize) -> Jobs {
         Jobs {
             open: Vec::new(),
             next: 0,
@@ -21,7 +21,7 @@ impl Jobs {
     }
 
     /// The number among `all` of the job whose turn it is; `None` when all are done.
-    pub fn offer(&mut self, all: &[Arc<str>]) -> Option<usize> {
+    pub(crate) fn offer(&mut self, all: &[Arc<str>]) -> Option<usize> {
         while self.open.len() < self.at_once && self.next < all.len() {
             self.open.push((self.next, all[self.next].clone()));
             self.next += 1;
@@ -32,7 +32,7 @@ impl Jobs {
     }
 
     /// Its result was acknowledged, or read.
-    pub fn done(&mut self, job: &str) {
+    pub(crate) fn done(&mut self, job: &str) {
         self.open.retain(|(_, name)| &**name != job);
     }
 }

@@ -14,7 +14,7 @@ use crate::worker::Asked;
 
 impl State {
     /// Begins with the cycles of the load.
-    pub fn begin_load(&mut self, now: i64) {
+    pub(crate) fn begin_load(&mut self, now: i64) {
         self.arrivals.start(now);
         for slot in self.clients.begin() {
             self.story_later(slot);
@@ -22,7 +22,7 @@ impl State {
     }
 
     /// Gives what is due to free clients, the oldest first.
-    pub fn arrive(&mut self, now: i64) {
+    pub(crate) fn arrive(&mut self, now: i64) {
         while self.arrivals.come(now) {
             let workers = &self.workers;
             let Some(slot) = self.clients.free(|w| workers.is_stopped(w)) else {
@@ -43,7 +43,7 @@ impl State {
     }
 
     /// A client's time has come: its work is done, or its pause between two cycles of the story.
-    pub fn go_on(&mut self, timer: Timer) {
+    pub(crate) fn go_on(&mut self, timer: Timer) {
         let now = self.recording.now();
         match timer {
             Timer::Worked { slot, process } => {
@@ -109,7 +109,13 @@ impl State {
     }
 
     /// Records a completion and lets the client go on.
-    pub fn answered(&mut self, slot: usize, op: OpName, answer: &Answer, after: Option<Stamp>) {
+    pub(crate) fn answered(
+        &mut self,
+        slot: usize,
+        op: OpName,
+        answer: &Answer,
+        after: Option<Stamp>,
+    ) {
         let Some(f) = events::name(op) else { return };
         let s = &self.clients[slot];
         let (worker, key, since) = (s.worker, s.key.clone(), s.op_start);
@@ -170,7 +176,7 @@ impl State {
     }
 
     /// A worker is there: its clients can work. Those of one that was started again go on under new process ids.
-    pub fn revive(&mut self, worker: usize, carries: u32) {
+    pub(crate) fn revive(&mut self, worker: usize, carries: u32) {
         for slot in self.clients.unpark(worker, carries) {
             if self.phases.now() >= Phase::Load {
                 self.clients.renumber(slot);
@@ -180,7 +186,7 @@ impl State {
     }
 
     /// The outcome of a client's operation will never be known.
-    pub fn give_up(&mut self, slot: usize, op: OpName, why: &str) {
+    pub(crate) fn give_up(&mut self, slot: usize, op: OpName, why: &str) {
         let Some(f) = events::name(op) else { return };
         let s = &self.clients[slot];
         let (worker, key) = (s.worker as u32, s.key.clone());

@@ -36,10 +36,10 @@ use fencepost_history::{Event, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use tokio::sync::mpsc as tokio_mpsc;
 
-pub use api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
-pub use clients::clients_of_each;
-pub use figures::{Figures, Progress};
-pub use holders::Holders;
+pub(crate) use api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
+pub(crate) use clients::clients_of_each;
+pub(crate) use figures::{Figures, Progress};
+pub(crate) use holders::Holders;
 
 use super::events;
 use crate::record::Recorder;
@@ -52,7 +52,7 @@ use timers::Timer;
 /// How often the core looks for workers that hang, and at its own phases.
 const WATCH: i64 = 100_000_000;
 
-pub struct Core {
+pub(crate) struct Core {
     state: State,
     commands: mpsc::Receiver<Command>,
     wakes: Wakes,
@@ -61,7 +61,7 @@ pub struct Core {
 }
 
 /// A core and what it is connected with.
-pub struct Wiring {
+pub(crate) struct Wiring {
     pub core: Core,
     pub handle: CoreHandle,
     /// What the nemesis has to do; ends with the core.
@@ -73,7 +73,7 @@ impl Core {
     ///
     /// # Errors
     /// When the socket pair of its waker cannot be made.
-    pub fn wire(
+    pub(crate) fn wire(
         cfg: Settings,
         recorder: Recorder,
         scheduler: Scheduler,
@@ -99,12 +99,12 @@ impl Core {
     }
 
     /// Shows every event to somebody, from the first on.
-    pub fn show_to(&mut self, observer: mpsc::Sender<Event>) {
+    pub(crate) fn show_to(&mut self, observer: mpsc::Sender<Event>) {
         self.state.recording.show_to(observer);
     }
 
     /// Runs until the workers are gone.
-    pub fn run(mut self) -> Ending {
+    pub(crate) fn run(mut self) -> Ending {
         self.state.record(events::phase(body::Phase::Setup));
         self.state
             .timers

@@ -6,7 +6,7 @@ use super::api::Settings;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub enum Phase {
+pub(crate) enum Phase {
     Setup,
     Load,
     /// No fault begins any more; those that hold are healed.
@@ -31,7 +31,7 @@ const HURRIED: i64 = 5_000_000_000;
 const CLOSING: i64 = 3_000_000_000;
 
 /// How a run stands, as far as a phase may end by it. Asked only where it matters.
-pub trait Standing {
+pub(crate) trait Standing {
     /// Every worker has answered `init`.
     fn ready(&self) -> bool;
     /// It is to end as soon as that can be done in order.
@@ -58,7 +58,7 @@ pub trait Standing {
 
 /// What a phase ends with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub(crate) enum Turn {
     /// To the next phase.
     To(Phase),
     /// Faults would show nothing: the run ends.
@@ -67,7 +67,7 @@ pub enum Turn {
     Unhealed,
 }
 
-pub struct Phases {
+pub(crate) struct Phases {
     now: Phase,
     since: i64,
     load_began: Option<i64>,
@@ -79,7 +79,7 @@ pub struct Phases {
 }
 
 impl Phases {
-    pub fn new(cfg: &Settings) -> Self {
+    pub(crate) fn new(cfg: &Settings) -> Self {
         Phases {
             now: Phase::Setup,
             since: 0,
@@ -92,16 +92,16 @@ impl Phases {
         }
     }
 
-    pub fn now(&self) -> Phase {
+    pub(crate) fn now(&self) -> Phase {
         self.now
     }
 
     /// Whether cycles begin: the load goes on until operations are drained.
-    pub fn under_load(&self) -> bool {
+    pub(crate) fn under_load(&self) -> bool {
         (Phase::Load..Phase::Drain).contains(&self.now)
     }
 
-    pub fn enter(&mut self, phase: Phase, at: i64) {
+    pub(crate) fn enter(&mut self, phase: Phase, at: i64) {
         (self.now, self.since) = (phase, at);
         if phase == Phase::Load {
             self.load_began = Some(at);
@@ -109,18 +109,18 @@ impl Phases {
     }
 
     /// Time since the load began; `None` before.
-    pub fn since_load(&self, now: i64) -> Option<Duration> {
+    pub(crate) fn since_load(&self, now: i64) -> Option<Duration> {
         let began = self.load_began?;
         Some(Duration::from_nanos((now - began).max(0).unsigned_abs()))
     }
 
     /// The time, since the run began, that is so long after the load began.
-    pub fn in_load(&self, after: Duration) -> Option<i64> {
+    pub(crate) fn in_load(&self, after: Duration) -> Option<i64> {
         Some(self.load_began? + after.as_nanos() as i64)
     }
 
     /// Whether the phase is over, and what comes then.
-    pub fn turn(&self, now: i64, run: &impl Standing) -> Option<Turn> {
+    pub(crate) fn turn(&self, now: i64, run: &impl Standing) -> Option<Turn> {
         let so_far = now - self.since;
         let (over, turn) = match self.now {
             Phase::Setup => (run.ready(), Turn::To(Phase::Load)),
@@ -165,7 +165,7 @@ impl Phases {
     }
 
     /// When time alone may end the phase.
-    pub fn due(&self, now: i64) -> Option<i64> {
+    pub(crate) fn due(&self, now: i64) -> Option<i64> {
         match self.now {
             Phase::Load => Some(self.since + self.duration).filter(|end| *end > now),
             Phase::Calm => Some(self.since + self.calm),

@@ -14,13 +14,13 @@ use crate::worker::Session;
 
 /// Ends the core's wait from another thread.
 #[derive(Clone, Debug)]
-pub struct Waker {
+pub(crate) struct Waker {
     raised: Arc<AtomicBool>,
     pipe: Arc<UnixStream>,
 }
 
 impl Waker {
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         if !self.raised.swap(true, Ordering::AcqRel) {
             // A full pipe wakes as well.
             let _ = (&*self.pipe).write(&[1]);
@@ -29,14 +29,14 @@ impl Waker {
 }
 
 /// The end that the core waits on.
-pub struct Wakes {
+pub(crate) struct Wakes {
     raised: Arc<AtomicBool>,
     pipe: UnixStream,
 }
 
 /// # Errors
 /// When no socket pair can be made.
-pub fn waker() -> io::Result<(Waker, Wakes)> {
+pub(crate) fn waker() -> io::Result<(Waker, Wakes)> {
     let (theirs, ours) = UnixStream::pair()?;
     theirs.set_nonblocking(true)?;
     ours.set_nonblocking(true)?;
@@ -58,7 +58,7 @@ impl Wakes {
 
     /// Waits until a worker has said something, has room for what is staged, or a waker was used,
     /// and at most `limit`. Returns the places in `sessions` of those with something to read.
-    pub fn wait(&mut self, sessions: &[Option<Session>], limit: Duration) -> Vec<usize> {
+    pub(crate) fn wait(&mut self, sessions: &[Option<Session>], limit: Duration) -> Vec<usize> {
         let mut places = Vec::with_capacity(sessions.len());
         let mut fds = vec![PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)];
         for (at, session) in sessions.iter().enumerate() {

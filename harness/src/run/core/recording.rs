@@ -6,7 +6,7 @@ use fencepost_history::Event;
 
 use crate::record::{Draft, RecordError, Recorder, Stamp};
 
-pub struct Recording {
+pub(crate) struct Recording {
     recorder: Recorder,
     /// Is shown every event as it is recorded, until it has seen enough.
     observer: Option<Sender<Event>>,
@@ -15,7 +15,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    pub fn new(recorder: Recorder) -> Self {
+    pub(crate) fn new(recorder: Recorder) -> Self {
         Recording {
             recorder,
             observer: None,
@@ -23,11 +23,11 @@ impl Recording {
         }
     }
 
-    pub fn show_to(&mut self, observer: Sender<Event>) {
+    pub(crate) fn show_to(&mut self, observer: Sender<Event>) {
         self.observer = Some(observer);
     }
 
-    pub fn record(&mut self, draft: Draft) -> Event {
+    pub(crate) fn record(&mut self, draft: Draft) -> Event {
         let event = self.recorder.record(draft);
         if let Some(observer) = &self.observer
             && observer.send(event.clone()).is_err()
@@ -38,12 +38,12 @@ impl Recording {
     }
 
     /// Nanoseconds since the run began.
-    pub fn now(&self) -> i64 {
+    pub(crate) fn now(&self) -> i64 {
         self.recorder.now()
     }
 
     /// The last event, and now.
-    pub fn stamp(&self) -> Stamp {
+    pub(crate) fn stamp(&self) -> Stamp {
         Stamp {
             index: self.recorder.latest().index,
             time: self.now(),
@@ -51,7 +51,7 @@ impl Recording {
     }
 
     /// Whether nothing may be sent any more, since it could not be recorded.
-    pub fn is_mute(&self) -> bool {
+    pub(crate) fn is_mute(&self) -> bool {
         self.mute
     }
 
@@ -59,7 +59,7 @@ impl Recording {
     ///
     /// # Errors
     /// The first time that it fails. The reserve is free then, and the second try usually succeeds.
-    pub fn flush(&mut self) -> Result<(), RecordError> {
+    pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
         if self.mute {
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl Recording {
             .inspect_err(|_| self.mute = self.recorder.flush().is_err())
     }
 
-    pub fn end(self) -> Recorder {
+    pub(crate) fn end(self) -> Recorder {
         self.recorder
     }
 }

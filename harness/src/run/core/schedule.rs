@@ -8,7 +8,7 @@ use fencepost_nemesis::schedule::{Action, Cue, Scheduler};
 use fencepost_workloads::protocol::Op;
 use tokio::sync::mpsc::UnboundedSender;
 
-pub struct Schedule {
+pub(crate) struct Schedule {
     scheduler: Scheduler,
     /// `schedule.jsonl`, written as it comes about.
     file: Box<dyn Write + Send>,
@@ -20,7 +20,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(
+    pub(crate) fn new(
         scheduler: Scheduler,
         file: Box<dyn Write + Send>,
         nemesis: UnboundedSender<Action>,
@@ -34,33 +34,33 @@ impl Schedule {
         }
     }
 
-    pub fn acting(&self) -> bool {
+    pub(crate) fn acting(&self) -> bool {
         self.acting > 0
     }
 
     /// What is under way will not come to its end.
-    pub fn give_up(&mut self) {
+    pub(crate) fn give_up(&mut self) {
         self.acting = 0;
     }
 
-    pub fn rolling(&self) -> bool {
+    pub(crate) fn rolling(&self) -> bool {
         self.scheduler.rolling()
     }
 
-    pub fn awaits_end(&self) -> bool {
+    pub(crate) fn awaits_end(&self) -> bool {
         self.scheduler.awaits_end()
     }
 
-    pub fn awaits_event(&self) -> bool {
+    pub(crate) fn awaits_event(&self) -> bool {
         self.scheduler.awaits_event()
     }
 
-    pub fn begun(&self) -> bool {
+    pub(crate) fn begun(&self) -> bool {
         self.begun
     }
 
     /// A worker is there that has these points.
-    pub fn worker_has(&mut self, worker: u32, points: &[std::sync::Arc<str>]) {
+    pub(crate) fn worker_has(&mut self, worker: u32, points: &[std::sync::Arc<str>]) {
         let lacking = self.scheduler.points().filter(|p| !points.contains(p));
         for point in lacking.cloned().collect::<Vec<_>>() {
             self.scheduler.lacks_point(worker, &point);
@@ -68,7 +68,7 @@ impl Schedule {
     }
 
     /// Asks for a stop at a point where one is wanted. `now` is the time since the load began, here and below.
-    pub fn stop_at_point(&self, worker: u32, lock: &str, op: &mut Op, now: Duration) {
+    pub(crate) fn stop_at_point(&self, worker: u32, lock: &str, op: &mut Op, now: Duration) {
         let stop_at = match op {
             Op::Write(w) => &mut w.stop_at,
             Op::Add(a) => &mut a.stop_at,
@@ -80,17 +80,17 @@ impl Schedule {
             .map(Into::into);
     }
 
-    pub fn on_cue(&mut self, cue: &Cue, now: Duration) -> Vec<Action> {
+    pub(crate) fn on_cue(&mut self, cue: &Cue, now: Duration) -> Vec<Action> {
         self.scheduler.on_cue(cue, now)
     }
 
     /// When something is due next, if nothing happens before.
-    pub fn next(&self) -> Option<Duration> {
+    pub(crate) fn next(&self) -> Option<Duration> {
         self.scheduler.next_tick()
     }
 
     /// What is due.
-    pub fn tick(&mut self, now: Duration) -> Vec<Action> {
+    pub(crate) fn tick(&mut self, now: Duration) -> Vec<Action> {
         match self.next() {
             Some(at) if at <= now => self.scheduler.tick(now),
             _ => Vec::new(),
@@ -98,7 +98,7 @@ impl Schedule {
     }
 
     /// Hands an install or a heal to the nemesis.
-    pub fn order(&mut self, mut action: Action) {
+    pub(crate) fn order(&mut self, mut action: Action) {
         if let Action::Install { order } = &mut action {
             order.not_before = Some(Instant::now() + order.ahead);
             self.begun = true;
@@ -109,7 +109,7 @@ impl Schedule {
     }
 
     /// An install or a heal came to its end.
-    pub fn ended(&mut self, report: &Report, holds: bool, now: Duration) -> Vec<Action> {
+    pub(crate) fn ended(&mut self, report: &Report, holds: bool, now: Duration) -> Vec<Action> {
         self.acting = self.acting.saturating_sub(1);
         if !report.installs() {
             self.scheduler.healed(&report.id, now);
@@ -121,13 +121,13 @@ impl Schedule {
             .settled(&report.id, &report.affects, since, now)
     }
 
-    pub fn nothing_to_heal(&mut self, id: &str, now: Duration) {
+    pub(crate) fn nothing_to_heal(&mut self, id: &str, now: Duration) {
         self.acting = self.acting.saturating_sub(1);
         self.scheduler.healed(id, now);
     }
 
     /// The time of faults is over: what holds is healed.
-    pub fn end(&mut self, now: Duration) -> Vec<Action> {
+    pub(crate) fn end(&mut self, now: Duration) -> Vec<Action> {
         self.scheduler.end(now)
     }
 
@@ -135,7 +135,7 @@ impl Schedule {
     ///
     /// # Errors
     /// When that cannot be written.
-    pub fn save(&mut self) -> io::Result<()> {
+    pub(crate) fn save(&mut self) -> io::Result<()> {
         let mut text = Vec::new();
         for line in self.scheduler.take_lines() {
             serde_json::to_writer(&mut text, &line)?;

@@ -8,7 +8,7 @@ use crate::scenario::Workload;
 
 /// Whose cycles a slot runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// Cycles as the schedule of arrivals brings them.
     Load,
     /// Cycles on the story's lock, one after another.
@@ -17,7 +17,7 @@ pub enum Role {
 
 /// Where a slot is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     Idle,
     Acquiring,
     Reading,
@@ -33,7 +33,7 @@ pub enum Step {
 
 /// What a cycle does under its grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Job {
+pub(crate) enum Job {
     Update,
     /// An update, unless there is a value already.
     Once,
@@ -45,7 +45,7 @@ pub enum Job {
 
 impl Job {
     /// The job of a cycle; `coin` decides where the workload is mixed.
-    pub fn of(workload: Workload, mode: Mode, coin: bool) -> Job {
+    pub(crate) fn of(workload: Workload, mode: Mode, coin: bool) -> Job {
         match workload {
             Workload::Lock => Job::Nothing,
             _ if mode == Mode::Shared => Job::Look,
@@ -60,7 +60,7 @@ impl Job {
 
 /// How a cycle asks for its locks.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ask {
+pub(crate) struct Ask {
     pub mode: Mode,
     pub ttl_ms: Option<u64>,
     pub wait_ms: u64,
@@ -68,7 +68,7 @@ pub struct Ask {
 }
 
 #[derive(Clone, Debug)]
-pub struct Slot {
+pub(crate) struct Slot {
     pub worker: usize,
     pub client: u32,
     pub role: Role,
@@ -103,7 +103,7 @@ pub struct Slot {
 
 /// What a slot does next.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Next {
+pub(crate) enum Next {
     Ask(Op),
     /// Work, then [`Slot::worked`].
     Work,
@@ -117,7 +117,7 @@ pub enum Next {
 
 impl Slot {
     /// A client whose worker is not there yet.
-    pub fn parked(worker: usize, client: u32, role: Role, key: Arc<str>) -> Self {
+    pub(crate) fn parked(worker: usize, client: u32, role: Role, key: Arc<str>) -> Self {
         Slot {
             worker,
             client,
@@ -141,12 +141,12 @@ impl Slot {
     }
 
     /// When an operation was meant to be asked, where the load has a time for it.
-    pub fn due(&self, op: &Op) -> Option<i64> {
+    pub(crate) fn due(&self, op: &Op) -> Option<i64> {
         (self.role == Role::Load && matches!(op, Op::Acquire(_))).then_some(self.cycle_start)
     }
 
     /// Begins a cycle.
-    pub fn begin(&mut self, ask: Ask) -> Op {
+    pub(crate) fn begin(&mut self, ask: Ask) -> Op {
         self.ask = ask;
         self.held.clear();
         self.read = None;
@@ -167,7 +167,7 @@ impl Slot {
     }
 
     /// Takes the answer to its pending operation in. `fresh` is a value that no one else writes.
-    pub fn answered(&mut self, answer: &Answer, fresh: i64) -> Next {
+    pub(crate) fn answered(&mut self, answer: &Answer, fresh: i64) -> Next {
         match (self.step, answer) {
             (Step::Acquiring, Answer::Granted(g)) => {
                 self.held.push(Hold {
@@ -261,7 +261,7 @@ impl Slot {
     }
 
     /// The work is done: write what was read plus one's own.
-    pub fn worked(&mut self, fresh: i64) -> Next {
+    pub(crate) fn worked(&mut self, fresh: i64) -> Next {
         if matches!(self.job, Job::Nothing | Job::Look) {
             return self.release();
         }
@@ -288,7 +288,7 @@ impl Slot {
     }
 
     /// Releases once more what was released, if its answer was read.
-    pub fn again(&mut self) -> Option<Op> {
+    pub(crate) fn again(&mut self) -> Option<Op> {
         let old = self.released.take()?;
         self.step = Step::ReleasingAgain;
         self.key = old.key.clone();
@@ -296,7 +296,7 @@ impl Slot {
     }
 
     /// It holds nothing that anybody knows of, and does nothing.
-    pub fn drop_all(&mut self) {
+    pub(crate) fn drop_all(&mut self) {
         self.held.clear();
         self.released = None;
         self.more.clear();
@@ -310,7 +310,7 @@ impl Slot {
     }
 
     /// As whom it holds what it took last.
-    pub fn owner(&self) -> Option<Arc<str>> {
+    pub(crate) fn owner(&self) -> Option<Arc<str>> {
         self.held.last().map(|h| h.owner.clone())
     }
 }

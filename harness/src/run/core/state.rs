@@ -21,7 +21,7 @@ use crate::worker::WorkerError;
 /// Acquires that fail before it counts that none was served.
 const ENOUGH: u64 = 5;
 
-pub struct State {
+pub(crate) struct State {
     pub cfg: Arc<Settings>,
     pub recording: Recording,
     pub arrivals: Arrivals,
@@ -38,7 +38,7 @@ pub struct State {
 
 /// Why a run ends before its time.
 #[derive(Default)]
-pub struct Early {
+pub(crate) struct Early {
     pub interrupted: bool,
     /// The violated check that ends it.
     pub stopped_by: Option<&'static str>,
@@ -47,13 +47,13 @@ pub struct Early {
 }
 
 impl Early {
-    pub fn any(&self) -> bool {
+    pub(crate) fn any(&self) -> bool {
         self.interrupted || self.stopped_by.is_some() || self.failure.is_some()
     }
 }
 
 impl State {
-    pub fn new(
+    pub(crate) fn new(
         cfg: Settings,
         recorder: Recorder,
         schedule: Schedule,
@@ -77,12 +77,12 @@ impl State {
         }
     }
 
-    pub fn record(&mut self, draft: Draft) -> Event {
+    pub(crate) fn record(&mut self, draft: Draft) -> Event {
         self.recording.record(draft)
     }
 
     /// Events first, then the requests that they announce.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         if let Err(e) = self.recording.flush() {
             self.fail(e.to_string());
         }
@@ -97,12 +97,12 @@ impl State {
     }
 
     /// The run ends in order; the first reason is the one that is told.
-    pub fn fail(&mut self, why: String) {
+    pub(crate) fn fail(&mut self, why: String) {
         self.early.failure.get_or_insert(why);
     }
 
     /// Ends the run over what a worker did, with its last words.
-    pub fn worker_failed(&mut self, worker: usize, error: &WorkerError) {
+    pub(crate) fn worker_failed(&mut self, worker: usize, error: &WorkerError) {
         let log = self.cfg.log_dir.join(format!("worker-{worker}.log"));
         let said = last_lines(&log);
         let said = match said.is_empty() {
@@ -113,7 +113,7 @@ impl State {
     }
 
     /// Ends a run that can show nothing.
-    pub fn useless(&mut self) {
+    pub(crate) fn useless(&mut self) {
         let (_, asked) = self.figures.acquires();
         let (error, n) = self.figures.most_frequent_error().unwrap_or(("", 0));
         let why = format!(

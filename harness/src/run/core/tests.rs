@@ -102,7 +102,7 @@ pub fn kind() -> Kind {
     }
 }
 
-pub fn settings(workers: usize) -> Settings {
+pub(crate) fn settings(workers: usize) -> Settings {
     Settings {
         seed: 1,
         workers,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timer {
+pub(crate) enum Timer {
     /// A slot has worked long enough; the process id tells a slot that went on meanwhile.
     Worked {
         slot: usize,
@@ -26,20 +26,20 @@ pub enum Timer {
 
 /// A heap of timers, in nanoseconds since the run began.
 #[derive(Default)]
-pub struct Timers {
+pub(crate) struct Timers {
     heap: BinaryHeap<Reverse<(i64, Timer)>>,
 }
 
 impl Timers {
-    pub fn set(&mut self, at: i64, timer: Timer) {
+    pub(crate) fn set(&mut self, at: i64, timer: Timer) {
         self.heap.push(Reverse((at, timer)));
     }
 
-    pub fn next(&self) -> Option<i64> {
+    pub(crate) fn next(&self) -> Option<i64> {
         self.heap.peek().map(|Reverse((at, _))| *at)
     }
 
-    pub fn pop_due(&mut self, now: i64) -> Option<Timer> {
+    pub(crate) fn pop_due(&mut self, now: i64) -> Option<Timer> {
         if self.next()? > now {
             return None;
         }

@@ -40,20 +40,20 @@ struct Known {
 }
 
 /// A worker that should have said something by now.
-pub enum Silent {
+pub(crate) enum Silent {
     /// It closed its output and did not exit.
     Closed,
     /// It runs, and a request was left unanswered.
     Hangs(u64, Asked),
 }
 
-pub struct Workers {
+pub(crate) struct Workers {
     sessions: Vec<Option<Session>>,
     known: Vec<Known>,
 }
 
 impl Workers {
-    pub fn new(workers: usize) -> Self {
+    pub(crate) fn new(workers: usize) -> Self {
         let known = |n: usize| Known {
             process: format!("w{n}").into(),
             ..Known::default()
@@ -64,78 +64,78 @@ impl Workers {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.known.len()
     }
 
     /// Its name in the history.
-    pub fn process(&self, worker: usize) -> &Arc<str> {
+    pub(crate) fn process(&self, worker: usize) -> &Arc<str> {
         &self.known[worker].process
     }
 
     /// What each called itself.
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.known.iter().map(|k| k.name.clone()).collect()
     }
 
-    pub fn is_there(&self, worker: usize) -> bool {
+    pub(crate) fn is_there(&self, worker: usize) -> bool {
         self.sessions[worker].is_some()
     }
 
-    pub fn is_stopped(&self, worker: usize) -> bool {
+    pub(crate) fn is_stopped(&self, worker: usize) -> bool {
         !self.known[worker].pauses.is_empty()
     }
 
-    pub fn all_gone(&self) -> bool {
+    pub(crate) fn all_gone(&self) -> bool {
         self.sessions.iter().all(Option::is_none)
     }
 
-    pub fn all_ready(&self) -> bool {
+    pub(crate) fn all_ready(&self) -> bool {
         self.known.iter().all(|k| k.ready)
     }
 
     /// One that has not answered `init`.
-    pub fn missing(&self) -> Option<usize> {
+    pub(crate) fn missing(&self) -> Option<usize> {
         self.known.iter().position(|k| !k.ready)
     }
 
     /// Every fault is healed: who asks from now on has to be served.
-    pub fn begin_calm(&mut self) {
+    pub(crate) fn begin_calm(&mut self) {
         for known in &mut self.known {
             (known.asked, known.served, known.granted) = (false, false, false);
         }
     }
 
-    pub fn asks_for_lock(&mut self, worker: usize) {
+    pub(crate) fn asks_for_lock(&mut self, worker: usize) {
         self.known[worker].asked = true;
     }
 
     /// An acquire of it was answered by the service.
-    pub fn served(&mut self, worker: usize, granted: bool) {
+    pub(crate) fn served(&mut self, worker: usize, granted: bool) {
         let known = &mut self.known[worker];
         known.served = true;
         known.granted |= granted;
     }
 
     /// Whether locks were asked for, and none was granted to anybody.
-    pub fn none_granted(&self) -> bool {
+    pub(crate) fn none_granted(&self) -> bool {
         self.known.iter().any(|k| k.asked) && !self.known.iter().any(|k| k.granted)
     }
 
     /// Whether some worker that is there has asked in vain.
-    pub fn unserved(&self) -> bool {
+    pub(crate) fn unserved(&self) -> bool {
         let mut all = self.known.iter().zip(&self.sessions);
         all.any(|(known, session)| known.asked && !known.served && session.is_some())
     }
 
-    pub fn expect_exit(&mut self, worker: usize) {
+    pub(crate) fn expect_exit(&mut self, worker: usize) {
         if let Some(known) = self.known.get_mut(worker) {
             known.expect_exit = true;
         }
     }
 
     /// A worker was started, maybe again: its first request is `init`.
-    pub fn attach(
+    pub(crate) fn attach(
         &mut self,
         worker: usize,
         link: Link,
@@ -164,29 +164,29 @@ impl Workers {
     }
 
     /// Stages a request; it leaves at the next [`send`](Self::send). False when the worker is gone.
-    pub fn ask(&mut self, worker: usize, op: Op, asked: Asked) -> bool {
+    pub(crate) fn ask(&mut self, worker: usize, op: Op, asked: Asked) -> bool {
         let session = self.sessions[worker].as_mut();
         session.map(|s| s.ask(op, asked)).is_some()
     }
 
     /// Asks for its claims, one ping at a time: a stopped worker's pipe must not fill with them.
-    pub fn ping(&mut self, worker: usize, stamp: Stamp, budget: i64) {
+    pub(crate) fn ping(&mut self, worker: usize, stamp: Stamp, budget: i64) {
         if !self.known[worker].pinged && self.is_there(worker) {
             self.known[worker].pinged = true;
             self.request(worker, OpName::Ping, Op::Ping, stamp, budget);
         }
     }
 
-    pub fn pong(&mut self, worker: usize) {
+    pub(crate) fn pong(&mut self, worker: usize) {
         self.known[worker].pinged = false;
     }
 
-    pub fn is_ready(&self, worker: usize) -> bool {
+    pub(crate) fn is_ready(&self, worker: usize) -> bool {
         self.known[worker].ready
     }
 
     /// Asks it to free what it holds and to exit; what it was asked before does not matter any more.
-    pub fn close(&mut self, worker: usize, stamp: Stamp) {
+    pub(crate) fn close(&mut self, worker: usize, stamp: Stamp) {
         if let Some(session) = &mut self.sessions[worker] {
             session.abandon();
             self.request(worker, OpName::Close, Op::Close, stamp, i64::MAX);
@@ -194,14 +194,14 @@ impl Workers {
     }
 
     /// Closes its input: it exits at the end of that.
-    pub fn hang_up(&mut self, worker: usize) {
+    pub(crate) fn hang_up(&mut self, worker: usize) {
         if let Some(session) = &mut self.sessions[worker] {
             session.hang_up();
         }
     }
 
     /// Sends what is staged; or, when nothing may be sent any more, hangs up.
-    pub fn send(&mut self, mute: bool) {
+    pub(crate) fn send(&mut self, mute: bool) {
         for session in self.sessions.iter_mut().flatten() {
             if mute {
                 session.hang_up();
@@ -212,12 +212,12 @@ impl Workers {
     }
 
     /// Waits until a worker has said something, and at most so long.
-    pub fn wait(&self, wakes: &mut Wakes, limit: Duration) -> Vec<usize> {
+    pub(crate) fn wait(&self, wakes: &mut Wakes, limit: Duration) -> Vec<usize> {
         wakes.wait(&self.sessions, limit)
     }
 
     /// Everything that it has said, and the first thing that was wrong.
-    pub fn read(&mut self, worker: usize, now: i64) -> (Vec<Heard>, Option<WorkerError>) {
+    pub(crate) fn read(&mut self, worker: usize, now: i64) -> (Vec<Heard>, Option<WorkerError>) {
         let mut heard = Vec::new();
         let Some(session) = &mut self.sessions[worker] else {
             return (heard, None);
@@ -238,7 +238,12 @@ impl Workers {
     ///
     /// # Errors
     /// When it speaks another protocol, or carries no client.
-    pub fn greeted(&mut self, worker: usize, hello: &Hello, now: i64) -> Result<(), WorkerError> {
+    pub(crate) fn greeted(
+        &mut self,
+        worker: usize,
+        hello: &Hello,
+        now: i64,
+    ) -> Result<(), WorkerError> {
         let known = &mut self.known[worker];
         if hello.protocol != VERSION {
             let (theirs, ours) = (hello.protocol, VERSION);
@@ -263,7 +268,7 @@ impl Workers {
     }
 
     /// Lets an operation go on that stands at a point; the client whose it is.
-    pub fn go(&mut self, worker: usize, id: u64) -> Option<usize> {
+    pub(crate) fn go(&mut self, worker: usize, id: u64) -> Option<usize> {
         let session = self.sessions.get_mut(worker)?.as_mut()?;
         let slot = session.asked(id)?.slot?;
         session.go(id);
@@ -271,7 +276,7 @@ impl Workers {
     }
 
     /// Whether it should have said something by now. One that is stopped need not.
-    pub fn silent(&self, worker: usize, now: i64) -> Option<Silent> {
+    pub(crate) fn silent(&self, worker: usize, now: i64) -> Option<Silent> {
         let known = &self.known[worker];
         if known.closed.is_some_and(|at| now - at > CLOSED) {
             return Some(Silent::Closed);
@@ -284,24 +289,24 @@ impl Workers {
     }
 
     /// Whether its last words may still be in the pipe.
-    pub fn may_speak(&self, worker: usize) -> bool {
+    pub(crate) fn may_speak(&self, worker: usize) -> bool {
         self.sessions[worker]
             .as_ref()
             .is_some_and(|s| !s.is_closed())
     }
 
     /// Whether its exit is a fault's doing.
-    pub fn exit_expected(&self, worker: usize) -> bool {
+    pub(crate) fn exit_expected(&self, worker: usize) -> bool {
         self.known[worker].expect_exit
     }
 
     /// Lines that it has printed.
-    pub fn lines(&self, worker: usize) -> u64 {
+    pub(crate) fn lines(&self, worker: usize) -> u64 {
         self.sessions[worker].as_ref().map_or(0, Session::lines)
     }
 
     /// Gives up what it was asked by clients: their slots and operations, oldest first.
-    pub fn abandon(&mut self, worker: usize) -> Vec<(usize, OpName)> {
+    pub(crate) fn abandon(&mut self, worker: usize) -> Vec<(usize, OpName)> {
         let left = self.sessions[worker].as_mut().map(Session::abandon);
         let of_client = |(_, asked): (u64, Asked)| Some((asked.slot?, asked.op));
         left.unwrap_or_default()
@@ -311,7 +316,7 @@ impl Workers {
     }
 
     /// Forgets a worker; what it was asked by clients stays unknown.
-    pub fn forget(&mut self, worker: usize) -> Vec<(usize, OpName)> {
+    pub(crate) fn forget(&mut self, worker: usize) -> Vec<(usize, OpName)> {
         let left = self.abandon(worker);
         self.sessions[worker] = None;
         let known = &mut self.known[worker];
@@ -323,7 +328,7 @@ impl Workers {
     }
 
     /// Keeps track of which workers cannot run: they are not hung.
-    pub fn note_pauses(&mut self, report: &Report, now: i64) {
+    pub(crate) fn note_pauses(&mut self, report: &Report, now: i64) {
         if !report.kind.is_some_and(fencepost_history::FaultKind::stops) {
             return;
         }

@@ -12,7 +12,7 @@ use crate::refusal::{self, Refusal, nearest};
 ///
 /// # Errors
 /// The first thing that is wrong, with its place.
-pub fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
+pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
     let mut made: Definition = refusal::read(path, text)?;
     made.placed(path);
     check(&made, path, text)?;
@@ -23,7 +23,7 @@ pub fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
 ///
 /// # Errors
 /// The first thing that is wrong, with its place in `text`.
-pub fn check(d: &Definition, path: &str, text: &str) -> Result<(), Refusal> {
+pub(crate) fn check(d: &Definition, path: &str, text: &str) -> Result<(), Refusal> {
     wrong(d).map_or(Ok(()), |(near, what)| {
         Err(Refusal::near(path, text, &near, what))
     })

@@ -112,14 +112,14 @@ pub struct Ready {
 
 /// Runs commands and keeps what they print in `logs/commands.log`.
 #[derive(Clone)]
-pub struct Runner(pub Arc<dyn Host>);
+pub(crate) struct Runner(pub Arc<dyn Host>);
 
 impl Runner {
     /// Runs a command whose placeholders are filled in, and answers its output.
     ///
     /// # Errors
     /// In words: it did not start, did not end well or in time, or did not say what it should.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         command: &Command,
         words: &[String],

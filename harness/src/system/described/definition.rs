@@ -191,7 +191,7 @@ impl Default for Nodes {
 
 impl Definition {
     /// Notes the file that it stands in.
-    pub fn placed(&mut self, path: &str) {
+    pub(crate) fn placed(&mut self, path: &str) {
         let path = Path::new(path);
         if self.name.is_empty() {
             let stem = path.file_stem().map(|n| n.to_string_lossy().into_owned());
@@ -206,7 +206,7 @@ impl Definition {
     }
 
     #[must_use]
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
             _ if run > 0 => run,
@@ -235,7 +235,7 @@ impl Definition {
 
     /// `NAME-ROLE-1`, or `NAME-1` where all are the same.
     #[must_use]
-    pub fn node_name(&self, index: usize) -> String {
+    pub(crate) fn node_name(&self, index: usize) -> String {
         if let Some(name) = self.containers.get(index).or(self.services.get(index)) {
             return name.clone();
         }
@@ -250,7 +250,7 @@ impl Definition {
 
     /// Whether a hook does this to a server.
     #[must_use]
-    pub fn can(&self, deed: Deed) -> bool {
+    pub(crate) fn can(&self, deed: Deed) -> bool {
         self.hooks.of(deed).is_some()
     }
 

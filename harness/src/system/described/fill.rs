@@ -9,15 +9,15 @@ use crate::{
 };
 
 /// Known in every text.
-pub const PLACEHOLDERS: &[&str] = &[
+pub(crate) const PLACEHOLDERS: &[&str] = &[
     "node", "number", "name", "ip", "port", "addr", "ips", "addrs", "data", "here",
 ];
 /// The node that a hook is about, known in hooks besides.
-pub const TARGET: &[&str] = &["to", "to_name", "to_ip", "to_addr"];
+pub(crate) const TARGET: &[&str] = &["to", "to_name", "to_ip", "to_addr"];
 
 /// What is known of a system before anything runs.
 #[derive(Clone)]
-pub struct Known {
+pub(crate) struct Known {
     pub definition: Arc<Definition>,
     /// What is declared, as it is for this run.
     pub params: Params,
@@ -27,13 +27,13 @@ pub struct Known {
 }
 
 impl Known {
-    pub fn port(&self, node: usize) -> Option<u16> {
+    pub(crate) fn port(&self, node: usize) -> Option<u16> {
         let like = self.like.as_ref().filter(|_| node < self.size);
         let like = like.and_then(|like| like.port(node));
         like.or_else(|| self.definition.port(node))
     }
 
-    pub fn filler<'a>(&'a self, site: &'a Site, node: usize) -> Filler<'a> {
+    pub(crate) fn filler<'a>(&'a self, site: &'a Site, node: usize) -> Filler<'a> {
         Filler {
             system: self,
             site,
@@ -45,7 +45,7 @@ impl Known {
 
 /// What placeholders stand for at one node.
 #[derive(Clone, Copy)]
-pub struct Filler<'a> {
+pub(crate) struct Filler<'a> {
     pub system: &'a Known,
     pub site: &'a Site,
     pub node: usize,
@@ -55,11 +55,11 @@ pub struct Filler<'a> {
 
 impl Filler<'_> {
     /// The text with everything filled in; what is no placeholder stays as it is.
-    pub fn fill(&self, text: &str) -> String {
+    pub(crate) fn fill(&self, text: &str) -> String {
         fill(text, &|name| self.value(name))
     }
 
-    pub fn all(&self, texts: &[String]) -> Vec<String> {
+    pub(crate) fn all(&self, texts: &[String]) -> Vec<String> {
         texts.iter().map(|t| self.fill(t)).collect()
     }
 
@@ -147,7 +147,7 @@ fn word(text: &str) -> Option<&str> {
 }
 
 /// The placeholders of a text.
-pub fn names(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).into_iter().filter_map(|piece| match piece {
         Piece::Name(name) => Some(name),
         Piece::Plain(_) => None,

@@ -3,7 +3,7 @@
 use crate::system::Facts;
 
 #[must_use]
-pub fn least(name: &str, nodes: usize) -> Facts {
+pub(crate) fn least(name: &str, nodes: usize) -> Facts {
     Facts {
         granularity_ms: 1000,
         durable: false,

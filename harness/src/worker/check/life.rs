@@ -11,7 +11,7 @@ use super::terms::{Found, Start, Terms, greet};
 const NO_VERSION: u32 = 999_999;
 
 /// Who does not speak the version asked for says so.
-pub fn version(terms: &Terms, started: Started) -> Found {
+pub(crate) fn version(terms: &Terms, started: Started) -> Found {
     let mut talk = Talk::with(0, started, terms.timeout);
     let init = Init {
         protocol: NO_VERSION,
@@ -51,7 +51,7 @@ fn last_lock(terms: &Terms) -> Acquire {
 ///
 /// # Errors
 /// When a worker cannot be started.
-pub fn ends(
+pub(crate) fn ends(
     terms: &Terms,
     mut first: Talk,
     start: Start<'_>,

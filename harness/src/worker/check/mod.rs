@@ -9,8 +9,8 @@ mod terms;
 
 use fencepost_workloads::protocol::Hello;
 
-pub use talk::{Started, Wrong};
-pub use terms::{Found, Terms};
+pub(crate) use talk::{Started, Wrong};
+pub(crate) use terms::{Found, Terms};
 
 use talk::Talk;
 use terms::{Start, greet};
@@ -19,7 +19,7 @@ use terms::{Start, greet};
 ///
 /// # Errors
 /// When a worker cannot be started.
-pub fn check(
+pub(crate) fn check(
     terms: &Terms,
     start: Start<'_>,
     tell: &mut dyn FnMut(&str, &Found),

@@ -9,7 +9,7 @@ use super::talk::Wrong;
 use super::terms::Found;
 
 /// Every step, in order.
-pub const STEPS: &[(&str, Step)] = &[
+pub(crate) const STEPS: &[(&str, Step)] = &[
     ("shared", shared),
     ("semaphore", semaphore),
     ("reentrant", reentrant),

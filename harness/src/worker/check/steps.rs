@@ -12,10 +12,10 @@ use fencepost_workloads::protocol::{
 use super::talk::{Talk, Wrong};
 use super::terms::{Found, Terms};
 
-pub type Step = fn(&mut Bench<'_>) -> Result<Found, Wrong>;
+pub(crate) type Step = fn(&mut Bench<'_>) -> Result<Found, Wrong>;
 
 /// Every step, in order.
-pub const STEPS: &[(&str, Step)] = &[
+pub(crate) const STEPS: &[(&str, Step)] = &[
     ("acquire", acquire),
     ("busy", busy),
     ("wait", wait),
@@ -38,22 +38,22 @@ const ESCAPES: &str =
 /// Longer than the buffers of line readers usually are (64 KiB), and well below the 1 MiB of a line.
 const LONG: usize = 300_000;
 
-pub struct Bench<'a> {
+pub(crate) struct Bench<'a> {
     pub talk: Talk,
     pub terms: &'a Terms,
     hello: Hello,
 }
 
-pub fn right(text: impl Into<String>) -> Result<Found, Wrong> {
+pub(crate) fn right(text: impl Into<String>) -> Result<Found, Wrong> {
     Ok(Found::Right(text.into()))
 }
 
-pub fn skipped(text: impl Into<String>) -> Result<Found, Wrong> {
+pub(crate) fn skipped(text: impl Into<String>) -> Result<Found, Wrong> {
     Ok(Found::Skipped(text.into()))
 }
 
 impl<'a> Bench<'a> {
-    pub fn new(terms: &'a Terms, hello: Hello, talk: Talk) -> Self {
+    pub(crate) fn new(terms: &'a Terms, hello: Hello, talk: Talk) -> Self {
         Bench { talk, terms, hello }
     }
 
@@ -80,7 +80,7 @@ impl<'a> Bench<'a> {
         Ok((number, granted, hold))
     }
 
-    pub fn free(&mut self, hold: Hold) -> Result<(), Wrong> {
+    pub(crate) fn free(&mut self, hold: Hold) -> Result<(), Wrong> {
         match self.talk.say(Op::Release(hold))? {
             (
                 _,
@@ -105,7 +105,7 @@ impl<'a> Bench<'a> {
         }
     }
 
-    pub fn second_client(&self) -> Option<Found> {
+    pub(crate) fn second_client(&self) -> Option<Found> {
         let alone = self.hello.clients < 2;
         alone.then(|| Found::Skipped("it carries one client only".into()))
     }
@@ -151,7 +151,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-pub fn hold_of(client: u32, name: &str, granted: &Granted) -> Hold {
+pub(crate) fn hold_of(client: u32, name: &str, granted: &Granted) -> Hold {
     Hold {
         client,
         key: Arc::from(format!("check-{name}")),

@@ -17,14 +17,14 @@ use crate::record::Stamp;
 const SLICE: u16 = 20;
 
 /// A worker's process.
-pub struct Started {
+pub(crate) struct Started {
     pub link: Link,
     pub exit: watch::Receiver<Option<ExitStatus>>,
 }
 
 /// What a worker did wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wrong {
+pub(crate) struct Wrong {
     pub why: String,
     /// The request that it is about, as it was sent.
     pub asked: Option<String>,
@@ -32,7 +32,7 @@ pub struct Wrong {
 }
 
 impl Wrong {
-    pub fn new(why: impl Into<String>) -> Self {
+    pub(crate) fn new(why: impl Into<String>) -> Self {
         Wrong {
             why: why.into(),
             ..Wrong::default()
@@ -46,7 +46,7 @@ struct Exchange {
     answered: Option<String>,
 }
 
-pub struct Talk {
+pub(crate) struct Talk {
     session: Session,
     exit: watch::Receiver<Option<ExitStatus>>,
     exchanges: Vec<Exchange>,
@@ -56,12 +56,12 @@ pub struct Talk {
 
 impl Talk {
     /// With a limit for each answer.
-    pub fn with(worker: usize, started: Started, limit: Duration) -> Self {
+    pub(crate) fn with(worker: usize, started: Started, limit: Duration) -> Self {
         Self::beginning_at(1, worker, started, limit)
     }
 
     /// The same, with this id for the first request.
-    pub fn beginning_at(id: u64, worker: usize, started: Started, limit: Duration) -> Self {
+    pub(crate) fn beginning_at(id: u64, worker: usize, started: Started, limit: Duration) -> Self {
         Talk {
             session: Session::beginning_at(id, worker, started.link),
             exit: started.exit,
@@ -72,12 +72,12 @@ impl Talk {
     }
 
     /// Sends a request; the number is for [`answer`](Self::answer).
-    pub fn ask(&mut self, op: Op) -> usize {
+    pub(crate) fn ask(&mut self, op: Op) -> usize {
         self.ask_with(op, "")
     }
 
     /// Sends a request with more members, written as `,"name":value`.
-    pub fn ask_with(&mut self, op: Op, more: &str) -> usize {
+    pub(crate) fn ask_with(&mut self, op: Op, more: &str) -> usize {
         let number = self.exchanges.len();
         let asked = Asked {
             op: op.name(),
@@ -105,7 +105,7 @@ impl Talk {
     }
 
     /// Lets the operation go on that stopped at a point.
-    pub fn go(&mut self, id: u64) {
+    pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);
         self.session.send();
     }
@@ -114,7 +114,7 @@ impl Talk {
     ///
     /// # Errors
     /// None came in time, or something came that is no line of the protocol.
-    pub fn answer(&mut self, number: usize) -> Result<Answer, Wrong> {
+    pub(crate) fn answer(&mut self, number: usize) -> Result<Answer, Wrong> {
         self.answer_within(number, self.limit)
     }
 
@@ -122,7 +122,11 @@ impl Talk {
     ///
     /// # Errors
     /// As [`answer`](Self::answer).
-    pub fn answer_within(&mut self, number: usize, limit: Duration) -> Result<Answer, Wrong> {
+    pub(crate) fn answer_within(
+        &mut self,
+        number: usize,
+        limit: Duration,
+    ) -> Result<Answer, Wrong> {
         let until = Instant::now() + limit;
         loop {
             if let Some(answer) = self.exchanges[number].answer.take() {
@@ -140,13 +144,13 @@ impl Talk {
     ///
     /// # Errors
     /// As [`answer`](Self::answer).
-    pub fn say(&mut self, op: Op) -> Result<(usize, Answer), Wrong> {
+    pub(crate) fn say(&mut self, op: Op) -> Result<(usize, Answer), Wrong> {
         let number = self.ask(op);
         self.answer(number).map(|answer| (number, answer))
     }
 
     /// Whether the answer is there already.
-    pub fn is_answered(&self, number: usize) -> bool {
+    pub(crate) fn is_answered(&self, number: usize) -> bool {
         self.exchanges[number].answered.is_some()
     }
 
@@ -154,7 +158,7 @@ impl Talk {
     ///
     /// # Errors
     /// None came in time, or something came that is no line of the protocol.
-    pub fn event<T>(
+    pub(crate) fn event<T>(
         &mut self,
         number: usize,
         what: &str,
@@ -177,7 +181,7 @@ impl Talk {
     }
 
     /// What is wrong with an exchange.
-    pub fn wrong(&self, number: usize, why: impl Into<String>) -> Wrong {
+    pub(crate) fn wrong(&self, number: usize, why: impl Into<String>) -> Wrong {
         let exchange = &self.exchanges[number];
         Wrong {
             why: why.into(),
@@ -224,7 +228,7 @@ impl Talk {
     ///
     /// # Errors
     /// It runs on.
-    pub fn hang_up(mut self) -> Result<String, Wrong> {
+    pub(crate) fn hang_up(mut self) -> Result<String, Wrong> {
         self.session.hang_up();
         self.exited(self.limit).ok_or_else(|| {
             let ms = self.limit.as_millis();

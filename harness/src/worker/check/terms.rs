@@ -10,7 +10,7 @@ use crate::system::Facts;
 
 /// What one step found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub(crate) enum Found {
     /// As it should be, in a few words.
     Right(String),
     /// Not looked at, and why.
@@ -20,7 +20,7 @@ pub enum Found {
 
 /// What a worker is told and judged by.
 #[derive(Clone)]
-pub struct Terms {
+pub(crate) struct Terms {
     /// Of worker 0.
     pub init: Init,
     /// What the service promises, and then the lock on it.
@@ -36,7 +36,7 @@ pub struct Terms {
 
 impl Terms {
     /// With what the worker says of its lock.
-    pub fn promised(&self, said: &Promises) -> Terms {
+    pub(crate) fn promised(&self, said: &Promises) -> Terms {
         let mut all = self.clone();
         all.facts = said.over(all.facts);
         all.init.ttl_ms = all.facts.lease.then_some(all.ttl_ms);
@@ -45,13 +45,13 @@ impl Terms {
 }
 
 /// Starts the worker of this number.
-pub type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
+pub(crate) type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
 
 /// The first request of every session.
 ///
 /// # Errors
 /// It is not answered, or not as it should be.
-pub fn greet(terms: &Terms, talk: &mut Talk, worker: u32) -> Result<Hello, Wrong> {
+pub(crate) fn greet(terms: &Terms, talk: &mut Talk, worker: u32) -> Result<Hello, Wrong> {
     let init = Init {
         worker,
         ..terms.init.clone()

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Ask, Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "clock-as-owner",
     ids: &["A4"],
     of: Some("redis"),

@@ -12,7 +12,7 @@ use crate::locks::redis::{Ask, Server, Steps, open, random_owner};
 use crate::protocol::Mode;
 use crate::wire::redis::eval;
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "count-then-add",
     ids: &["A41"],
     of: Some("redis"),

@@ -10,7 +10,7 @@ use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Ask, Server, Steps, keys, open};
 use crate::wire::redis::eval;
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "counted-twice",
     ids: &["A13"],
     of: Some("redis"),

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Right, Server, Steps, keys, ms, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "endless-renewal",
     ids: &["A9"],
     of: Some("redis"),

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Right, Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "error-as-grant",
     ids: &["A20"],
     of: Some("redis"),

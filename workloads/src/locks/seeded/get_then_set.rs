@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Ask, Server, Steps, ms, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "get-then-set",
     ids: &["A6"],
     of: Some("redis"),

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Ask, Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lasting-backup",
     ids: &["A45"],
     of: Some("redis"),

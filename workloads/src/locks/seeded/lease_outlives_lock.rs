@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Ask, Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lease-outlives-lock",
     ids: &["A31"],
     of: Some("redis"),

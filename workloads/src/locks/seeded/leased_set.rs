@@ -7,7 +7,7 @@ use crate::locks::client::{CallError, Grant};
 use crate::locks::redis::Server;
 
 /// Comes before each of the others: what has run out is taken out; `now` is the server's time.
-pub const NOW: &str = "
+pub(crate) const NOW: &str = "
 local t = redis.call('TIME')
 local now = t[1] * 1000 + math.floor(t[2] / 1000)
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)";
@@ -17,12 +17,16 @@ if not redis.call('ZSCORE', KEYS[1], ARGV[1]) then return 0 end
 redis.call('ZADD', KEYS[1], now + ARGV[2], ARGV[1])
 return 1";
 
-pub async fn renew(server: &Server, grant: &Grant, ttl: Duration) -> Result<Duration, CallError> {
+pub(crate) async fn renew(
+    server: &Server,
+    grant: &Grant,
+    ttl: Duration,
+) -> Result<Duration, CallError> {
     let script = format!("{NOW}{RENEW}");
     server.renewed(&script, grant, ttl, &[]).await
 }
 
-pub async fn leave(server: &Server, grant: &Grant) -> Result<bool, CallError> {
+pub(crate) async fn leave(server: &Server, grant: &Grant) -> Result<bool, CallError> {
     let script = "return redis.call('ZREM', KEYS[1], ARGV[1])";
     server.checked(script, grant, &[]).await
 }

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "missed-wake-up",
     ids: &["A15"],
     of: Some("redis"),

@@ -18,7 +18,7 @@ use crate::locks::redis::random_owner;
 use crate::protocol::{Fence, Mode};
 use crate::wire::postgres::{PgAddr, PgConn};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "pooled-session",
     ids: &["A47"],
     of: Some("postgres"),

@@ -8,7 +8,7 @@ use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Right, Server, Steps, open};
 use crate::protocol::Fence;
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "random-fence",
     ids: &["A55"],
     of: Some("redis"),

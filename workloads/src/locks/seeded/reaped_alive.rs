@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Server, Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "reaped-alive",
     ids: &["A21"],
     of: Some("redis"),

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Server, Steps, keys, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "release-in-steps",
     ids: &["A3"],
     of: Some("redis"),

@@ -3,7 +3,7 @@
 use crate::locks::client::{Mistake, Want};
 use crate::locks::redis::{Steps, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "shared-owner",
     ids: &["A5"],
     of: Some("redis"),

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use crate::locks::client::{CallError, Grant, Mistake};
 use crate::locks::redis::{Server, Steps, keys, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "unchecked-delete",
     ids: &["A2"],
     of: Some("redis"),

@@ -11,7 +11,7 @@ use super::leased_set::{self, NOW};
 use crate::locks::client::{CallError, Grant, Mistake, Want};
 use crate::locks::redis::{Ask, Server, Steps, exclusive_ttl, open};
 
-pub const MISTAKE: Mistake = Mistake {
+pub(crate) const MISTAKE: Mistake = Mistake {
     name: "wrapped-tickets",
     ids: &["A43"],
     of: Some("redis"),
@@ -30,7 +30,7 @@ table.sort(all)
 return all[1] == ARGV[1] and redis.call('INCR', KEYS[2])";
 
 /// Where a lock's tickets are counted.
-pub fn tickets(key: &str) -> String {
+pub(crate) fn tickets(key: &str) -> String {
     format!("fencepost:ticket:{key}")
 }
 

@@ -27,7 +27,7 @@ struct Slot {
 }
 
 /// Everything that a witness knows.
-pub struct State {
+pub(crate) struct State {
     rules: Rules,
     slots: HashMap<Arc<str>, Slot>,
     seq: u64,
@@ -55,7 +55,7 @@ struct Line<'a> {
 }
 
 impl State {
-    pub fn new(rules: Rules) -> Self {
+    pub(crate) fn new(rules: Rules) -> Self {
         State {
             rules,
             slots: HashMap::new(),
@@ -66,7 +66,13 @@ impl State {
     /// Applies one request at the store's time `now` (ns) and appends its log
     /// line to `log`. Malformed requests change and log nothing.
     /// `current`: what the lock service says of its fence, which then counts instead of the highest.
-    pub fn apply(&mut self, ask: &Ask, current: Option<bool>, now: u64, log: &mut Vec<u8>) -> Told {
+    pub(crate) fn apply(
+        &mut self,
+        ask: &Ask,
+        current: Option<bool>,
+        now: u64,
+        log: &mut Vec<u8>,
+    ) -> Told {
         if let Some(lack) = lack(ask) {
             let error = Some(format!("{:?} lacks \"{lack}\"", ask.op));
             return Told {

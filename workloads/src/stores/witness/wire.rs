@@ -9,7 +9,7 @@ use crate::protocol::{Fence, Item};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verb {
+pub(crate) enum Verb {
     Read,
     ReadSet,
     Write,
@@ -20,7 +20,7 @@ pub enum Verb {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Ask {
+pub(crate) struct Ask {
     pub id: u64,
     pub op: Verb,
     pub key: Arc<str>,
@@ -40,7 +40,7 @@ pub struct Ask {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Told {
+pub(crate) struct Told {
     pub id: u64,
     pub ok: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,7 +55,7 @@ pub struct Told {
 }
 
 /// Appends one line and its newline.
-pub fn put<T: Serialize>(line: &T, out: &mut Vec<u8>) {
+pub(crate) fn put<T: Serialize>(line: &T, out: &mut Vec<u8>) {
     serde_json::to_writer(&mut *out, line).expect("invariant: plain structs encode");
     out.push(b'\n');
 }
