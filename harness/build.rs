@@ -1,5 +1,5 @@
-//! Embeds every `scenarios/*.toml`, and what is in `scenarios/systems/` and `scenarios/controls/` with the Python kit that
-//! their workers use: adding one is adding that one file.
+//! Embeds every `scenarios/*.toml`, and what is in `scenarios/systems/` and `scenarios/controls/`
+//! with the Python kit that their workers use: adding one is adding that one file.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -21,8 +21,8 @@ fn main() {
     }
 }
 
-/// Lines with name and text of the files of a directory that end in `ending`; the name has `before` instead of the
-/// directory, and `after` instead of the ending.
+/// Lines with name and text of the files of a directory that end in `ending`; the name has `before`
+/// instead of the directory, and `after` instead of the ending.
 fn embedded(dir: &str, before: &str, ending: &str, after: &str) -> String {
     let root = env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
     let dir = Path::new(&root).join(dir);

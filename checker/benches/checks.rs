@@ -1,5 +1,6 @@
-//! `cargo bench -p fencepost-checker`: near-linear checkers and search on generated histories, decoding and pairing
-//! included; reading JSON lines; the lock-safety checks of a running test. Throughput is in events.
+//! `cargo bench -p fencepost-checker`: near-linear checkers and search on generated histories,
+//! decoding and pairing included; reading JSON lines; the lock-safety checks of a running test.
+//! Throughput is in events.
 
 use std::hint::black_box;
 

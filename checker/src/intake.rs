@@ -15,10 +15,12 @@ pub struct Intake {
     pub ignore: Vec<String>,
     /// Operations, and the model's names for them.
     pub map: Vec<(String, String)>,
-    /// Values are `[key, value]`, as Jepsen's `independent` writes them, or maps of `key` and `value`.
+    /// Values are `[key, value]`, as Jepsen's `independent` writes them, or maps of `key` and
+    /// `value`.
     pub independent: bool,
     pub owner: OwnerBy,
-    /// Member of values that is the fence, where it is not `fence`; `value` where that is all that they say.
+    /// Member of values that is the fence, where it is not `fence`; `value` where that is all that
+    /// they say.
     pub fence: Option<String>,
     /// A fence that means that there is none.
     pub no_fence: Option<i128>,

@@ -21,8 +21,8 @@ pub enum ModelKind {
         raise: bool,
     },
     Shared,
-    /// Re-entrant read-write lock: a holder of the exclusive lock may take the shared one as well, and give back
-    /// either; a holder of the shared lock alone cannot take the exclusive one.
+    /// Re-entrant read-write lock: a holder of the exclusive lock may take the shared one as well,
+    /// and give back either; a holder of the shared lock alone cannot take the exclusive one.
     ReentrantShared,
     /// Owner-less: a release gives back one permit.
     Semaphore {

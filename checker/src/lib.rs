@@ -37,16 +37,16 @@ mod vocabulary;
 #[cfg(test)]
 extern crate self as fencepost_checker;
 
-pub use engine::{check, check_events, check_history, check_records};
-pub use error::CheckError;
-pub use intake::{Intake, OwnerBy, Unjudged};
-pub use kind::ModelKind;
-pub use model::Model;
-pub use models::values::clip;
-pub use ops::{NEVER, Timed};
-pub use options::{Engine, Options};
-pub use report::{KeyViolation, Outcome, Report, Spent};
-pub use vocabulary::{MODELS, ModelEntry};
+pub use self::engine::{check, check_events, check_history, check_records};
+pub use self::error::CheckError;
+pub use self::intake::{Intake, OwnerBy, Unjudged};
+pub use self::kind::ModelKind;
+pub use self::model::Model;
+pub use self::models::values::clip;
+pub use self::ops::{NEVER, Timed};
+pub use self::options::{Engine, Options};
+pub use self::report::{KeyViolation, Outcome, Report, Spent};
+pub use self::vocabulary::{MODELS, ModelEntry};
 
 /// The README's example, run as a test.
 #[cfg(doctest)]

@@ -38,12 +38,13 @@ impl std::str::FromStr for Engine {
 #[derive(Clone, Debug)]
 pub struct Options {
     pub engine: Engine,
-    /// Wall-clock limit, of which reading may take half. Leave it `None` where a verdict must repeat exactly.
+    /// Wall-clock limit, of which reading may take half. Leave it `None` where a verdict must
+    /// repeat exactly.
     pub limit: Option<Duration>,
     /// Bytes that the search may hold at once.
     pub memory: u64,
-    /// `memory` bounds what this process has in all while it reads, as the system tells it. Leave it false where a
-    /// verdict must repeat exactly.
+    /// `memory` bounds what this process has in all while it reads, as the system tells it. Leave
+    /// it false where a verdict must repeat exactly.
     pub bound_process: bool,
     /// Bound on configurations explored per key: a limit that gives the same
     /// verdict on every machine.
@@ -57,8 +58,8 @@ pub struct Options {
     pub parallel: bool,
     /// How the history's words are read.
     pub intake: Intake,
-    /// Of a violation: say which model would fit, and where it stands by itself search for the longest prefix that is
-    /// linearizable, as far as that is cheap.
+    /// Of a violation: say which model would fit, and where it stands by itself search for the
+    /// longest prefix that is linearizable, as far as that is cheap.
     pub prefix: bool,
     /// Of the first violated key: keep what a picture of it needs.
     pub picture: bool,

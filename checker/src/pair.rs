@@ -34,8 +34,8 @@ pub(crate) trait Family {
     }
     /// Whether an operation that never returned can matter.
     fn keep_unknown(&self, op: &Self::Op) -> bool;
-    /// Bytes that its tables will take at once within the next [`crate::memory::SOON`] operations: one that grows is there
-    /// twice.
+    /// Bytes that its tables will take at once within the next [`crate::memory::SOON`] operations:
+    /// one that grows is there twice.
     fn growth(&self) -> u64 {
         0
     }
@@ -83,8 +83,8 @@ pub(crate) struct Pairing<F: Family> {
     /// Events of named processes.
     pub named: u64,
     pub unknown: u64,
-    /// Keys at which every operation failed. That says nothing: the lock may have been held from before the
-    /// history began.
+    /// Keys at which every operation failed. That says nothing: the lock may have been held from
+    /// before the history began.
     pub silent: u64,
 }
 

@@ -46,7 +46,8 @@ pub struct Report {
     pub held: u64,
     pub violated: u64,
     pub undecided: u64,
-    /// The violated keys in order of first use, up to [`Report::NAMED`]: the first is the outcome's.
+    /// The violated keys in order of first use, up to [`Report::NAMED`]: the first is the
+    /// outcome's.
     pub violations: Vec<KeyViolation>,
     /// Keys that are linearizable, up to as many, where others are not.
     pub holding: Vec<String>,

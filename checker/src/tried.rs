@@ -1,4 +1,5 @@
-//! What a run has tried: its faults, each with how things stood with the locks when its installation began.
+//! What a run has tried: its faults, each with how things stood with the locks when its
+//! installation began.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,7 +150,8 @@ fn in_force(fault: &Fault) -> bool {
     fault.sure.is_some() && fault.heal.is_none() && (fault.nodes || !fault.workers.is_empty())
 }
 
-/// How far its lease has gone; `None` where the lock was given back or lost, or left to its lease, which is over.
+/// How far its lease has gone; `None` where the lock was given back or lost, or left to its lease,
+/// which is over.
 fn lease(grant: &Grant, now: Stamp) -> Option<Lease> {
     let releasing = grant.release.is_some() && grant.until == grant.release;
     // A lock that ends with its connection is no longer certain from this very fault on.

@@ -45,8 +45,8 @@ pub struct CheckResult {
     /// How often the check's exercise condition was met.
     #[serde(default)]
     pub exercised: u64,
-    /// False where the run has nothing that the check could be about (no fence, no lease, nothing that keeps the
-    /// values): the answer is unknown then, and is not demanded.
+    /// False where the run has nothing that the check could be about (no fence, no lease, nothing
+    /// that keeps the values): the answer is unknown then, and is not demanded.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub applicable: bool,
 }
@@ -121,7 +121,8 @@ pub struct VerdictFile {
 }
 
 impl VerdictFile {
-    /// As far as it can be read: a member or a check's answer of the wrong type costs only itself, and is named.
+    /// As far as it can be read: a member or a check's answer of the wrong type costs only itself,
+    /// and is named.
     pub fn salvage(mut json: serde_json::Value) -> (VerdictFile, Vec<String>) {
         let checks = json.as_object_mut().and_then(|all| all.remove("checks"));
         let (checks, mut odd) = salvage(BTreeMap::new(), &checks.unwrap_or_default());

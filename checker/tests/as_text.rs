@@ -1,5 +1,6 @@
-//! One history in many texts: every format, every way of writing its members, and damage of every kind. The verdict
-//! stays, or the file is refused with a line; never another verdict. Jepsen's store file is among them.
+//! One history in many texts: every format, every way of writing its members, and damage of every
+//! kind. The verdict stays, or the file is refused with a line; never another verdict. Jepsen's
+//! store file is among them.
 #![allow(clippy::unwrap_used)]
 
 #[path = "store/packed.rs"]
@@ -14,7 +15,8 @@ use fencepost_testkit::events::{of_lock, of_register};
 use fencepost_testkit::locks::{self, Habits, LockClients};
 use fencepost_testkit::registers::{self, Mix, RegClients};
 use fencepost_testkit::{Rng, Shape, history};
-use store::Term;
+
+use self::store::Term;
 
 /// Seeds; some make histories that no sequential client can have.
 const CASES: u64 = 22_000;
@@ -360,7 +362,8 @@ fn damaged(c: &Case, format: &str, lines: &mut Vec<String>, rng: &mut Rng) -> &'
     let json = matches!(format, "format 0" | "format 1");
     match rng.below(8) {
         0 => {
-            // An invocation is lost. (A completion lost is an unknown outcome, and that is another history.)
+            // An invocation is lost. (A completion lost is an unknown outcome, and that is another
+            // history.)
             let invokes = |l: &&String| l.contains("invoke");
             let at: Vec<usize> = (0..lines.len()).filter(|&i| invokes(&&lines[i])).collect();
             let completed = |i: &usize| {

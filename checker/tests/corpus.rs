@@ -1,4 +1,5 @@
-//! The repo's own corpus (checker/corpus/README.md): histories that users bring, and what is wanted.
+//! The repo's own corpus (checker/corpus/README.md): histories that users bring, and what is
+//! wanted.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;

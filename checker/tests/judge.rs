@@ -375,7 +375,8 @@ fn every_step_of_every_story_has_the_stamp_of_its_event() {
     }
 }
 
-/// Every acquire failed from the start: the set-up did, whatever the load's status says, and the service is not accused.
+/// Every acquire failed from the start: the set-up did, whatever the load's status says, and the
+/// service is not accused.
 #[test]
 fn a_run_in_which_every_acquire_failed_shows_nothing() {
     let tries = |kind: &str, error: &str| -> String {

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! Histories with events shuffled, dropped, doubled and changed, in every format, against every model: a verdict or an
-//! error, never a panic.
+//! Histories with events shuffled, dropped, doubled and changed, in every format, against every
+//! model: a verdict or an error, never a panic.
 
 use std::fmt::Write;
 

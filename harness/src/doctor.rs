@@ -4,10 +4,10 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::{
-    host::{docker, namespace::NetNs, spawn::find_program},
-    images::{self, RECIPES},
-};
+use crate::host::docker;
+use crate::host::namespace::NetNs;
+use crate::host::spawn::find_program;
+use crate::images::{self, RECIPES};
 
 /// One thing that was looked at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -22,7 +22,8 @@ pub(crate) struct Finding {
     pub fix: String,
 }
 
-/// Looks at everything. Changes nothing; namespaces are tried on threads and processes of their own.
+/// Looks at everything. Changes nothing; namespaces are tried on threads and processes of their
+/// own.
 pub(crate) async fn examine() -> Vec<Finding> {
     let engine = docker::engine().await;
     let mut all = vec![

@@ -1,22 +1,19 @@
-//! Cleaning up after controllers that were killed. What a run owns is found by the register, by its id in labels and names,
-//! and by its mark in the environment of processes: nothing else is ever touched, and nothing of a run
-//! whose controller lives.
+//! Cleaning up after controllers that were killed. What a run owns is found by the register, by its
+//! id in labels and names, and by its mark in the environment of processes: nothing else is ever
+//! touched, and nothing of a run whose controller lives.
 
-use std::{fs, io, path::Path, process::Stdio, time::Duration};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fs, io};
 
 use serde::Serialize;
 use tokio::process::Command;
 
-use crate::{
-    host::{
-        HostError, docker, mend, proc,
-        register::{self, Entry, Undo},
-        relay,
-        spawn::{self, RUN_VAR},
-        swarm,
-    },
-    images,
-};
+use crate::host::register::{self, Entry, Undo};
+use crate::host::spawn::{self, RUN_VAR};
+use crate::host::{HostError, docker, mend, proc, relay, swarm};
+use crate::images;
 
 const KILL_WITHIN: Duration = Duration::from_secs(5);
 
@@ -60,8 +57,8 @@ pub async fn heal() -> Result<Healed, HostError> {
     Ok(healed)
 }
 
-/// As [`heal`], and also the containers of image builds that were interrupted, and the runs of other controllers
-/// on a swarm. Asks the engine, if one answers.
+/// As [`heal`], and also the containers of image builds that were interrupted, and the runs of
+/// other controllers on a swarm. Asks the engine, if one answers.
 ///
 /// # Errors
 /// As [`heal`].
@@ -100,8 +97,9 @@ async fn heal_swarm(engine: &bollard::Docker, healed: &mut Healed) -> Result<(),
 async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
     let id = &entry.head.run_id;
     let mut left = Vec::new();
-    // Children of its children outlive it, and what is in a container. Neither way of finding them is
-    // enough: some servers write their title over their environment, others leave their session.
+    // Children of its children outlive it, and what is in a container. Neither way of finding them
+    // is enough: some servers write their title over their environment, others leave their
+    // session.
     for child in entry.children.iter().filter(|c| c.lives()) {
         healed.processes += 1;
         left.extend(spawn::kill_all(child.pid, KILL_WITHIN).await);
@@ -175,8 +173,8 @@ fn remove_scratch(scratch: &Path, run_id: &str) -> Result<(), HostError> {
     Ok(())
 }
 
-/// Tables of this run in this namespace. Those in the namespaces of units are gone with them; a fault
-/// that had to act here names its table `fencepost_RUN_…`.
+/// Tables of this run in this namespace. Those in the namespaces of units are gone with them; a
+/// fault that had to act here names its table `fencepost_RUN_…`.
 async fn remove_tables(run_id: &str) -> usize {
     let Some(nft) = spawn::find_program("nft") else {
         return 0;

@@ -1,8 +1,9 @@
 //! What people read on a terminal, and programs behind a pipe.
 //!
-//! `fencepost check … | head` closes the pipe in the middle. That is no fault of ours: the rest goes nowhere, and the
-//! exit code stays the verdict's. The standard macros panic there, so these stand in their place in this crate. And
-//! names that others chose may hold what a terminal obeys: it is escaped.
+//! `fencepost check … | head` closes the pipe in the middle. That is no fault of ours: the rest
+//! goes nowhere, and the exit code stays the verdict's. The standard macros panic there, so these
+//! stand in their place in this crate. And names that others chose may hold what a terminal obeys:
+//! it is escaped.
 
 use std::fmt::Arguments;
 use std::io::Write;

@@ -1,4 +1,5 @@
-//! Files that people write, in TOML: what is wrong is told with its line and column, and with the word that was meant.
+//! Files that people write, in TOML: what is wrong is told with its line and column, and with the
+//! word that was meant.
 
 use serde::de::DeserializeOwned;
 

@@ -248,7 +248,8 @@ fn a_run_knows_no_fault_by_name() {
     }
 }
 
-/// ARCHITECTURE.md walks one grant through the code: every function that it names is in the file that it names.
+/// ARCHITECTURE.md walks one grant through the code: every function that it names is in the file
+/// that it names.
 #[test]
 fn the_walk_of_a_grant_is_there() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();

@@ -5,7 +5,7 @@ mod common;
 
 use std::fs;
 
-use common::*;
+use self::common::*;
 
 fn refused(line: &str, wanted_code: i32, wanted: &str) {
     let dir = tempfile::tempdir().unwrap();

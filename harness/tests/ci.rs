@@ -9,8 +9,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use common::*;
 use serde_json::Value;
+
+use self::common::*;
 
 /// Runs a script as GitHub's runners and `.ci` do it: an error ends it.
 fn shell(dir: &Path, script: &str) -> Output {
@@ -67,7 +68,8 @@ fn write(dir: &Path, name: &str, text: &str) {
     std::fs::write(dir.join(name), text).unwrap();
 }
 
-/// What the commands of README speak of: a scenario, a lock client, a service and a gate of somebody's own.
+/// What the commands of README speak of: a scenario, a lock client, a service and a gate of
+/// somebody's own.
 fn somebodys_own(dir: &Path) {
     let kit = repo("workloads/kits/python");
     std::fs::copy(kit.join("raftlock_http.py"), dir.join("my_lock.py")).unwrap();
@@ -121,7 +123,8 @@ fn every_command_of_the_readme_does_what_it_says() {
     }
 }
 
-/// The steps of the action, and the job for GitLab, as their runners run them: with a program that is there already.
+/// The steps of the action, and the job for GitLab, as their runners run them: with a program that
+/// is there already.
 #[test]
 fn the_jobs_of_other_ci_systems_run_a_gate() {
     let dir = tempfile::tempdir().unwrap();
@@ -238,7 +241,8 @@ fn a_gate_tells_every_finding_and_hides_none() {
     );
 }
 
-/// SIGKILL, whenever it comes: what is done is kept, what was under way is done again, and nothing goes on meanwhile.
+/// SIGKILL, whenever it comes: what is done is kept, what was under way is done again, and nothing
+/// goes on meanwhile.
 #[test]
 fn a_gate_that_was_killed_goes_on_where_it_was() {
     let dir = tempfile::tempdir().unwrap();

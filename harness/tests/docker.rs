@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::*;
+use self::common::*;
 
 fn as_expected(line: &str) {
     if !on_docker() {

@@ -1,23 +1,22 @@
 //! The docker host with a real Redis (`.ci/e2e`).
 #![allow(clippy::unwrap_used)]
 
-use std::{
-    collections::BTreeMap, net::SocketAddr, path::Path, process::Command, sync::Arc, time::Duration,
-};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
-use fencepost::{
-    host::{
-        self, Containers, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage,
-        ProcessSpec, Running, UnitId, docker, proc,
-    },
-    images::{self, Say},
-    system,
+use fencepost::host::{
+    self, Containers, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage,
+    ProcessSpec, Running, UnitId, docker, proc,
 };
+use fencepost::images::{self, Say};
+use fencepost::system;
 use fencepost_testkit::needs;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::TcpStream,
-};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -188,7 +187,8 @@ fn docker_says(words: &[&str]) -> String {
     String::from_utf8_lossy(&out.stdout).trim().into()
 }
 
-/// The engine gives whoever starts the lowest free address, which is another's where that one is down still.
+/// The engine gives whoever starts the lowest free address, which is another's where that one is
+/// down still.
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_of_others_come_back_to_their_own_addresses() {
     if !needs::on_docker() {

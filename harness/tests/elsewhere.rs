@@ -8,8 +8,9 @@ use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use common::*;
 use fencepost_testkit::servers::free_addr;
+
+use self::common::*;
 
 struct Server {
     child: Child,

@@ -5,11 +5,13 @@ mod common;
 #[path = "../../checker/tests/store/mod.rs"]
 mod store;
 
-use common::check::{of_file, through_pipe};
 use fencepost_history::Value;
-use store::Term;
 
-/// Lists of whole operations, as Porcupine and etcd's robustness tests have them, and under names of one's own.
+use self::common::check::{of_file, through_pipe};
+use self::store::Term;
+
+/// Lists of whole operations, as Porcupine and etcd's robustness tests have them, and under names
+/// of one's own.
 #[test]
 fn lists_of_operations() {
     let porcupine = |last: &str| {
@@ -134,7 +136,8 @@ fn a_folder_with_a_part_for_each_client() {
     }
 }
 
-/// Jepsen's binary file of a register that is written twenty times, and where its second part begins.
+/// Jepsen's binary file of a register that is written twenty times, and where its second part
+/// begins.
 fn binary_store() -> (Vec<u8>, usize) {
     let int = |i: i128| Term::Plain(Value::Int(i));
     let word = |w: &str| Term::Keyword(w.to_owned());

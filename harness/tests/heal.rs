@@ -1,29 +1,22 @@
-//! A controller is killed with SIGKILL in the middle of a run, while a node and a worker are stopped:
-//! after `heal` nothing of the run is left, and what belongs to others is.
+//! A controller is killed with SIGKILL in the middle of a run, while a node and a worker are
+//! stopped: after `heal` nothing of the run is left, and what belongs to others is.
 //! Not libtest: the program starts itself again as the controller.
 #![allow(clippy::unwrap_used)]
 
-use std::{
-    collections::BTreeMap,
-    io::{BufRead, BufReader, Write},
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
-use fencepost::{
-    heal,
-    host::{
-        self, HostKind, HostOptions, ProcessSpec, UnitId, docker, namespace, proc, register,
-        spawn::{RUN_VAR, find_program},
-    },
-    images, system,
+use fencepost::host::spawn::{RUN_VAR, find_program};
+use fencepost::host::{
+    self, HostKind, HostOptions, ProcessSpec, UnitId, docker, namespace, proc, register,
 };
+use fencepost::{heal, images, system};
 use fencepost_testkit::needs;
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 fn main() {
     let args: Vec<String> = std::env::args().collect();

@@ -1,16 +1,19 @@
 #![allow(clippy::unwrap_used)]
-//! The worker kits: a lock client of each language against the service that this program brings. Nothing is fetched.
+//! The worker kits: a lock client of each language against the service that this program brings.
+//! Nothing is fetched.
 
 mod common;
 
 use std::path::Path;
 use std::process::Command;
 
-use common::*;
 use parking_lot::Mutex;
 
-/// A holder is stopped between its deadline check and its write: that takes points, claims, renewals and the store. So few
-/// clients that a virtual machine that has just started carries them.
+use self::common::*;
+
+/// A holder is stopped between its deadline check and its write: that takes points, claims,
+/// renewals and the store. So few clients that a virtual machine that has just started carries
+/// them.
 const PAUSE: &str = r#"
 about = "a holder is stopped before its write until another has written"
 workers = 2
@@ -103,7 +106,8 @@ fn a_worker_in_go() {
     }
 }
 
-/// Redis has no readers and writers: the lock on it has, and says so. A short lease must not end a long one.
+/// Redis has no readers and writers: the lock on it has, and says so. A short lease must not end a
+/// long one.
 #[test]
 fn a_read_write_lock_on_redis_and_its_mistake() {
     if !have(&["python3", "redis-server"]) {

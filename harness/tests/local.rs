@@ -5,7 +5,7 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use common::*;
+use self::common::*;
 
 #[test]
 fn the_kleppmann_pause_is_reproduced_on_the_embedded_default() {
@@ -157,7 +157,8 @@ fn ends_early(expect: &str, check: &str) {
     nothing_left(&run);
 }
 
-/// A25 of the known bugs is a worker's, whatever the service: its twin is the control run, `healthy`.
+/// A25 of the known bugs is a worker's, whatever the service: its twin is the control run,
+/// `healthy`.
 #[test]
 fn work_that_goes_on_after_the_release_loses_updates() {
     let dir = tempfile::tempdir().unwrap();
@@ -173,7 +174,8 @@ fn work_that_goes_on_after_the_release_loses_updates() {
     assert_eq!(verdict(&dir.path().join("twin"), "lost-update"), "holds");
 }
 
-/// The other half of the check `lost-early`: a lease that stands is given up, and what follows is no matter of safety.
+/// The other half of the check `lost-early`: a lease that stands is given up, and what follows is
+/// no matter of safety.
 #[test]
 fn a_lease_that_is_given_up_for_a_lost_answer_is_found() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,18 +1,20 @@
-//! The local host on the real thing. Not libtest: the namespace is entered while there is one thread.
-//! It does the same as root, as an unprivileged user, and where namespaces are refused.
+//! The local host on the real thing. Not libtest: the namespace is entered while there is one
+//! thread. It does the same as root, as an unprivileged user, and where namespaces are refused.
 
-use std::{
-    collections::BTreeMap, net::Ipv4Addr, path::Path, process::Command, sync::Arc, time::Duration,
-};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
+use fencepost::host::spawn::RUN_VAR;
 use fencepost::host::{
     self, DataFate, Host, HostKind, HostOptions, NodeSpec, ProcessSpec, UnitId, namespace, proc,
-    register, spawn::RUN_VAR,
+    register,
 };
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    net::TcpStream,
-};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 /// A node that listens where its arguments say, and keeps a file.
 const SERVER: &str = r#"

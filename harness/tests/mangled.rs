@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
-//! Workers that break the protocol in every way that comes to mind: each is named by one short error with its last
-//! words, and what was recorded before is kept.
+//! Workers that break the protocol in every way that comes to mind: each is named by one short
+//! error with its last words, and what was recorded before is kept.
 
 mod common;
 
-use common::*;
+use self::common::*;
 
 const SCENARIO: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
                         timeout = \"300ms\"\nstart_timeout = \"3s\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\n\

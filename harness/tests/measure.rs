@@ -1,11 +1,12 @@
-//! The second measures themselves: on records written by hand, and on any folder that FENCEPOST_FOLDERS names.
+//! The second measures themselves: on records written by hand, and on any folder that
+//! FENCEPOST_FOLDERS names.
 #![allow(clippy::unwrap_used)]
 
 mod common;
 
 use std::path::Path;
 
-use common::measure::{agrees, measure};
+use self::common::measure::{agrees, measure};
 
 fn folder(dir: &Path, events: &[&str]) {
     let run = r#"{"system":{"lease":true,"granularity_ms":1},"mode":"exclusive"}"#;

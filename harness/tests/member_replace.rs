@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used)]
-//! Members of real clusters are replaced under load; and raftlock is grown, has its buckets moved, and is upgraded.
+//! Members of real clusters are replaced under load; and raftlock is grown, has its buckets moved,
+//! and is upgraded.
 
 mod common;
 
-use common::*;
+use self::common::*;
 
 /// Leases and allowances are long: how fast the machine is shall decide nothing.
 const SCENARIO: &str = r#"

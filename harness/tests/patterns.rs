@@ -1,12 +1,14 @@
 #![allow(clippy::unwrap_used)]
-//! What is built on locks (docs/patterns.md): each run is judged by the checks, and measured here from the store's own log.
+//! What is built on locks (docs/patterns.md): each run is judged by the checks, and measured here
+//! from the store's own log.
 
 mod common;
 
 use std::collections::BTreeSet;
 
-use common::*;
 use serde_json::Value;
+
+use self::common::*;
 
 struct Ran {
     history: Vec<Value>,

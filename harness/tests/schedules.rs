@@ -5,11 +5,12 @@ mod common;
 
 use std::path::Path;
 
-use common::*;
 use serde_json::Value;
 
-/// Plans in this order: a fixed time, a cycle, a weighted mix, an event with a delay, another event, and a
-/// combination on an event.
+use self::common::*;
+
+/// Plans in this order: a fixed time, a cycle, a weighted mix, an event with a delay, another
+/// event, and a combination on an event.
 const SCENARIO: &str = r#"
 workers = 5
 clients = 2
@@ -103,7 +104,8 @@ fn of(run: &Path, plan: u64, what: &str) -> Vec<(u64, i64, Value)> {
 
 const MS: i64 = 1_000_000;
 
-/// When the load began, and when each event of this kind of worker 0 came, in nanoseconds of the history.
+/// When the load began, and when each event of this kind of worker 0 came, in nanoseconds of the
+/// history.
 fn events(run: &Path, found: impl Fn(&Value) -> bool) -> (i64, Vec<i64>) {
     let all = history(run);
     let time = |e: &Value| e["time"].as_i64().unwrap();

@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used)]
-//! The proof of the detector, as far as nothing has to be installed. `fencepost selftest` has all of it.
+//! The proof of the detector, as far as nothing has to be installed. `fencepost selftest` has all
+//! of it.
 
 mod common;
 
-use common::*;
+use self::common::*;
 
 fn rows(out: &std::process::Output) -> Vec<serde_json::Value> {
     let file: serde_json::Value = serde_json::from_str(&stdout(out)).unwrap();

@@ -6,7 +6,7 @@ mod common;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use common::*;
+use self::common::*;
 
 const CHECK: &str = "servers-run-on";
 
@@ -93,8 +93,8 @@ fn a_full_disk_ends_the_server_over_it_and_the_others_serve_on() {
     assert_eq!(verdict(&run, "available"), "holds");
 }
 
-/// It stops at the first write that fails, and does not come back once it has forgotten something or finds what it did
-/// not write.
+/// It stops at the first write that fails, and does not come back once it has forgotten something
+/// or finds what it did not write.
 #[test]
 fn a_bad_disk_ends_the_server_over_it_and_the_others_serve_on() {
     if !Path::new("/dev/fuse").exists() {

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! Runs over `.ci/two-engines`, one at a time. Skipped unless TWO_ENGINES names their folder, as `.ci/e2e` does.
+//! Runs over `.ci/two-engines`, one at a time. Skipped unless TWO_ENGINES names their folder, as
+//! `.ci/e2e` does.
 
 mod common;
 
@@ -7,8 +8,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::*;
 use serde_json::json;
+
+use self::common::*;
 
 fn engines_are_up() -> bool {
     let up = std::env::var_os("TWO_ENGINES").is_some();

@@ -1,22 +1,19 @@
-//! Every lock service on real servers: it starts, says its version, names its leader, hands over, and comes back after
-//! a node was killed. Not libtest: the local host enters its namespace while there is one thread.
+//! Every lock service on real servers: it starts, says its version, names its leader, hands over,
+//! and comes back after a node was killed. Not libtest: the local host enters its namespace while
+//! there is one thread.
 //!
-//! `cargo test -p fencepost --test systems -- [local|docker] [SYSTEM…]`, where Docker needs the images (`fencepost images build`).
+//! `cargo test -p fencepost --test systems -- [local|docker] [SYSTEM…]`, where Docker needs the
+//! images (`fencepost images build`).
 #![allow(clippy::unwrap_used)]
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant, SystemTime},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
-use fencepost::{
-    host::{
-        self, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage, docker,
-        namespace,
-    },
-    images,
-    system::{self, Params, Service, System},
+use fencepost::host::{
+    self, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage, docker, namespace,
 };
+use fencepost::images;
+use fencepost::system::{self, Params, Service, System};
 use fencepost_nemesis::ProcId;
 use fencepost_testkit::needs;
 

@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::*;
+use self::common::*;
 
 const SHORT: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
                      timeout = \"300ms\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\nduration = \"30s\"\n[store]\nkind = \"none\"\n";

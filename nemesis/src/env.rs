@@ -3,10 +3,10 @@
 //! Required: three methods. Everything else is an optional capability, each a
 //! trait of its own that a system implements where it can.
 
-use async_trait::async_trait;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use crate::process::{Proc, ProcId};
@@ -191,14 +191,16 @@ pub struct Member {
     pub votes: bool,
 }
 
-/// Can put a new member in the place of a dead one. Each call asks the server of node `via`, and is repeated, there or at
-/// another, until it succeeds: so it must do no harm where an earlier one took effect.
+/// Can put a new member in the place of a dead one. Each call asks the server of node `via`, and is
+/// repeated, there or at another, until it succeeds: so it must do no harm where an earlier one
+/// took effect.
 #[async_trait]
 pub trait Membership: Send + Sync {
     /// The members; an error unless that server is part of a quorum.
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String>;
 
-    /// Does what the service wants done before the successor of `old` runs, and sets that node up to start as such.
+    /// Does what the service wants done before the successor of `old` runs, and sets that node up
+    /// to start as such.
     async fn make_room(&self, via: ProcId, old: Member) -> Result<(), String>;
 
     /// Gives the successor of `old`, which runs, its vote.
@@ -220,13 +222,15 @@ impl std::fmt::Display for Format {
     }
 }
 
-/// Can grow, share its names out anew and change its format while it serves. Calls are repeated as those of [`Membership`] are.
+/// Can grow, share its names out anew and change its format while it serves. Calls are repeated as
+/// those of [`Membership`] are.
 #[async_trait]
 pub trait Admin: Send + Sync {
     /// Makes members of nodes that run and wait for it.
     async fn add(&self, via: ProcId, nodes: &[ProcId]) -> Result<(), String>;
 
-    /// How many buckets of names each group keeps; an error while any that was asked to move has not arrived.
+    /// How many buckets of names each group keeps; an error while any that was asked to move has
+    /// not arrived.
     async fn buckets(&self, via: ProcId) -> Result<Vec<u64>, String>;
 
     /// Begins to deal all buckets out over these groups.
@@ -252,7 +256,8 @@ pub trait ServerClock: Send + Sync {
 /// Can ask a server for its version.
 #[async_trait]
 pub trait ServerVersion: Send + Sync {
-    /// An error unless it serves: has read its data, and is part of a quorum where there is one. Within seconds.
+    /// An error unless it serves: has read its data, and is part of a quorum where there is one.
+    /// Within seconds.
     async fn version(&self, id: ProcId) -> Result<String, String>;
 }
 

@@ -39,8 +39,8 @@ pub trait Fault: Send + Sync {
     /// What is missing, with a hint.
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason>;
 
-    /// Whether it could take hold on such targets among all workers and nodes of a run, whoever else they were. Pure:
-    /// a run asks before its load.
+    /// Whether it could take hold on such targets among all workers and nodes of a run, whoever
+    /// else they were. Pure: a run asks before its load.
     ///
     /// # Errors
     /// What is missing.
@@ -66,12 +66,14 @@ pub trait Fault: Send + Sync {
         false
     }
 
-    /// Whether a server that it hits looks dead to the others, which may then promote one of their own.
+    /// Whether a server that it hits looks dead to the others, which may then promote one of their
+    /// own.
     fn promotes(&self) -> bool {
         false
     }
 
-    /// Whether it is aimed at a leader so that another takes over: where nobody can, it shows nothing.
+    /// Whether it is aimed at a leader so that another takes over: where nobody can, it shows
+    /// nothing.
     fn deposes(&self) -> bool {
         false
     }
@@ -79,19 +81,20 @@ pub trait Fault: Send + Sync {
     /// Installs it, and reads back that it took hold.
     async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed;
 
-    /// How long its preparation takes as a rule, at most: it is ordered so much before its effect is due, and waits for
-    /// [`Order::its_time`] in between.
+    /// How long its preparation takes as a rule, at most: it is ordered so much before its effect
+    /// is due, and waits for [`Order::its_time`] in between.
     fn lead(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// How much longer than others it may take to install, for each of its targets: it waits for a server to start.
+    /// How much longer than others it may take to install, for each of its targets: it waits for a
+    /// server to start.
     fn time_per_target(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Whether a server that it is aimed at may end by itself because of it, then or later: a full disk, a
-    /// disk that has forgotten something. Any other server that ends is a finding.
+    /// Whether a server that it is aimed at may end by itself because of it, then or later: a full
+    /// disk, a disk that has forgotten something. Any other server that ends is a finding.
     fn may_end(&self) -> bool {
         false
     }

@@ -29,10 +29,10 @@ mod target;
 mod testing;
 pub mod vdso;
 
-pub use env::Env;
-pub use fault::{Fault, Handle, Installed};
-pub use order::Order;
-pub use process::{Members, Proc, ProcId};
-pub use receipt::{Reason, Receipt};
-pub use runner::{Nemesis, Report};
-pub use target::{Target, Targets};
+pub use self::env::Env;
+pub use self::fault::{Fault, Handle, Installed};
+pub use self::order::Order;
+pub use self::process::{Members, Proc, ProcId};
+pub use self::receipt::{Reason, Receipt};
+pub use self::runner::{Nemesis, Report};
+pub use self::target::{Target, Targets};

@@ -1,5 +1,5 @@
-//! Taking back what faults left in processes and namespaces that outlive their run, where the controller was killed
-//! and no handle is left.
+//! Taking back what faults left in processes and namespaces that outlive their run, where the
+//! controller was killed and no handle is left.
 
 use std::fs::File;
 use std::path::Path;
@@ -14,7 +14,8 @@ use crate::process::Stat;
 use crate::receipt::Reason;
 use crate::vdso::patch;
 
-/// Continues a stopped process, and gives it its true clocks again. Answers whether there was something to do.
+/// Continues a stopped process, and gives it its true clocks again. Answers whether there was
+/// something to do.
 ///
 /// # Errors
 /// When its clocks cannot be given back.
@@ -31,7 +32,8 @@ pub fn process(pid: i32) -> Result<bool, Reason> {
     Ok(stopped || bent.is_some())
 }
 
-/// Removes the firewall tables and chains of a run from a network namespace. Answers how many there were.
+/// Removes the firewall tables and chains of a run from a network namespace. Answers how many there
+/// were.
 ///
 /// # Errors
 /// When the namespace cannot be entered, or a rule cannot be removed.

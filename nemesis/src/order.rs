@@ -34,7 +34,8 @@ pub struct Order {
     /// What must go on while it holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serves: Option<Serves>,
-    /// How long before its effect it is ordered, for what it prepares ([`Fault::lead`](crate::Fault::lead)).
+    /// How long before its effect it is ordered, for what it prepares
+    /// ([`Fault::lead`](crate::Fault::lead)).
     #[serde(skip)]
     pub ahead: Duration,
     /// The effect waits for this moment: set by who carries the order out.

@@ -1,11 +1,10 @@
 //! Processes as faults see them: ids, pids, threads' states, network namespace.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 

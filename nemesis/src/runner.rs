@@ -272,8 +272,8 @@ mod tests {
         }
     }
 
-    /// Kill, pause, start, resume on one node (list of known bugs, B34): what is down cannot be paused, and a
-    /// resume never reaches the process that was started meanwhile.
+    /// Kill, pause, start, resume on one node (list of known bugs, B34): what is down cannot be
+    /// paused, and a resume never reaches the process that was started meanwhile.
     #[test]
     fn faults_on_one_node_know_its_state() {
         let s = Started::shell("sleep 600");

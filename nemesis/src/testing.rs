@@ -4,12 +4,13 @@
 pub mod disk;
 pub mod net;
 
-use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use async_trait::async_trait;
 
 use crate::env::{
     Admin, Data, Deed, Elsewhere, Env, Format, LeaderHint, Member, Membership, Releases, Restart,
@@ -112,7 +113,8 @@ impl TestEnv {
         }
     }
 
-    /// With so many nodes that can be started again; they run as long as the first part of the answer lives.
+    /// With so many nodes that can be started again; they run as long as the first part of the
+    /// answer lives.
     pub(crate) fn with_nodes(count: u32) -> (Vec<Started>, Self) {
         let running: Vec<_> = (0..count).map(|_| Started::shell("sleep 600")).collect();
         let mut env = Self::of((0..).zip(&running).map(|(n, s)| s.proc(ProcId::Node(n))));

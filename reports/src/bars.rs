@@ -1,4 +1,5 @@
-//! A violated lock's operations as bars from invocation to completion, up to where they stop being linearizable.
+//! A violated lock's operations as bars from invocation to completion, up to where they stop being
+//! linearizable.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -88,7 +89,8 @@ const STYLE: &str = "<style>.lin{width:100%;height:auto}.lin text{font:11px sans
 .lin .bin{fill:var(--c-blue);opacity:.5}.lin .shown{fill:none;stroke:var(--c-red)}\
 .lin .lane{stroke:var(--grid)}.lin .edge{stroke:var(--c-red);stroke-width:1.5;stroke-dasharray:4 3}</style>";
 
-/// The operations around a violation, and where they stop being linearizable; `named` gives clients' names.
+/// The operations around a violation, and where they stop being linearizable; `named` gives
+/// clients' names.
 pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<String>) -> String {
     let mut lanes: BTreeMap<u64, Vec<&Bar>> = BTreeMap::new();
     for bar in &p.bars {

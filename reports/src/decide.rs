@@ -39,7 +39,8 @@ pub(crate) struct Choice {
     pub system: String,
     /// p50 and p99 of a grant without faults.
     pub latency: String,
-    /// Faults through which it kept what it promises, and under which it did not: each with its run.
+    /// Faults through which it kept what it promises, and under which it did not: each with its
+    /// run.
     pub bears: Vec<(String, String)>,
     pub breaks: Vec<(String, String)>,
     /// Of which its runs say nothing.

@@ -50,8 +50,8 @@ impl Figures {
         })
     }
 
-    /// What the history shows; the load's own pace is the controller's to tell, in `latency.json`, since a history does not
-    /// say which cycles are those of a story.
+    /// What the history shows; the load's own pace is the controller's to tell, in `latency.json`,
+    /// since a history does not say which cycles are those of a story.
     pub fn new(scan: &Scan, target_rate: Option<f64>, file: Option<&Value>) -> Figures {
         let (from, to) = scan.load_span();
         let load_s = (to - from) as f64 / 1e9;
@@ -96,8 +96,9 @@ impl Figures {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn the_controller_tells_the_pace_and_the_history_the_rest() {

@@ -1,12 +1,12 @@
 //! `junit.xml`: one test case a check, as CI systems read it.
 
+use fencepost_checker::verdict::Verdict;
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 
 use crate::ReportError;
 use crate::load::Run;
 use crate::load::verdict::{Check, expected_word};
 use crate::words::{clip, seconds};
-use fencepost_checker::verdict::Verdict;
 
 /// The report as XML. A check fails when its answer is not one that the
 /// scenario allows; `unknown` that is allowed is skipped, with its reason. A run
@@ -46,8 +46,8 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
     xml(&report)
 }
 
-/// The file. Jenkins refuses one that its schema (junit-10.xsd) does not allow, and that knows no number of skipped cases
-/// of all suites together: it is the first attribute of that name.
+/// The file. Jenkins refuses one that its schema (junit-10.xsd) does not allow, and that knows no
+/// number of skipped cases of all suites together: it is the first attribute of that name.
 ///
 /// # Errors
 /// When the report cannot be written as XML.

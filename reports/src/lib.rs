@@ -35,16 +35,17 @@ pub mod words;
 
 use std::path::Path;
 
-pub use error::ReportError;
-pub use headline::Lines;
-pub use load::Pass;
-pub use row::{Came, Not};
+pub use self::error::ReportError;
+pub use self::headline::Lines;
+pub use self::load::Pass;
+pub use self::row::{Came, Not};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
 /// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`
 /// and `latency.json`.
 ///
-/// A file that is missing or torn is said so in the report and is no error. Returns what all three say first.
+/// A file that is missing or torn is said so in the report and is no error. Returns what all three
+/// say first.
 ///
 /// # Errors
 /// Only when `folder` cannot be read at all, or a report cannot be written.
@@ -52,7 +53,8 @@ pub fn render(folder: &Path) -> Result<Lines, ReportError> {
     render_after(folder, Pass::default())
 }
 
-/// [`render`] after [`Pass::judge`], once its verdict is written: what that has read is not read again.
+/// [`render`] after [`Pass::judge`], once its verdict is written: what that has read is not read
+/// again.
 ///
 /// # Errors
 /// As [`render`].

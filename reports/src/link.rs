@@ -12,8 +12,8 @@ pub(crate) fn escaped(path: &str) -> String {
     out
 }
 
-/// Relative link to the report of a run below this folder; empty for paths that leave the folder, as for those that could
-/// be read as an address.
+/// Relative link to the report of a run below this folder; empty for paths that leave the folder,
+/// as for those that could be read as an address.
 pub(crate) fn report(run: &str) -> String {
     let inside = run.split('/').all(|part| !part.is_empty() && part != "..");
     match run.is_empty() || !inside {

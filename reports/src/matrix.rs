@@ -1,9 +1,7 @@
 //! The page of a matrix: services × faults, one cell a run, linked to its report.
 //!
-//! `matrix.json` is `{"format":1,"rows":[{"system","version","fault","scenario","seed","host",
-//! "run","outcome","reason","says","promises":{as `system` in run.json},"servers","undemanded","checks":{check: answer},
-//! "acquire_p50_ms","acquire_p99_ms","throughput","outage_ms","recovery_ms","updates":{"acknowledged","lost"}}]}`; `run` is a
-//! path relative to its folder, and what a run cannot say is null or absent.
+//! `matrix.json` is `{"format":1,"rows":[…]}`, each a [`Row`]; what a run cannot say is null or
+//! absent.
 
 use std::iter;
 
@@ -11,12 +9,11 @@ use askama::Template;
 use fencepost_checker::verdict::Verdict;
 use serde::Deserialize;
 
-use crate::ReportError;
 use crate::decide::{Choice, broken, choices, kept};
-use crate::link;
 use crate::page::CSS;
 use crate::row::{Came, Row};
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
+use crate::{ReportError, link};
 
 /// What `fencepost matrix` wrote.
 #[derive(Clone, Debug, Default, Deserialize)]

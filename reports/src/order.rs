@@ -1,4 +1,5 @@
-//! What of a story cannot be put into any order: the shortest circle of events each of which must come before the next.
+//! What of a story cannot be put into any order: the shortest circle of events each of which must
+//! come before the next.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +57,8 @@ enum Thing<'a> {
     Hold(&'a Grant),
 }
 
-/// The shortest circle among the writes and grants that the story is about; empty where they have an order.
+/// The shortest circle among the writes and grants that the story is about; empty where they have
+/// an order.
 pub(crate) fn circle(run: &Run) -> Vec<Link> {
     let close = &run.scan.close;
     let told = |a: &&Act| {
@@ -139,8 +141,8 @@ const WIDTH: u32 = 460;
 const BOX: u32 = 34;
 const STEP: u32 = 84;
 
-/// The circle as SVG: each event above the one that it must precede, and the way back at the side. `linked` says whether an
-/// event is shown on the page.
+/// The circle as SVG: each event above the one that it must precede, and the way back at the side.
+/// `linked` says whether an event is shown on the page.
 pub(crate) fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
     let last = circle.len().saturating_sub(1) as u32;
     let height = 8 + STEP * last + BOX + 44;

@@ -2,12 +2,12 @@
 
 use askama::Template;
 
-use crate::ReportError;
 use crate::findings::{finding, outcome};
-use crate::headline::{self, remedy::Remedy};
+use crate::headline::remedy::Remedy;
+use crate::headline::{self};
 use crate::load::Run;
-use crate::panels;
 use crate::words::{Tone, clip, count, span};
+use crate::{ReportError, panels};
 
 /// Sentences about the report itself; what they are about is listed again where it stands.
 const MAX_NOTES: usize = 40;
@@ -92,7 +92,8 @@ pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
     Ok(shown(page.render()?))
 }
 
-/// Nothing in a page turns text around or hides it: what the run's files hold of that is spelled out.
+/// Nothing in a page turns text around or hides it: what the run's files hold of that is spelled
+/// out.
 pub(crate) fn shown(html: String) -> String {
     let hostile = |c: char| c != '\n' && fencepost_history::hostile(c);
     if !html.contains(hostile) {

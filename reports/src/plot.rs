@@ -81,7 +81,8 @@ impl Curves {
         [&self.line, &self.dashed, &self.dots, &self.marks]
     }
 
-    /// Moments, and what there is at each, in the order of time: `1.5 p50 2.0 ms, p99 9.1 ms|2.5 …`.
+    /// Moments, and what there is at each, in the order of time: `1.5 p50 2.0 ms, p99 9.1 ms|2.5
+    /// …`.
     fn told(&self, scale: Scale) -> String {
         let mut points: Vec<(f64, String)> = Vec::new();
         for (name, of) in self.names.iter().zip(self.all()) {

@@ -8,7 +8,8 @@ pub fn share(hits: u64, n: u64) -> (f64, f64) {
     wilson(hits as f64 / n as f64, n as f64, Z)
 }
 
-/// Wilson's interval of a share `p` that was seen on `n` occasions, `z` standard deviations to each side.
+/// Wilson's interval of a share `p` that was seen on `n` occasions, `z` standard deviations to each
+/// side.
 pub fn wilson(p: f64, n: f64, z: f64) -> (f64, f64) {
     let z2 = z * z / n;
     let middle = p + z2 / 2.0;

@@ -1,16 +1,17 @@
-//! The page of `fencepost risk`: lease × pause × rate, and how often a stopped holder's write came too late and was accepted.
+//! The page of `fencepost risk`: lease × pause × rate, and how often a stopped holder's write came
+//! too late and was accepted.
 //!
-//! `risk.json` is `{"format":1,"system","cells":[{"ttl_ms","pause_ms","rate","stale","paused","run","reason"}]}`; `run` is a path
-//! relative to its folder, and `reason` says why a cell has no figures.
+//! `risk.json` is
+//! `{"format":1,"system","cells":[{"ttl_ms","pause_ms","rate","stale","paused","run","reason"}]}`;
+//! `run` is a path relative to its folder, and `reason` says why a cell has no figures.
 
 use askama::Template;
 use serde::{Deserialize, Serialize};
 
-use crate::ReportError;
-use crate::link;
 use crate::page::{CSS, shown};
 use crate::risk::share;
 use crate::words::{clip, rate, span};
+use crate::{ReportError, link};
 
 /// What `fencepost risk` has measured.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

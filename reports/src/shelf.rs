@@ -1,4 +1,5 @@
-//! Pages about many run folders, for `fencepost serve`: the list of all, and some beside each other.
+//! Pages about many run folders, for `fencepost serve`: the list of all, and some beside each
+//! other.
 
 use askama::Template;
 use fencepost_checker::verdict::Outcome;

@@ -3,13 +3,12 @@
 use askama::Template;
 use fencepost_history::printable;
 
-use crate::ReportError;
 use crate::findings::{finding, outcome};
-use crate::headline;
 use crate::load::Run;
 use crate::load::verdict::{Check, expected_word};
 use crate::page::subject;
 use crate::words::{clip, count, ms, rate, seconds};
+use crate::{ReportError, headline};
 
 const MAX_NOTES: usize = 12;
 const MAX_INDEXES: usize = 8;

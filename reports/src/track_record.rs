@@ -1,4 +1,5 @@
-//! The page of `fencepost selftest`: each seeded mistake beside its correct twin, and the reports of their runs.
+//! The page of `fencepost selftest`: each seeded mistake beside its correct twin, and the reports
+//! of their runs.
 
 use askama::Template;
 
@@ -16,7 +17,8 @@ pub struct Control {
     pub by: String,
     pub flagged: String,
     pub after: String,
-    /// With the mistake and without it: how many came out right, and their folders, relative to the page's.
+    /// With the mistake and without it: how many came out right, and their folders, relative to
+    /// the page's.
     pub runs: [(String, Vec<String>); 2],
 }
 

@@ -1,5 +1,5 @@
-//! The report in a real browser: read, walked through by keyboard, followed, printed. Without Chromium in PATH these tests
-//! say so and pass; where all tests are demanded they fail.
+//! The report in a real browser: read, walked through by keyboard, followed, printed. Without
+//! Chromium in PATH these tests say so and pass; where all tests are demanded they fail.
 
 #![allow(clippy::unwrap_used)]
 
@@ -8,8 +8,8 @@ mod example;
 
 use std::path::Path;
 
-use chromium::Page;
-use example::Example;
+use self::chromium::Page;
+use self::example::Example;
 
 fn reported(lock: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
@@ -35,7 +35,8 @@ fn a_report_is_walked_followed_and_printed() {
     page.size(1280, 800);
     page.go(&folder.path().join("report.html"));
 
-    // Along the run by keyboard: the window moves over the strip, and Enter tells the next operation.
+    // Along the run by keyboard: the window moves over the strip, and Enter tells the next
+    // operation.
     page.eval("document.querySelector('.stage').focus()");
     let frame = "document.querySelector('.strip .frame').style.left";
     let before = page.eval(frame);
@@ -145,7 +146,8 @@ fn hostile_names_run_nothing_and_break_no_layout() {
     assert_eq!(page.complaints(), [""; 0]);
 }
 
-/// How long a long run takes to open is printed; speed fails no test. `cargo test --release -p fencepost-reports --test browser -- --ignored --nocapture`
+/// How long a long run takes to open is printed; speed fails no test. `cargo test --release -p
+/// fencepost-reports --test browser -- --ignored --nocapture`
 #[test]
 #[ignore = "takes a minute, and is for measuring"]
 fn a_million_events_open() {

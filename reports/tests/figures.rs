@@ -7,8 +7,9 @@ mod example;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-use example::Example;
 use serde_json::Value;
+
+use self::example::Example;
 
 #[derive(Default)]
 struct Count {
@@ -148,7 +149,8 @@ fn a_report_says_what_the_files_say() {
     check(folder.path());
 }
 
-/// What was asked for before, during and after the pause is everything that was asked for during the load.
+/// What was asked for before, during and after the pause is everything that was asked for during
+/// the load.
 #[test]
 fn the_parts_of_the_load_add_up() {
     let folder = tempfile::tempdir().unwrap();

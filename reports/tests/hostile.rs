@@ -1,11 +1,13 @@
-//! Hostile texts in every place of a run folder: they run nothing, turn nothing around, and break no layout.
+//! Hostile texts in every place of a run folder: they run nothing, turn nothing around, and break
+//! no layout.
 
 #![allow(clippy::unwrap_used)]
 
 mod example;
 
-use example::Example;
 use serde_json::{Value, json};
+
+use self::example::Example;
 
 const MARKUP: &str =
     "</script><script>alert(1)</script><img src=x onerror=alert(1)>\"'`|[x](javascript:alert(1))";

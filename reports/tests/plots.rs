@@ -6,8 +6,9 @@ mod example;
 
 use std::collections::HashMap;
 
-use example::{Example, MS};
 use serde_json::{Value, json};
+
+use self::example::{Example, MS};
 
 /// One call: its name, lock, intended start, invocation, answer and how it ended.
 struct Call {

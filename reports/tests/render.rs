@@ -6,8 +6,9 @@ mod example;
 
 use std::path::Path;
 
-use example::Example;
 use serde_json::{Value, json};
+
+use self::example::Example;
 
 fn rendered(folder: &Path, name: &str) -> String {
     std::fs::read_to_string(folder.join(name)).unwrap()
@@ -249,7 +250,8 @@ fn granted(worker: u64) -> [Value; 2] {
     asked(worker, "acquire", json!({"worker": worker}), "ok", grant)
 }
 
-/// What stands above the story in the report on these events, a second apart: each check is violated, and points at those.
+/// What stands above the story in the report on these events, a second apart: each check is
+/// violated, and points at those.
 fn first_lines(events: &[Value], checks: &[(&str, &[usize])]) -> String {
     let folder = tempfile::tempdir().unwrap();
     let lines = events.iter().cloned().enumerate().map(|(n, mut event)| {

@@ -12,4 +12,4 @@ mod testing;
 mod wire;
 pub mod worker;
 
-pub use wire::redis::RedisLink;
+pub use self::wire::redis::RedisLink;

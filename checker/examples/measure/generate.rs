@@ -1,5 +1,6 @@
-//! Writes a good history of any length, for measurements: to a file, operations of a fenced mutex (10 clients, 1 % unknown
-//! outcomes); to a folder, a run with leases, claims, updates of a fenced store, and the store's log.
+//! Writes a good history of any length, for measurements: to a file, operations of a fenced mutex
+//! (10 clients, 1 % unknown outcomes); to a folder, a run with leases, claims, updates of a fenced
+//! store, and the store's log.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -66,8 +67,8 @@ fn forget(ops: &mut [Timed<LockOp>], clients: u64) {
     }
 }
 
-/// One worker after the other takes each key, updates its register, and lets go; every hundredth write is of
-/// unknown outcome, and every fiftieth grant has a claim.
+/// One worker after the other takes each key, updates its register, and lets go; every hundredth
+/// write is of unknown outcome, and every fiftieth grant has a claim.
 fn folder(events: u64, dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     fs::write(

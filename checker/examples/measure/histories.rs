@@ -1,7 +1,8 @@
 //! Checks every history of a folder and prints file, verdict, milliseconds, peak memory.
 //!
 //! DIR holds `verdicts.tsv` (file, model, verdict, …). Milliseconds are for pairing
-//! and checking, the least of three runs (of up to fifty short ones); parsing is printed apart. Peak memory is the process's so far.
+//! and checking, the least of three runs (of up to fifty short ones); parsing is printed apart.
+//! Peak memory is the process's so far.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Histories made to overrun a time limit, each checked with a limit of one second; prints how long each took.
+//! Histories made to overrun a time limit, each checked with a limit of one second; prints how long
+//! each took.
 
 use std::time::{Duration, Instant};
 
@@ -91,7 +92,8 @@ struct Case {
     events: Vec<Event>,
 }
 
-/// `operations` calls, `width` of them pending at any time, then one with an answer that nothing explains.
+/// `operations` calls, `width` of them pending at any time, then one with an answer that nothing
+/// explains.
 fn case(
     name: &'static str,
     model: &'static str,

@@ -1,9 +1,10 @@
-//! Peak memory of the lock-safety checks during a run, against the length of the history, which is made up as it is
-//! pushed: 1, 5 and 10 million events where nothing is said.
+//! Peak memory of the lock-safety checks during a run, against the length of the history, which is
+//! made up as it is pushed: 1, 5 and 10 million events where nothing is said.
 //!
-//! Eight workers take four locks in turn, read and update a register under each grant, and let go; one write in a hundred
-//! and one acquire in a thousand has an unknown outcome, every fiftieth grant is claimed, every ten thousandth event is a
-//! fault or its end, and the store's log comes along. Each length runs in a process of its own.
+//! Eight workers take four locks in turn, read and update a register under each grant, and let go;
+//! one write in a hundred and one acquire in a thousand has an unknown outcome, every fiftieth
+//! grant is claimed, every ten thousandth event is a fault or its end, and the store's log comes
+//! along. Each length runs in a process of its own.
 
 use std::process::Command;
 use std::time::Instant;
@@ -144,7 +145,8 @@ impl Run {
 
     /// A fault that is over at once.
     fn pause(&mut self, n: u64, worker: u32) {
-        use {Action::*, FaultStatus::*};
+        use Action::*;
+        use FaultStatus::*;
         for (action, status) in [(Install, Installed), (Heal, Healed)] {
             let told = Told {
                 id: format!("f{n}").into(),

@@ -1,6 +1,8 @@
-//! What the numbers in README.md were measured with: `cargo run --release -p fencepost-checker --example measure -- WHAT …`
+//! What the numbers in README.md were measured with: `cargo run --release -p fencepost-checker
+//! --example measure -- WHAT …`
 //!
-//! - `histories DIR [PATTERN] [--engine E] [--limit S] [--whole]`: checks every history of a folder.
+//! - `histories DIR [PATTERN] [--engine E] [--limit S] [--whole]`: checks every history of a
+//!   folder.
 //! - `judge DIR …`: judges run folders again, and compares with their `verdict.json`.
 //! - `limits`: histories made to overrun a limit of one second.
 //! - `live [MILLIONS …]`: memory of the lock-safety checks during a run.

@@ -1,7 +1,8 @@
 //! EDN, as much of it as printed Jepsen histories use: nil, booleans, numbers, strings,
 //! characters, keywords, symbols, lists, vectors, sets, maps, tags, comments, discards
 //! and metadata. Keywords and symbols become strings without their colon; a tag is dropped and its
-//! value kept. `"key":` with the colon close behind is read as JSON means it, so a JSON array works too.
+//! value kept. `"key":` with the colon close behind is read as JSON means it, so a JSON array works
+//! too.
 //!
 //! Source: the edn-format specification (github.com/edn-format/edn).
 
@@ -203,7 +204,8 @@ impl<T: AsRef<str>> Edn<T> {
         Ok(Value::Map(members))
     }
 
-    /// Over the colon that JSON has behind a name: close behind it, or apart and not the start of a keyword.
+    /// Over the colon that JSON has behind a name: close behind it, or apart and not the start of a
+    /// keyword.
     fn json_colon(&mut self) {
         if self.bytes()[self.at - 1] != b'"' {
             return;

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The class of a fault: `kind` in its events (docs/history-format.md). What a check asks of a fault is a method here,
-/// so that a new kind does not compile before each question is answered.
+/// The class of a fault: `kind` in its events (docs/history-format.md). What a check asks of a
+/// fault is a method here, so that a new kind does not compile before each question is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FaultKind {
@@ -69,8 +69,8 @@ impl FaultKind {
         }
     }
 
-    /// May end the connections of a client or server that it affects. Of a paused client's connection nobody knows how
-    /// long its server keeps it.
+    /// May end the connections of a client or server that it affects. Of a paused client's
+    /// connection nobody knows how long its server keeps it.
     pub fn may_end_connections(self) -> bool {
         match self {
             FaultKind::Pause

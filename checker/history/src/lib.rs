@@ -23,17 +23,17 @@ pub mod value;
 mod words;
 pub mod write;
 
-pub use body::{Body, F};
-pub use error::{ReadError, Warning};
-pub use event::{Event, EventType, Process, Refusal};
-pub use fault::{FaultKind, Serves, UnknownKind};
-pub use printable::{hostile, printable};
-pub use read::{History, Reader, Reading, Record, Shape, read_bytes, read_file, read_path};
-pub use run::{Expected, HostKind, Mode, RunFile, Status, Workload, salvage};
-pub use stamp::Stamp;
-pub use strange::Strange;
-pub use value::Value;
-pub use write::Writer;
+pub use self::body::{Body, F};
+pub use self::error::{ReadError, Warning};
+pub use self::event::{Event, EventType, Process, Refusal};
+pub use self::fault::{FaultKind, Serves, UnknownKind};
+pub use self::printable::{hostile, printable};
+pub use self::read::{History, Reader, Reading, Record, Shape, read_bytes, read_file, read_path};
+pub use self::run::{Expected, HostKind, Mode, RunFile, Status, Workload, salvage};
+pub use self::stamp::Stamp;
+pub use self::strange::Strange;
+pub use self::value::Value;
+pub use self::write::Writer;
 
 /// The README's example, run as a test.
 #[cfg(doctest)]

@@ -1,5 +1,5 @@
-//! The words of a history (docs/history-format.md says what each carries), where text is compared; [`crate::body`] has them
-//! as types.
+//! The words of a history (docs/history-format.md says what each carries), where text is compared;
+//! [`crate::body`] has them as types.
 
 use crate::F;
 
@@ -21,7 +21,8 @@ pub const PHASE: &str = F::Phase.name();
 pub const EXIT: &str = F::Exit.name();
 pub const CLOSE: &str = F::Close.name();
 
-/// How the `error` of an operation begins that ended because its worker did, broke the protocol or hung.
+/// How the `error` of an operation begins that ended because its worker did, broke the protocol or
+/// hung.
 pub const WORKER_GONE: &str = "its worker ";
 
 /// Whether an operation ended with its worker: that says nothing of the service.

@@ -23,8 +23,8 @@ pub struct Open<T> {
     pub kept: T,
 }
 
-/// Pairs a stream, and refuses what no sequential client could have caused. Keeps open calls, and the numbers of retired
-/// processes.
+/// Pairs a stream, and refuses what no sequential client could have caused. Keeps open calls, and
+/// the numbers of retired processes.
 pub struct Pairs<T> {
     open: Calls<T>,
     retired: HashSet<u64, foldhash::fast::FixedState>,

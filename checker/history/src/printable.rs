@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-/// The text with everything escaped that could move a cursor, hide, or turn other text around: control characters
-/// (a terminal obeys them), bidirectional marks, zero-width characters, and what no XML file may hold.
+/// The text with everything escaped that could move a cursor, hide, or turn other text around:
+/// control characters (a terminal obeys them), bidirectional marks, zero-width characters, and what
+/// no XML file may hold.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.chars().any(hostile) {
         return Cow::Borrowed(text);

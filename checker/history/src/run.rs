@@ -1,17 +1,17 @@
 //! `run.json`: what was run, what the service promises, and how the run ended.
 //!
-//! One type for who writes the file, who judges by it and who reports on it. The resolved scenario, which is in the file
-//! as well, belongs to the harness.
+//! One type for who writes the file, who judges by it and who reports on it. The resolved scenario,
+//! which is in the file as well, belongs to the harness.
 
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::stamp;
-use crate::words;
+use crate::{stamp, words};
 
-/// The file as docs/history-format.md describes it, without `scenario`. What a file lacks has the value that claims least.
+/// The file as docs/history-format.md describes it, without `scenario`. What a file lacks has the
+/// value that claims least.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunFile {
@@ -29,7 +29,8 @@ pub struct RunFile {
     pub clients: u32,
     /// The workers are not our own: what their lock does, library and service do together.
     pub foreign_worker: bool,
-    /// How many clients each worker has, the story's included: process `p` is the (`p` mod their sum)th.
+    /// How many clients each worker has, the story's included: process `p` is the (`p` mod their
+    /// sum)th.
     pub slots: Vec<u32>,
     /// The strictest in which locks are taken.
     pub mode: Mode,
@@ -210,7 +211,8 @@ words! {
 
 impl RunFile {
     /// # Errors
-    /// One lower-case fragment, when the text is no JSON, a member has the wrong type or the format is a newer one.
+    /// One lower-case fragment, when the text is no JSON, a member has the wrong type or the format
+    /// is a newer one.
     pub fn parse(text: &str) -> Result<RunFile, String> {
         let mut json: serde_json::Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
         drop_nulls(&mut json);
@@ -231,7 +233,8 @@ impl RunFile {
         salvage(RunFile::default(), &json)
     }
 
-    /// Part of a lease that is not counted on, in nanoseconds: 1 % of the TTL + 5 ms + the server's granularity.
+    /// Part of a lease that is not counted on, in nanoseconds: 1 % of the TTL + 5 ms + the server's
+    /// granularity.
     pub fn margin(&self, ttl_ns: i64) -> i64 {
         ttl_ns / 100 + 5_000_000 + stamp::millis(self.system.granularity_ms)
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 /// Notices, kind of map by kind of map, which known and which unknown members there are.
 ///
-/// A member that nothing reads and that never comes together with one that its like always or often have is most
-/// likely that one under another name: what it says would be lost in silence.
+/// A member that nothing reads and that never comes together with one that its like always or often
+/// have is most likely that one under another name: what it says would be lost in silence.
 #[derive(Clone, Debug)]
 pub struct Strange {
     names: &'static [&'static str],

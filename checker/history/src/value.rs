@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-/// Value of an event. Integers are exact to 128 bits; maps and sets keep the order of the file, which says
-/// nothing ([`Value::canonical`]).
+/// Value of an event. Integers are exact to 128 bits; maps and sets keep the order of the file,
+/// which says nothing ([`Value::canonical`]).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub enum Value {
     #[default]
@@ -35,8 +35,8 @@ impl Value {
         }
     }
 
-    /// A text that two values share only where they are equal: numbers as numbers (7 and 7.0), maps and sets without
-    /// order, text only with text.
+    /// A text that two values share only where they are equal: numbers as numbers (7 and 7.0), maps
+    /// and sets without order, text only with text.
     pub fn canonical(&self) -> String {
         let mut out = String::new();
         self.canonical_into(&mut out);
@@ -102,7 +102,8 @@ impl Value {
         }
     }
 
-    /// A number with a point or an exponent. Beyond 2^53 a whole one is kept as what it is, where a float would be another.
+    /// A number with a point or an exponent. Beyond 2^53 a whole one is kept as what it is, where a
+    /// float would be another.
     pub(crate) fn real(text: &str) -> Option<Value> {
         let x: f64 = text.parse().ok().filter(|x: &f64| x.is_finite())?;
         let whole = || whole(text).map(Value::Int);

@@ -7,7 +7,8 @@ mod store;
 use std::io::Write;
 
 use fencepost_history::{Event, Reader, Reading, Value, read_bytes};
-use store::{FRESSIAN, MAP, STREAM, Store, Stream, Term, VECTOR};
+
+use self::store::{FRESSIAN, MAP, STREAM, Store, Stream, Term, VECTOR};
 
 fn text(s: &str) -> Term {
     Term::Plain(Value::Str(s.into()))
@@ -298,7 +299,8 @@ fn tempfile() -> std::fs::File {
     both
 }
 
-/// Damage with the checksums made right reaches every part of the reader: it says yes or no, and never falls over.
+/// Damage with the checksums made right reaches every part of the reader: it says yes or no, and
+/// never falls over.
 #[test]
 fn damage_behind_right_checksums_never_panics() {
     let mut seed = 7u64;

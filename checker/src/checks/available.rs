@@ -1,17 +1,17 @@
-//! The lock can be had: violated when operations fail while no fault is in force, or when recovery after the heal
-//! marker takes longer than the scenario allows, for the service or for one of its workers.
+//! The lock can be had: violated when operations fail while no fault is in force, or when recovery
+//! after the heal marker takes longer than the scenario allows, for the service or for one of its
+//! workers.
 //!
-//! Calm is what comes before the first fault, and what lies a whole allowed recovery after every fault. `busy` is an
-//! answer, not a failure, and a waiter whose session expired was told so. What ended because its worker did is no
-//! answer of the service.
+//! Calm is what comes before the first fault, and what lies a whole allowed recovery after every
+//! fault. `busy` is an answer, not a failure, and a waiter whose session expired was told so. What
+//! ended because its worker did is no answer of the service.
 
 use std::collections::BTreeMap;
 
-use fencepost_history::Refusal;
 use fencepost_history::body::Phase;
 use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
-use fencepost_history::{EventType, RunFile};
+use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::finding::{Findings, Otherwise, plural, seconds};
 use super::serving::Serving;
@@ -50,7 +50,8 @@ struct Available {
     faulted: bool,
     healed: Option<Stamp>,
     recovered: Option<(Stamp, Stamp)>,
-    /// Last answer to an acquire that was asked for after the heal, and last refusal of a lock that nobody held.
+    /// Last answer to an acquire that was asked for after the heal, and last refusal of a lock
+    /// that nobody held.
     last: Option<Stamp>,
     vain: Option<Stamp>,
     drained: bool,
@@ -196,7 +197,8 @@ impl Available {
     }
 }
 
-/// Right answers of a store or a lock, and of a client that has noticed its loss (docs/worker-protocol.md).
+/// Right answers of a store or a lock, and of a client that has noticed its loss
+/// (docs/worker-protocol.md).
 fn refusal(error: &str) -> bool {
     let mut known = Refusal::ALL.iter().filter(|r| **r != Refusal::Busy);
     known.any(|r| r.is(error)) || error.contains("expired")

@@ -1,9 +1,11 @@
-//! Writers who are refused a lock that surely nobody holds, while readers get it: `freed-in-time` judges that too.
+//! Writers who are refused a lock that surely nobody holds, while readers get it: `freed-in-time`
+//! judges that too.
 //!
-//! Readers come and go, and may keep a writer waiting for as long as they like. A refusal says something only where its
-//! writer was alone: nobody held the lock since before it asked, the leases of all who died or lost it were over, and no
-//! other acquire of that lock was under way. One alone may be an accident; several, for longer than a bound and with no
-//! writer served in between, are a reader who was never taken off.
+//! Readers come and go, and may keep a writer waiting for as long as they like. A refusal says
+//! something only where its writer was alone: nobody held the lock since before it asked, the
+//! leases of all who died or lost it were over, and no other acquire of that lock was under way.
+//! One alone may be an accident; several, for longer than a bound and with no writer served in
+//! between, are a reader who was never taken off.
 
 use hashbrown::HashMap;
 
@@ -19,7 +21,8 @@ const STRETCH: i64 = 1_000_000_000;
 
 #[derive(Default)]
 struct Key {
-    /// Somebody shared it: only then is this any different from a lock that is refused to everybody.
+    /// Somebody shared it: only then is this any different from a lock that is refused to
+    /// everybody.
     shared: bool,
     /// Who died with it last, or lost it.
     gone: Option<Grant>,
@@ -47,14 +50,16 @@ impl Barred {
         }
     }
 
-    /// A hold ended otherwise than by its release, or may have begun unseen: the service knows of it until then at most.
+    /// A hold ended otherwise than by its release, or may have begun unseen: the service knows of
+    /// it until then at most.
     pub(crate) fn gone(&mut self, key: KeyId, holder: Option<&Grant>, until: i64) {
         let key = self.keys.entry(key).or_default();
         key.until = key.until.max(until);
         key.gone = holder.cloned().or(key.gone.take());
     }
 
-    /// An acquire returned. `free`: it was refused, and nobody is known to have held the lock since then.
+    /// An acquire returned. `free`: it was refused, and nobody is known to have held the lock since
+    /// then.
     pub(crate) fn returned(
         &mut self,
         fold: &Fold,

@@ -37,10 +37,12 @@ pub trait Check: Send {
     /// What it answers at the end.
     fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers;
 
-    /// The next line of the store's log, before the first event (or, during a run, whenever it comes).
+    /// The next line of the store's log, before the first event (or, during a run, whenever it
+    /// comes).
     fn store(&mut self, _: &StoreOp) {}
 
-    /// Whether the history has left a question for the store's log. Where no check has one, that is not read again.
+    /// Whether the history has left a question for the store's log. Where no check has one, that is
+    /// not read again.
     fn asks_store(&self, _: &Fold) -> bool {
         false
     }
@@ -48,7 +50,8 @@ pub trait Check: Send {
     /// The next line of the store's log, after the last event.
     fn store_again(&mut self, _: &Fold, _: &StoreOp) {}
 
-    /// What is certain already, since no later event takes it back, under the name of its entry in `verdict.json`.
+    /// What is certain already, since no later event takes it back, under the name of its entry in
+    /// `verdict.json`.
     fn found(&self) -> Option<(&'static str, &Findings)> {
         None
     }
@@ -74,7 +77,7 @@ pub struct Entry {
     /// One line for `fencepost list`.
     pub about: &'static str,
     pub new: New,
-    /// The same during a run, in memory that is bounded by what is open; `None` where nothing is certain
-    /// before the end.
+    /// The same during a run, in memory that is bounded by what is open; `None` where nothing is
+    /// certain before the end.
     pub live: Option<New>,
 }

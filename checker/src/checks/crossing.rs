@@ -1,14 +1,13 @@
 //! Writes that the store's own order shows to have landed after another owner's operation.
 //!
-//! A write may be invoked in time and land late: its worker was frozen between its own check and the
-//! socket. The history's stamps cannot show that; the store's serial log can. If an operation under
-//! grant B stands before a write under grant A, then A's write landed after B's grant was answered, since
-//! B's client asked for nothing before.
+//! A write may be invoked in time and land late: its worker was frozen between its own check and
+//! the socket. The history's stamps cannot show that; the store's serial log can. If an operation
+//! under grant B stands before a write under grant A, then A's write landed after B's grant was
+//! answered, since B's client asked for nothing before.
 
 use std::sync::Arc;
 
-use fencepost_history::Refusal;
-use fencepost_history::{EventType, Value};
+use fencepost_history::{EventType, Refusal, Value};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 

@@ -1,11 +1,11 @@
-//! Clients wait for each other in a circle: each holds a lock that the next one waits for. None gets on before a wait or
-//! a lease runs out.
+//! Clients wait for each other in a circle: each holds a lock that the next one waits for. None
+//! gets on before a wait or a lease runs out.
 //!
-//! The circle closes when the last of them asks. Whether the others waited still is certain once one of these acquires is
-//! answered: refused after its whole wait, or granted since a hold ran out. Until then nothing may have touched them.
+//! The circle closes when the last of them asks. Whether the others waited still is certain once
+//! one of these acquires is answered: refused after its whole wait, or granted since a hold ran
+//! out. Until then nothing may have touched them.
 
-use fencepost_history::Refusal;
-use fencepost_history::{EventType, RunFile};
+use fencepost_history::{EventType, Refusal, RunFile};
 use hashbrown::HashMap;
 
 use super::finding::{Findings, Otherwise, not_applicable, plural};
@@ -67,8 +67,8 @@ impl Deadlock {
         }
     }
 
-    /// Whether who is in the way of `op` waits, by way of others maybe, for what `first` holds. `links` are those on the
-    /// way, from the last one on.
+    /// Whether who is in the way of `op` waits, by way of others maybe, for what `first` holds.
+    /// `links` are those on the way, from the last one on.
     fn follow(&self, fold: &Fold, op: &Op, first: u64, now: Stamp, links: &mut Vec<Link>) -> bool {
         let way = links.len();
         let blocks = |g: &&Grant| {
@@ -97,11 +97,13 @@ impl Deadlock {
         false
     }
 
-    /// An acquire was answered: circles that it was part of are over, and were some if it had waited in vain till then.
+    /// An acquire was answered: circles that it was part of are over, and were some if it had
+    /// waited in vain till then.
     fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let busy = cx.event.says(Refusal::Busy);
         let now = cx.seen.now;
-        // A lock that avoids deadlocks refuses at once; one that polls gives up a little before its wait is over.
+        // A lock that avoids deadlocks refuses at once; one that polls gives up a little before its
+        // wait is over.
         let waited = kind == EventType::Ok || (busy && now.time - op.invoke.time >= nanos(op) / 2);
         let part = |c: &mut Circle| c.links.iter().any(|l| l.waits.process == op.process);
         for circle in self.open.extract_if(.., part) {

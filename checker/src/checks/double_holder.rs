@@ -2,10 +2,10 @@
 //! (exclusive 1, semaphore N, shared with shared never; one owner's re-entrant grants are one).
 //!
 //! - `service`: both within their promised ends. The service is broken.
-//! - `client`: one is past its promised end, yet its worker claims or uses it, though nothing paused
-//!   it, bent its clock or hid the loss.
-//! - `limit`: the same, but a fault held its worker across the promised end, or a limit on silent sessions ended
-//!   what has no lease. No lease can prevent it.
+//! - `client`: one is past its promised end, yet its worker claims or uses it, though nothing
+//!   paused it, bent its clock or hid the loss.
+//! - `limit`: the same, but a fault held its worker across the promised end, or a limit on silent
+//!   sessions ended what has no lease. No lease can prevent it.
 
 use fencepost_history::RunFile;
 use hashbrown::HashSet;
@@ -105,8 +105,8 @@ impl DoubleHolder {
     }
 
     fn overheld(&mut self, fold: &Fold, a: &Grant, others: &[&Grant], proof: &Proof) {
-        // A loss that was noticed late counts from the last request read before it, which may lie before
-        // the fault: what counts as well is the promised end.
+        // A loss that was noticed late counts from the last request read before it, which may lie
+        // before the fault: what counts as well is the promised end.
         let faults = &fold.faults;
         let fault = faults
             .across(a.worker, a.end_time())
@@ -207,9 +207,10 @@ struct Proof {
 /// `b` was surely held at some moment after `a` was over, up to `x`, and the two were never both
 /// certain (that is the service's class).
 ///
-/// `b` may have waited for long, and its own promised end counts from when it asked. But it was granted
-/// after the lease of `a` had run out, or else the service granted it within the lease of `a`: two held at
-/// once in either case, and in the first the lease of `b` lasts from the promised end of `a` at least.
+/// `b` may have waited for long, and its own promised end counts from when it asked. But it was
+/// granted after the lease of `a` had run out, or else the service granted it within the lease of
+/// `a`: two held at once in either case, and in the first the lease of `b` lasts from the promised
+/// end of `a` at least.
 fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
     if b.id == a.id || !b.conflicts(a) || b.ok.index > x.index {
         return false;
@@ -341,7 +342,8 @@ fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
     all
 }
 
-/// Whether this grant followed another owner's that it conflicts with, and whether that one's lease ran out under it.
+/// Whether this grant followed another owner's that it conflicts with, and whether that one's lease
+/// ran out under it.
 pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
     let mut handed = false;
     for a in fold.recent_of(b.key, 2) {

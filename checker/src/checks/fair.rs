@@ -1,8 +1,8 @@
 //! Where FIFO is promised: a waiter that was in the queue before another asked is granted after it,
 //! neither being faulted; or a wake-up was lost.
 //!
-//! Replies of two workers may be read in either order, so a waiter counts as earlier only when its `queued`
-//! reply was read before the other's acquire was invoked.
+//! Replies of two workers may be read in either order, so a waiter counts as earlier only when its
+//! `queued` reply was read before the other's acquire was invoked.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(Fair::new(run))),
 };
 
-/// A queue that sleeps longer than half a lease after a release has lost its wake-up; at least this.
+/// A queue that sleeps longer than half a lease after a release has lost its wake-up; at least
+/// this.
 const SLEEP: i64 = 500_000_000;
 
 struct Waiter {

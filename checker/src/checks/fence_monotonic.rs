@@ -79,8 +79,9 @@ impl FenceMonotonic {
     }
 }
 
-/// Of one that waited: the highest that was answered before the try that was granted. Where several hold at once, one that
-/// stands in a queue under an older number may hear of its turn later than one with a newer.
+/// Of one that waited: the highest that was answered before the try that was granted. Where several
+/// hold at once, one that stands in a queue under an older number may hear of its turn later than
+/// one with a newer.
 fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
     if b.asked == b.acquire || b.mode != Mode::Exclusive {
         return None;

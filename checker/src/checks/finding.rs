@@ -69,7 +69,8 @@ impl Finding {
         }
     }
 
-    /// How the hold of `g` ended: a fault across the end of its lease, the end itself, or its release.
+    /// How the hold of `g` ended: a fault across the end of its lease, the end itself, or its
+    /// release.
     #[must_use]
     pub fn ran_out(mut self, g: &Grant, fault: Option<&Fault>) -> Finding {
         if let Some(fault) = fault {

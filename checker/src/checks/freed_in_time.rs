@@ -1,19 +1,19 @@
-//! After the faults end: a dead or silent holder's lock, asked for all the while, is granted within the
-//! granted TTL + lock-delay, × the allowed factor. Also between faults, as long as none is in force. A lock that has
-//! no lease and ends with its connection is granted within the allowed recovery.
+//! After the faults end: a dead or silent holder's lock, asked for all the while, is granted within
+//! the granted TTL + lock-delay, × the allowed factor. Also between faults, as long as none is in
+//! force. A lock that has no lease and ends with its connection is granted within the allowed
+//! recovery.
 //!
 //! The clock of a key starts when the last thing happened that may have prolonged a hold: a release
-//! answered, a loss told, the holder's death, an acquire of unknown outcome, the heal marker. While a live
-//! worker holds the lock and was not heard to lose it, no clock runs.
+//! answered, a loss told, the holder's death, an acquire of unknown outcome, the heal marker. While
+//! a live worker holds the lock and was not heard to lose it, no clock runs.
 //!
-//! On services without leases too: a lock that surely nobody holds is refused again and again ([`Refused`]). And where
-//! readers share it: it is refused to writers only ([`Barred`]).
+//! On services without leases too: a lock that surely nobody holds is refused again and again
+//! ([`Refused`]). And where readers share it: it is refused to writers only ([`Barred`]).
 
-use fencepost_history::Refusal;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
-use fencepost_history::{EventType, FaultKind, RunFile};
+use fencepost_history::{EventType, FaultKind, Refusal, RunFile};
 use hashbrown::{HashMap, HashSet};
 
 use super::barred::Barred;
@@ -58,7 +58,8 @@ struct Key {
     /// Start of the clock, and why.
     base: Stamp,
     why: &'static str,
-    /// How somebody had it who died or lost it since the last grant that could not have been beside his.
+    /// How somebody had it who died or lost it since the last grant that could not have been
+    /// beside his.
     orphaned: Option<Mode>,
     /// Not granted by the deadline; taken back if an acquire that was open then turns out granted.
     suspect: Option<(Stamp, Finding)>,
@@ -73,7 +74,8 @@ struct FreedInTime {
     dead: HashSet<GrantId>,
     ttl: i64,
     leases: bool,
-    /// Where locks end with their connection: how long the service may take to notice that, in nanoseconds.
+    /// Where locks end with their connection: how long the service may take to notice that, in
+    /// nanoseconds.
     notice: Option<i64>,
     patience: Patience,
     /// When liveness began to be demanded; `None` while faults are in force.
@@ -115,7 +117,8 @@ impl FreedInTime {
         }
     }
 
-    /// The service may know of a holder, for as long as a lease stands; for ever where there are none.
+    /// The service may know of a holder, for as long as a lease stands; for ever where there are
+    /// none.
     fn unseen(&mut self, key: KeyId, holder: Option<&Grant>, now: Stamp) {
         let until = match self.ttl {
             0 => i64::MAX,
@@ -124,7 +127,8 @@ impl FreedInTime {
         self.barred.gone(key, holder, until);
     }
 
-    /// When the clock of this lock began: the last thing that may have prolonged a hold, or the calm.
+    /// When the clock of this lock began: the last thing that may have prolonged a hold, or the
+    /// calm.
     fn begins(&self, key: KeyId, calm: Stamp) -> Stamp {
         let base = self.keys.get(&key).map(|k| k.base);
         base.filter(|b| b.time > calm.time).unwrap_or(calm)
@@ -140,8 +144,8 @@ impl FreedInTime {
         Some((base, base.time.saturating_add(bound)))
     }
 
-    /// Servers that do not serve yet have no leader yet, who will give every lease its full length; a run does not see every election.
-    /// How long that may take is for `available` to say.
+    /// Servers that do not serve yet have no leader yet, who will give every lease its full length;
+    /// a run does not see every election. How long that may take is for `available` to say.
     fn recovering(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let hit = |i: &Fault| i.nodes && !i.skipped;
         let error = cx.event.error.as_deref();
@@ -205,7 +209,8 @@ impl FreedInTime {
         }
     }
 
-    /// A suspicion is certain once nobody who asked before it waits still: nobody was granted the lock meanwhile.
+    /// A suspicion is certain once nobody who asked before it waits still: nobody was granted the
+    /// lock meanwhile.
     fn settle(&mut self, fold: &Fold, key: KeyId) {
         let Some(k) = self.keys.get_mut(&key) else {
             return;
@@ -292,8 +297,9 @@ fn story(op: &Op, k: &Key, base: Stamp, end: i64, now: Stamp, b: Option<&Grant>)
     f.tell(now, format!("it is {outcome} now"))
 }
 
-/// The earliest time at which an acquire can have been refused: who waits is refused when its wait is over, but for a pause before
-/// its last try. Who is refused before may have been at once, and have been heard late.
+/// The earliest time at which an acquire can have been refused: who waits is refused when its wait
+/// is over, but for a pause before its last try. Who is refused before may have been at once, and
+/// have been heard late.
 pub(super) fn refused_after(op: &Op, now: Stamp) -> i64 {
     let over = op.invoke.time + (op.wait_ms * 1e6) as i64 - LAST_TRY;
     if over <= now.time {
@@ -303,8 +309,8 @@ pub(super) fn refused_after(op: &Op, now: Stamp) -> i64 {
     }
 }
 
-/// Whether it may keep a lock from being freed. A dead holder is what this looks for; a dead server frees nothing; and
-/// what affects nobody (a copy of a disk) bends nothing.
+/// Whether it may keep a lock from being freed. A dead holder is what this looks for; a dead server
+/// frees nothing; and what affects nobody (a copy of a disk) bends nothing.
 fn in_force(i: &Fault) -> bool {
     i.end.is_none() && (i.nodes || (!i.is(FaultKind::ends) && !i.workers.is_empty()))
 }
@@ -357,7 +363,8 @@ impl Check for FreedInTime {
             What::Phase(phase) => self.phase(cx.fold, *phase, now),
             _ => {}
         }
-        // A new leader gives every lease its full length again (Raft dissertation, 6.4; etcd's lessor).
+        // A new leader gives every lease its full length again (Raft dissertation, 6.4; etcd's
+        // lessor).
         if matches!(cx.seen.said, Body::Leader { node: Some(_) }) {
             self.calm = self.calm.map(|_| now);
         }

@@ -1,10 +1,11 @@
-//! A hand-over wakes one waiter: violated when the messages that reach the waiters of a lock are more than the
-//! acquires that left it.
+//! A hand-over wakes one waiter: violated when the messages that reach the waiters of a lock are
+//! more than the acquires that left it.
 //!
-//! Whoever leaves (a holder, or a waiter that gives up) has at most one waiter to wake. Summed over a run that bound is
-//! exact, however messages and answers of different workers overtake each other; with a herd each leaving wakes
-//! everyone who waits. Only clients that tell of their wake-ups (`woken`) can be judged, and only exclusive locks:
-//! readers may all be woken by one writer.
+//! Whoever leaves (a holder, or a waiter that gives up) has at most one waiter to wake. Summed over
+//! a run that bound is exact, however messages and answers of different workers overtake each
+//! other; with a herd each leaving wakes everyone who waits. Only clients that tell of their
+//! wake-ups (`woken`) can be judged, and only exclusive locks: readers may all be woken by one
+//! writer.
 
 use fencepost_history::{EventType, RunFile};
 use hashbrown::HashMap;

@@ -1,9 +1,8 @@
 //! A write, accepted or not, was invoked by a worker, or reached the store from it, after its
-//! promised end *and* after another owner's later conflicting grant was ok: the damage that only a fence
-//! prevents. Without such a grant it is late, not violated.
+//! promised end *and* after another owner's later conflicting grant was ok: the damage that only a
+//! fence prevents. Without such a grant it is late, not violated.
 
-use fencepost_history::Refusal;
-use fencepost_history::{EventType, RunFile};
+use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::crossing::{Crossing, Crossings, successor};
 use super::double_holder::turnover;

@@ -1,9 +1,10 @@
-//! The lock's acquires and releases are linearizable by the model that fits what the service promises:
-//! owner-aware, re-entrant, fenced, shared or semaphore. A leased lock has the fenced model whose leases
-//! may expire; a leased lock without a fence has no model, since anything may have expired.
+//! The lock's acquires and releases are linearizable by the model that fits what the service
+//! promises: owner-aware, re-entrant, fenced, shared or semaphore. A leased lock has the fenced
+//! model whose leases may expire; a leased lock without a fence has no model, since anything may
+//! have expired.
 //!
-//! The model's checker reads from a channel, on a thread of its own. Bounded by states, never by time, so
-//! that the answer is the same on every machine.
+//! The model's checker reads from a channel, on a thread of its own. Bounded by states, never by
+//! time, so that the answer is the same on every machine.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
@@ -107,7 +108,8 @@ fn options() -> Options {
     Options {
         memory: MEMORY,
         max_states: Some(STATES),
-        // `busy` may mean a lock-delay, a full queue, or a poll that missed: no proof that it was held.
+        // `busy` may mean a lock-delay, a full queue, or a poll that missed: no proof that it was
+        // held.
         busy_counts: false,
         parallel: false,
         ..Options::default()
@@ -118,8 +120,8 @@ fn engine(from: Receiver<Vec<Event>>, model: &str) -> Answer {
     check_events(from.into_iter().flatten(), model, None, &options())
 }
 
-/// A violation of this check once more, with what a picture of it needs, from the acquires and releases of the violated
-/// lock. `None`: no model fits, or they contradict none.
+/// A violation of this check once more, with what a picture of it needs, from the acquires and
+/// releases of the violated lock. `None`: no model fits, or they contradict none.
 pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Report> {
     let model = model_of(run).ok()?;
     let options = Options {
@@ -131,7 +133,8 @@ pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Re
     report.picture.is_some().then_some(report)
 }
 
-/// A step's text with its worker for its process, and owners as short as people can tell them apart.
+/// A step's text with its worker for its process, and owners as short as people can tell them
+/// apart.
 fn named(text: &str, workers: &HashMap<u64, Who>) -> String {
     let whole = || {
         let (process, rest) = text.strip_prefix("process ")?.split_once(": ")?;

@@ -43,8 +43,8 @@ impl Lineup {
         }
     }
 
-    /// The next event, in the order of the history; gives what it showed. What no sequential client can have caused is
-    /// kept from the checks.
+    /// The next event, in the order of the history; gives what it showed. What no sequential client
+    /// can have caused is kept from the checks.
     pub fn event(&mut self, event: &Event) -> Seen {
         let seen = self.fold.step(event);
         if seen.odd.is_some() {

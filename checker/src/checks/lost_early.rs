@@ -1,15 +1,16 @@
-//! A client gives up a lease that surely stands: one heartbeat's answer was lost, or failed for a moment, and work is thrown
-//! away for nothing. A matter of availability, never of safety: who stops early harms nobody.
+//! A client gives up a lease that surely stands: one heartbeat's answer was lost, or failed for a
+//! moment, and work is thrown away for nothing. A matter of availability, never of safety: who
+//! stops early harms nobody.
 //!
-//! Certain when much of the lease was left by its promised end, nothing touched the worker or the service since the grant,
-//! and the release that follows each loss is answered "was held": so the lock was held when the loss was told. That answer
-//! proves nothing where the service had refused to prolong the grant, or another was granted the lock meanwhile: a release
-//! that does not look at the owner says so of the other's lock.
+//! Certain when much of the lease was left by its promised end, nothing touched the worker or the
+//! service since the grant, and the release that follows each loss is answered "was held": so the
+//! lock was held when the loss was told. That answer proves nothing where the service had refused
+//! to prolong the grant, or another was granted the lock meanwhile: a release that does not look at
+//! the owner says so of the other's lock.
 
-use fencepost_history::Refusal;
-use fencepost_history::RunFile;
 use fencepost_history::body::Body;
 use fencepost_history::stamp::millis;
+use fencepost_history::{Refusal, RunFile};
 use hashbrown::HashMap;
 
 use super::finding::{Findings, holds_if, plural, seconds};

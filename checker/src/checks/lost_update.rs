@@ -1,9 +1,10 @@
-//! An update is: read the whole value, work, write `{value, prev}` under one grant. Violated when two
-//! acknowledged updates share a `prev`, or an acknowledged one is missing from the final chain or set.
+//! An update is: read the whole value, work, write `{value, prev}` under one grant. Violated when
+//! two acknowledged updates share a `prev`, or an acknowledged one is missing from the final chain
+//! or set.
 //!
-//! Of a register only the *tips* are kept: acknowledged values that no later acknowledged write (nor an
-//! unknown one that surely applied) names as its `prev`. At the end the chain through the final value must
-//! have covered them all, so whichever of two branches lost is seen by its tip.
+//! Of a register only the *tips* are kept: acknowledged values that no later acknowledged write
+//! (nor an unknown one that surely applied) names as its `prev`. At the end the chain through the
+//! final value must have covered them all, so whichever of two branches lost is seen by its tip.
 
 use fencepost_history::body::Body;
 use fencepost_history::{EventType, RunFile, Value};
@@ -20,8 +21,9 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(LostUpdate::new(run, false))),
 };
 
-/// Consumed `prev`s of one generation; two are kept. What is forgotten is still found by its tip, at the end: during a
-/// run fewer are enough, since two updates from one value are mostly close together.
+/// Consumed `prev`s of one generation; two are kept. What is forgotten is still found by its tip,
+/// at the end: during a run fewer are enough, since two updates from one value are mostly close
+/// together.
 const CONSUMED: usize = 1 << 19;
 const CONSUMED_LIVE: usize = 1 << 16;
 
@@ -161,8 +163,8 @@ impl LostUpdate {
 }
 
 impl Register {
-    /// A later write was made from `value`, or it is the final one: it applied, and so did what it was
-    /// made from.
+    /// A later write was made from `value`, or it is the final one: it applied, and so did what it
+    /// was made from.
     fn cover(&mut self, mut value: u64) {
         loop {
             self.tips.remove(&value);

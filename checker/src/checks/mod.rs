@@ -1,7 +1,8 @@
 //! Lock-safety checks: one file each, and one line in [`CHECKS`] (`registry.rs`).
 //!
-//! All of them stream: [`Lineup`] takes a run's events one by one; [`crate::judge::Live`] does so during
-//! the run. What each check means is in its file; the words are those of docs/outcomes.md and the design.
+//! All of them stream: [`Lineup`] takes a run's events one by one; [`crate::judge::Live`] does so
+//! during the run. What each check means is in its file; the words are those of docs/outcomes.md
+//! and the design.
 
 mod available;
 mod barred;
@@ -34,11 +35,11 @@ mod together;
 mod told;
 mod unheld_write;
 
-pub use check::{Answers, Check, Cx, Entry, New};
-pub use coverage::applied;
-pub use finding::{Finding, Findings, plural, unknown};
-pub use linearizable::pictured;
-pub use lineup::{Lineup, Results};
-pub use order::shortest_cycle;
-pub use registry::*;
-pub use told::told;
+pub use self::check::{Answers, Check, Cx, Entry, New};
+pub use self::coverage::applied;
+pub use self::finding::{Finding, Findings, plural, unknown};
+pub use self::linearizable::pictured;
+pub use self::lineup::{Lineup, Results};
+pub use self::order::shortest_cycle;
+pub use self::registry::*;
+pub use self::told::told;

@@ -1,16 +1,17 @@
 //! The shortest cycle in orders that should agree: real time, fences, the store's log.
 //!
-//! An operation with a lower fence belongs before one with a higher fence; the log says in which order the
-//! store took them; a grant that was answered before another was asked for came first. Where these
-//! disagree there is a cycle, and the shortest one is the least that a person has to read.
+//! An operation with a lower fence belongs before one with a higher fence; the log says in which
+//! order the store took them; a grant that was answered before another was asked for came first.
+//! Where these disagree there is a cycle, and the shortest one is the least that a person has to
+//! read.
 
 use std::collections::VecDeque;
 
 use petgraph::graph::{DiGraph, NodeIndex};
 use petgraph::visit::EdgeRef;
 
-/// A shortest cycle among things `0..n` as (thing, why it comes before the next one), from the lowest thing in
-/// it; the first found of equals. `None`: the orders agree.
+/// A shortest cycle among things `0..n` as (thing, why it comes before the next one), from the
+/// lowest thing in it; the first found of equals. `None`: the orders agree.
 pub fn shortest_cycle<W: Copy>(n: usize, before: &[(usize, usize, W)]) -> Option<Vec<(usize, W)>> {
     let mut graph: DiGraph<(), W> = DiGraph::new();
     let nodes: Vec<NodeIndex> = (0..n).map(|_| graph.add_node(())).collect();
@@ -74,8 +75,9 @@ fn walk_back<W: Copy>(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use Order::{Fence, RealTime, Store};
+
+    use super::*;
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     enum Order {

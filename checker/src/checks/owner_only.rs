@@ -1,6 +1,6 @@
-//! Only the owner may release or renew: violated by a release or renewal whose reply says "was held"
-//! for a grant never acquired, already released, or superseded by another's ok before it was invoked. An
-//! "ok, nothing to do" is no success.
+//! Only the owner may release or renew: violated by a release or renewal whose reply says "was
+//! held" for a grant never acquired, already released, or superseded by another's ok before it was
+//! invoked. An "ok, nothing to do" is no success.
 
 use fencepost_history::{EventType, RunFile};
 

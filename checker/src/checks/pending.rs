@@ -1,4 +1,5 @@
-//! What is wrong only if no acquire returned the grant that an operation names, while some are still open that may have.
+//! What is wrong only if no acquire returned the grant that an operation names, while some are
+//! still open that may have.
 
 use fencepost_history::{EventType, Value};
 

@@ -1,9 +1,9 @@
-//! Where re-entrance is promised: who holds a lock and asks for it once more is refused, as if another held it.
+//! Where re-entrance is promised: who holds a lock and asks for it once more is refused, as if
+//! another held it.
 //!
 //! That it is free before it was given back as often as it was taken is seen by `double-holder`.
 
-use fencepost_history::Refusal;
-use fencepost_history::{EventType, RunFile};
+use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::finding::{Findings, Otherwise, not_applicable, plural};
 use super::{Answers, Check, Cx, Entry, Finding};

@@ -1,13 +1,14 @@
 //! Refusals of a lock that surely nobody holds, which `freed-in-time` judges.
 //!
-//! A lock is surely free from the answer to its last holder's release on, while no acquire of it has an outcome that is
-//! unknown. A refusal that was asked for after that, and answered while nothing that could have taken the lock was
-//! open, has no right reason. One alone may be a poll that missed, or rivals who stood in each other's way; when they
-//! go on for longer than a bound, the lock was not freed. Nor was it when that happens again and again, each time until
+//! A lock is surely free from the answer to its last holder's release on, while no acquire of it
+//! has an outcome that is unknown. A refusal that was asked for after that, and answered while
+//! nothing that could have taken the lock was open, has no right reason. One alone may be a poll
+//! that missed, or rivals who stood in each other's way; when they go on for longer than a bound,
+//! the lock was not freed. Nor was it when that happens again and again, each time until
 //! a lease runs out: an unlock that does nothing.
 //!
-//! Who waits in a queue and gives up has its place until the service has taken that back. How long that may have been is
-//! told by how late it was refused, and a bound is longer by as much.
+//! Who waits in a queue and gives up has its place until the service has taken that back. How long
+//! that may have been is told by how late it was refused, and a bound is longer by as much.
 
 use fencepost_history::EventType;
 use hashbrown::{HashMap, HashSet};
@@ -23,7 +24,8 @@ const REMEMBERED: usize = 64;
 /// Shortest stretch that counts, in nanoseconds: above any client's pause between two tries.
 const STRETCH: i64 = 1_000_000_000;
 
-/// A stretch that ended with a grant counts from this length on: rivals are not in each other's way for so long.
+/// A stretch that ended with a grant counts from this length on: rivals are not in each other's way
+/// for so long.
 const BRIEF: i64 = 200_000_000;
 /// As many of those, one after another, are no accident.
 const OFTEN: usize = 3;
@@ -48,16 +50,16 @@ struct Key {
     /// Since when refusals count: its release, or the last fault's end.
     free: Stamp,
     refusals: Vec<Refusal>,
-    /// For how long, since `counted`, those who gave up may have been in the way, in nanoseconds; and the one who may
-    /// have been for longest.
+    /// For how long, since `counted`, those who gave up may have been in the way, in nanoseconds;
+    /// and the one who may have been for longest.
     in_the_way: i64,
     longest: i64,
     counted: Stamp,
     told: bool,
 }
 
-/// For how long an acquire that was not granted may have kept others from the lock: its answer was due when its wait was
-/// over, and the notice that it was its turn may have been as late.
+/// For how long an acquire that was not granted may have kept others from the lock: its answer was
+/// due when its wait was over, and the notice that it was its turn may have been as late.
 fn in_the_way(op: &Op, now: Stamp) -> i64 {
     let due = op.invoke.time.saturating_add((op.wait_ms * 1e6) as i64);
     now.time.saturating_sub(due).max(0).saturating_mul(2)
@@ -198,8 +200,8 @@ impl Refused {
         }
     }
 
-    /// A refusal: a finding once it is certain that they have gone on for longer than `bound`, with no fault in force
-    /// since `calm`.
+    /// A refusal: a finding once it is certain that they have gone on for longer than `bound`, with
+    /// no fault in force since `calm`.
     pub(crate) fn refused(
         &mut self,
         fold: &Fold,
@@ -250,7 +252,8 @@ impl Refused {
     }
 }
 
-/// Of one stretch: its last holder with its release, since when nobody holds the lock, and the refusals.
+/// Of one stretch: its last holder with its release, since when nobody holds the lock, and the
+/// refusals.
 fn story(
     fold: &Fold,
     (holder, release, freed): &(Grant, Stamp, Stamp),

@@ -1,8 +1,8 @@
 //! Servers run on: violated when one ended although neither a fault nor the run ended it.
 //!
-//! Where a majority goes on serving, nothing else shows it. A fault that may end a server by its own effect (a full
-//! disk, a disk that has forgotten something) says so in its event, `may_end`: the end of a server that it is aimed at, from
-//! then on, is no finding.
+//! Where a majority goes on serving, nothing else shows it. A fault that may end a server by its
+//! own effect (a full disk, a disk that has forgotten something) says so in its event, `may_end`:
+//! the end of a server that it is aimed at, from then on, is no finding.
 
 use std::sync::Arc;
 

@@ -1,18 +1,18 @@
-//! What must go on while a fault holds, where its plan says so (`serves`): acquires of workers that no fault
-//! touches are answered, and some are granted once no lease can stand any more that began before.
+//! What must go on while a fault holds, where its plan says so (`serves`): acquires of workers that
+//! no fault touches are answered, and some are granted once no lease can stand any more that began
+//! before.
 
-use fencepost_history::Refusal;
 use fencepost_history::stamp::{millis, nanos};
-use fencepost_history::{EventType, RunFile, Serves};
+use fencepost_history::{EventType, Refusal, RunFile, Serves};
 
-use super::Cx;
-use super::Finding;
 use super::finding::{Findings, plural, seconds};
 use super::freed_in_time::{Patience, refused_after};
 use super::tally::{Tally, fails};
+use super::{Cx, Finding};
 use crate::fold::{F, Fault, Fold, Op, Stamp};
 
-/// How much longer than it may wait for the lock an acquire may stay open before it counts as unanswered.
+/// How much longer than it may wait for the lock an acquire may stay open before it counts as
+/// unanswered.
 const SLACK: i64 = 1_000_000_000;
 
 /// One fault, from its effect to its healing.
@@ -51,7 +51,8 @@ impl Window {
     /// `lease` is the longest time for which a lock may stay held without a living holder.
     fn fails(&self, lease: Option<i64>) -> bool {
         let t = &self.tally;
-        // A change of leaders may begin each lease anew: until it has ended, busy is a right answer.
+        // A change of leaders may begin each lease anew: until it has ended, busy is a right
+        // answer.
         let vain = lease.is_some_and(|lease| self.busy > self.from.saturating_add(lease));
         let short = match self.serves.share {
             Some(share) => ((t.asked - t.failed) as f64) < share * t.asked as f64,

@@ -1,6 +1,6 @@
-//! Per (lock, resource), exclusive mode: the store accepted an operation with a fence lower than one
-//! that it had accepted before, in its own serial order. Without such an order: unknown, since real-time
-//! order cannot see a write that was in flight.
+//! Per (lock, resource), exclusive mode: the store accepted an operation with a fence lower than
+//! one that it had accepted before, in its own serial order. Without such an order: unknown, since
+//! real-time order cannot see a write that was in flight.
 
 use std::sync::Arc;
 
@@ -233,7 +233,8 @@ impl Check for StaleFence {
 }
 
 impl StaleFence {
-    /// The first operation that was undercut, and the last that undercut it: an update reads before it writes.
+    /// The first operation that was undercut, and the last that undercut it: an update reads before
+    /// it writes.
     fn plainest(&self) -> Option<&Pair> {
         let first = self.pairs.first()?;
         self.pairs.iter().rfind(|p| p.high.seq == first.high.seq)

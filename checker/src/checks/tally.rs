@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_history::EventType;
-use fencepost_history::Refusal;
+use fencepost_history::{EventType, Refusal};
 
 use super::check::Cx;
 use super::finding::{Finding, plural};
 use crate::fold::{Op, Stamp};
 
-/// Share of calm operations that may fail, as 1 in so many; and how many may in any case, so that one
-/// hiccup of the machine is no verdict.
+/// Share of calm operations that may fail, as 1 in so many; and how many may in any case, so that
+/// one hiccup of the machine is no verdict.
 const ONE_IN: u64 = 100;
 const HICCUP: u64 = 2;
 /// Texts of errors that are counted one by one.

@@ -1,15 +1,18 @@
 //! Two grants that one lock surely gave at once: what the service answers for.
 //!
-//! A grant was made at some instant between its asking and its answer, nobody knows at which. From there its lease is in
-//! force until asking + TTL at least, unless it is given back or lost; renewals answered ok prolong it. Let B be answered
-//! last. The two leases overlap whichever instant it was if
+//! A grant was made at some instant between its asking and its answer, nobody knows at which. From
+//! there its lease is in force until asking + TTL at least, unless it is given back or lost;
+//! renewals answered ok prolong it. Let B be answered last. The two leases overlap whichever
+//! instant it was if
 //!
-//! - B was answered before A's sure end: A was in force at B's instant, if that came after A's own answer; and
-//! - A was answered before B's sure end: B, if made earlier, was in force still when A's answer came.
+//! - B was answered before A's sure end: A was in force at B's instant, if that came after A's own
+//!   answer; and
+//! - A was answered before B's sure end: B, if made earlier, was in force still when A's answer
+//!   came.
 //!
-//! That is certain although there may be no single instant at which both are: B, who waited for longer than its TTL, is
-//! certain at none. The grants beside B need no comparing with each other, since all were answered before B and end after
-//! it: permits are counted by the same rule.
+//! That is certain although there may be no single instant at which both are: B, who waited for
+//! longer than its TTL, is certain at none. The grants beside B need no comparing with each other,
+//! since all were answered before B and end after it: permits are counted by the same rule.
 
 use super::finding::Findings;
 use super::{Cx, Finding};
@@ -34,7 +37,8 @@ pub(super) struct Together {
     sure: Findings,
 }
 
-/// Whether the lease of `b`, which began at some instant up to this answer, overlaps the hold of `a` for sure.
+/// Whether the lease of `b`, which began at some instant up to this answer, overlaps the hold of
+/// `a` for sure.
 fn overlap(a: &Grant, b: &Grant, answer: Stamp) -> bool {
     let there = a.ok.index < answer.index && a.certain_at(answer);
     let stands = b.until.is_none_or(|u| answer.index < u.index);
@@ -56,7 +60,8 @@ impl Together {
     }
 
     pub(crate) fn event(&mut self, cx: &Cx<'_>) {
-        // A renewal that was answered ok after the lease's end made it hold again: a lease as if granted.
+        // A renewal that was answered ok after the lease's end made it hold again: a lease as if
+        // granted.
         let revived = cx.seen.renewed.filter(|(_, _, lapsed)| *lapsed);
         let begun = cx.seen.granted.or(revived.map(|(id, ..)| id));
         if let Some(b) = begun.and_then(|id| cx.fold.grant(id)) {

@@ -3,8 +3,9 @@
 use super::registry::*;
 use crate::verdict::{CheckResult, Expected, Verdict};
 
-/// Checks in the order in which their violations are told: causes before their damage, and whoever can mend it first.
-/// The service's fault, the client's, what no lease can prevent; safety before liveness. Any other comes last.
+/// Checks in the order in which their violations are told: causes before their damage, and whoever
+/// can mend it first. The service's fault, the client's, what no lease can prevent; safety before
+/// liveness. Any other comes last.
 const TOLD_FIRST: &[&str] = &[
     DOUBLE_HOLDER_SERVICE,
     FENCE_MONOTONIC,
@@ -27,8 +28,9 @@ const TOLD_FIRST: &[&str] = &[
     LOST_EARLY,
 ];
 
-/// Violated checks, the one that is told first first: unexpected before expected before tolerated, those with a story
-/// before those without. Terminal, summary, report and outcome all tell by this order.
+/// Violated checks, the one that is told first first: unexpected before expected before tolerated,
+/// those with a story before those without. Terminal, summary, report and outcome all tell by this
+/// order.
 pub fn told<'a>(
     checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
 ) -> Vec<(&'a str, &'a CheckResult)> {

@@ -2,8 +2,7 @@
 
 use std::hash::BuildHasher;
 
-use fencepost_history::Refusal;
-use fencepost_history::{EventType, RunFile, Value};
+use fencepost_history::{EventType, Refusal, RunFile, Value};
 
 use super::finding::{Findings, holds_if, plural};
 use super::pending::Pending;
@@ -23,7 +22,8 @@ struct UnheldWrite {
     findings: Findings,
     pending: Pending,
     writes: u64,
-    /// Sum of the [`mark`]s of the log's writes, less those of the history's under known grants: 0 where they are the same.
+    /// Sum of the [`mark`]s of the log's writes, less those of the history's under known grants: 0
+    /// where they are the same.
     unexplained: u64,
 }
 

@@ -64,7 +64,8 @@ pub(crate) struct Task<'a, M: Model> {
     pub states: &'a dyn TellState<M::State>,
     pub options: &'a Options,
     pub started: Instant,
-    /// Configurations that the search may explore, and no evidence beyond what it found: a first look.
+    /// Configurations that the search may explore, and no evidence beyond what it found: a first
+    /// look.
     pub first_look: Option<u64>,
 }
 
@@ -179,7 +180,8 @@ impl<M: Model> Task<'_, M> {
         }
     }
 
-    /// The return at which nothing explains the history any more, where asked for and cheap to find.
+    /// The return at which nothing explains the history any more, where asked for and cheap to
+    /// find.
     fn prefix(&self) -> Option<u64> {
         if !self.options.prefix || self.first_look.is_some() {
             return None;

@@ -9,7 +9,8 @@ use crate::pair::Keyed;
 /// Stamps that the grants before the history take, so that those of the history come later.
 pub(super) const STAMPS: u64 = 1 << 16;
 
-/// Holders, as `{"owner": "a", "fence": 7, "mode": "shared"}`, one or a list; for every key, or by key.
+/// Holders, as `{"owner": "a", "fence": 7, "mode": "shared"}`, one or a list; for every key, or by
+/// key.
 pub(super) struct Holders(Vec<(Option<String>, Value)>);
 
 /// `None` where the value says no holders.

@@ -53,8 +53,8 @@ pub(super) struct Heard {
     pub unjudged: Vec<Unjudged>,
 }
 
-/// Configurations of the first look at a key of several: what it decides is the same on every machine, and one hard
-/// key keeps no easy one waiting.
+/// Configurations of the first look at a key of several: what it decides is the same on every
+/// machine, and one hard key keeps no easy one waiting.
 const FIRST_LOOK: u64 = 200_000;
 
 pub(super) type Run = Result<Report, CheckError>;
@@ -104,8 +104,8 @@ impl Job<'_> {
         }
     }
 
-    /// Decides every key, and tells the first violated one in order of first use, whatever finishes first; the others are
-    /// named and counted.
+    /// Decides every key, and tells the first violated one in order of first use, whatever finishes
+    /// first; the others are named and counted.
     pub(crate) fn judge<M: Model, T: Tell<M::Op> + TellState<M::State>>(
         &self,
         model: &M,
@@ -198,8 +198,8 @@ fn is(decided: &Each, what: fn(&Decision) -> bool) -> bool {
     decided.as_ref().is_ok_and(|d| what(&d.decision))
 }
 
-/// Decides `n` keys, on all cores. Of several, each gets a first look; then the first violated one is looked at in full, or
-/// where none is, those that are open still.
+/// Decides `n` keys, on all cores. Of several, each gets a first look; then the first violated one
+/// is looked at in full, or where none is, those that are open still.
 fn decisions<'t, M: Model + 't>(
     n: usize,
     parallel: bool,
@@ -251,14 +251,14 @@ fn last<O>(e: &Evidence, ops: &[Timed<O>]) -> Option<u64> {
 mod tests {
     use super::super::decide::tests::two_grants;
     use super::*;
-
     use crate::explain::tell::Locks;
     use crate::fast::Fast;
     use crate::models::lock_ops::LockOp;
     use crate::models::locks::Counting;
     use crate::options::Engine;
 
-    /// A near-linear checker that passes everything, against a search that finds two grants at once.
+    /// A near-linear checker that passes everything, against a search that finds two grants at
+    /// once.
     #[test]
     fn a_wrong_verdict_is_a_disagreement_and_names_the_key() {
         let options = Options {

@@ -12,8 +12,8 @@ pub(super) type Sink<'a> = dyn FnMut(&Event, u64) -> Result<(), CheckError> + 'a
 /// Hands every event, with its stamp, to a sink.
 pub(super) type Feed<'a> = Box<dyn FnOnce(&mut Sink) -> Result<(), CheckError> + 'a>;
 
-/// Gives each event a stamp of its own: in order of rank. Events of one rank are concurrent, so all invocations come
-/// before all completions; but one process's own calls keep their order.
+/// Gives each event a stamp of its own: in order of rank. Events of one rank are concurrent, so all
+/// invocations come before all completions; but one process's own calls keep their order.
 pub(super) struct Stamps<E> {
     next: u64,
     rank: Option<u64>,
@@ -76,9 +76,10 @@ impl<E: Borrow<Event>> Stamps<E> {
     }
 }
 
-/// Positions of a group's events in an order that keeps every process's own and adds as little as it can: in rounds,
-/// each its invocations and then the completions after which their processes invoke again; the other completions
-/// come last. And whether two processes' calls now precede each other although nothing says so.
+/// Positions of a group's events in an order that keeps every process's own and adds as little as
+/// it can: in rounds, each its invocations and then the completions after which their processes
+/// invoke again; the other completions come last. And whether two processes' calls now precede each
+/// other although nothing says so.
 fn layers<E: Borrow<Event>>(group: &[(E, u64)]) -> (Vec<usize>, bool) {
     let mut round: HashMap<&Process, u64> = HashMap::new();
     let mut last: HashMap<&Process, usize> = HashMap::new();
@@ -136,8 +137,9 @@ impl Indexes {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use fencepost_history::read_bytes;
+
+    use super::*;
 
     fn ordered(events: &str) -> (Vec<usize>, bool) {
         let lines: Vec<String> = events

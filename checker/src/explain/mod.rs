@@ -7,8 +7,8 @@ pub(crate) mod window;
 
 use serde::Serialize;
 
+use self::tell::Tell;
 use crate::ops::{BEFORE, Timed};
-use tell::Tell;
 
 /// Operations told in a story at most; the evidence lists all of them up to `EVIDENCE`.
 const TOLD: usize = 12;
@@ -27,13 +27,15 @@ pub struct Explanation {
     pub evidence: Vec<u64>,
     /// The evidence in words, one event a step, in order of index.
     pub story: Vec<StoryStep>,
-    /// Where the evidence does not start at the beginning of the history: the event after which it starts. No
-    /// known operation was open then, so that what came before matters only by the states that it can have led to.
+    /// Where the evidence does not start at the beginning of the history: the event after which it
+    /// starts. No known operation was open then, so that what came before matters only by the
+    /// states that it can have led to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// Those states, unknown operations having taken effect only where an answer needed it (they are part of the
-    /// evidence and may still do so), without those that a read to come rules out. The evidence is illegal from each. A text that is null is any that no
-    /// read to come shows.
+    /// Those states, unknown operations having taken effect only where an answer needed it (they
+    /// are part of the evidence and may still do so), without those that a read to come rules
+    /// out. The evidence is illegal from each. A text that is null is any that no read to come
+    /// shows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub start: Vec<serde_json::Value>,
     /// Where the evidence is a cycle of what must precede what: invocations of

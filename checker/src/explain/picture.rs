@@ -23,7 +23,8 @@ pub struct Picture {
     /// Places on the axis: an invocation or completion each, with its event index.
     pub places: Vec<u64>,
     pub bars: Vec<Bar>,
-    /// Operations of this key in all; in the window but not drawn; that ended before it; that began after it.
+    /// Operations of this key in all; in the window but not drawn; that ended before it; that
+    /// began after it.
     pub operations: u64,
     pub left_out: u64,
     pub before: u64,

@@ -1,10 +1,10 @@
 //! Operations in words, states as JSON.
 
+use std::sync::Arc;
+
 use fencepost_history::{Value, json};
 use serde_json::{Value as Json, json};
 use smallvec::SmallVec;
-
-use std::sync::Arc;
 
 use crate::models::collections::{QueueOp, SetOp};
 use crate::models::kv::{KvCall, KvOp};

@@ -12,22 +12,21 @@ use std::time::Instant;
 
 use hashbrown::HashMap;
 
+use super::Evidence;
+use super::tell::{Tell, TellState};
 use crate::model::Model;
 use crate::ops::{NEVER, Timed};
 use crate::search::{self, Bounds, Found};
 
-use super::Evidence;
-use super::tell::{Tell, TellState};
-
-/// Configurations of one search of a window, and, with a charge for each operation looked at, of all. Bounded by
-/// these and not by time, so that the evidence is the same on every machine.
+/// Configurations of one search of a window, and, with a charge for each operation looked at, of
+/// all. Bounded by these and not by time, so that the evidence is the same on every machine.
 const STATES: u64 = 200_000;
 const EFFORT: u64 = 2_000_000;
 /// Windows larger than this are not searched again.
 const LARGE: usize = 3_000;
 
-/// A search got stuck: at the return of the first of these operations, or where only reads to come ruled out
-/// everything, of one of the others at the latest.
+/// A search got stuck: at the return of the first of these operations, or where only reads to come
+/// ruled out everything, of one of the others at the latest.
 pub(crate) struct Stuck<'a, S> {
     pub ops: &'a [usize],
     /// No known operation was open at this stamp, and these states were possible.
@@ -87,7 +86,8 @@ impl<M: Model> Shrink<'_, M> {
             .collect()
     }
 
-    /// Whether these are illegal with everything that was called before `from`, from the object's start.
+    /// Whether these are illegal with everything that was called before `from`, from the object's
+    /// start.
     fn whole_illegal(&mut self, at: &[usize], from: u64, stuck: u64) -> bool {
         let before = self.ops.partition_point(|o| o.call < from);
         let inside = at.iter().copied().filter(|i| *i >= before);
@@ -95,8 +95,9 @@ impl<M: Model> Shrink<'_, M> {
         self.illegal(&whole, &[self.model.initial()], stuck)
     }
 
-    /// The first of these returns by which nothing is possible from the starts. Reads up to the last of them may have
-    /// ruled out other states before `from`: up to an earlier one that must be shown.
+    /// The first of these returns by which nothing is possible from the starts. Reads up to the
+    /// last of them may have ruled out other states before `from`: up to an earlier one that
+    /// must be shown.
     fn first<'s>(
         &mut self,
         from: Option<u64>,
@@ -137,8 +138,8 @@ impl<M: Model> Shrink<'_, M> {
         reads
     }
 
-    /// Drops reads, in halves, then quarters, and so on. One that may have ruled out states before the window goes
-    /// only if the whole history is illegal without it.
+    /// Drops reads, in halves, then quarters, and so on. One that may have ruled out states before
+    /// the window goes only if the whole history is illegal without it.
     fn without_reads(&mut self, window: &mut Window<M::State>, from: Option<u64>) {
         let ops = self.ops;
         let read = |&i: &usize| self.model.is_read(&ops[i].op) && ops[i].ret != window.stuck;

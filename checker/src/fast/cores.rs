@@ -29,7 +29,8 @@ struct Load {
 
 impl Load {
     fn least(&self, from: u64, to: u64) -> u64 {
-        // Instants in (from, to): from the leaf that `from` falls in to the last one that starts below `to`.
+        // Instants in (from, to): from the leaf that `from` falls in to the last one that starts
+        // below `to`.
         let n = self.stamps.len() + 1;
         let (mut l, mut r) = (
             self.stamps.partition_point(|&s| s <= from) + n,

@@ -178,8 +178,8 @@ pub(crate) fn finish(ops: &[Timed<LockOp>], found: &mut Holds, leased: bool) -> 
     cores::busy(ops, found)
 }
 
-/// Renewals that were granted need their hold's lease: they lie between its grant and the next one's. So they are one
-/// more thing that the running maximum of what must precede counts.
+/// Renewals that were granted need their hold's lease: they lie between its grant and the next
+/// one's. So they are one more thing that the running maximum of what must precede counts.
 fn renewed(ops: &[Timed<LockOp>]) -> Fast {
     let renew = |o: &Timed<LockOp>| o.op.call == LockCall::Renew;
     let at: Vec<usize> = (0..ops.len())
@@ -205,8 +205,8 @@ fn renewed(ops: &[Timed<LockOp>]) -> Fast {
     renewals(ops)
 }
 
-/// The same, where all else is in order and every outcome is known. So a release was called after the ok of its grant,
-/// and is late enough if that is.
+/// The same, where all else is in order and every outcome is known. So a release was called after
+/// the ok of its grant, and is late enough if that is.
 fn renewals(ops: &[Timed<LockOp>]) -> Fast {
     // Of each grant by its fence: what must come after its call and before its release's return.
     let mut holds: Vec<(u64, usize, u64)> = Vec::new();
@@ -269,8 +269,8 @@ fn renewals(ops: &[Timed<LockOp>]) -> Fast {
     denials(ops, |f| find(f).map(|k| needs[k].0))
 }
 
-/// A release that was told "not held" says that its lease is over. It harms nothing if it can come after the last call
-/// that needs the lease of its fence.
+/// A release that was told "not held" says that its lease is over. It harms nothing if it can come
+/// after the last call that needs the lease of its fence.
 fn denials(ops: &[Timed<LockOp>], needed: impl Fn(u64) -> Option<u64>) -> Fast {
     let denied = |o: &&Timed<LockOp>| (o.op.call, o.op.answer) == (LockCall::Release, Answer::No);
     let early = |o: &Timed<LockOp>| o.op.fence.is_none_or(|f| Some(o.ret) < needed(f));

@@ -14,9 +14,8 @@
 //! the token, or (`raise`) has one above the owner's last; no other owner's
 //! fence can lie among those of one hold.
 
-use super::fenced;
 use super::sessions::{Hold, Holds};
-use super::{Fast, cores};
+use super::{Fast, cores, fenced};
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 

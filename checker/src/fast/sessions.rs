@@ -5,12 +5,12 @@
 //! hold is its *core*: from the ok of its acquire to the invoke of its release.
 //! A hold can always be shrunk to its core, and no further. Unknown calls enter
 //! where the known ones need them:
-//! - grant, grant: an unknown release came between, and the core ends at its
-//!   invoke; the one called first allows the most;
-//! - release without a grant: an unknown acquire came before. Such a *ghost*
-//!   can be as short as we like and has only to lie in the release's interval;
-//! - a grant that nobody released ends at the invoke of an unknown release, if
-//!   there is one, else never;
+//! - grant, grant: an unknown release came between, and the core ends at its invoke; the one called
+//!   first allows the most;
+//! - release without a grant: an unknown acquire came before. Such a *ghost* can be as short as we
+//!   like and has only to lie in the release's interval;
+//! - a grant that nobody released ends at the invoke of an unknown release, if there is one, else
+//!   never;
 //! - any other unknown acquire is best left out: it would only take room.
 //!
 //! An unknown release that was called before the ok of the grant that it ended
@@ -57,7 +57,8 @@ impl Hold {
 }
 
 impl Hold {
-    /// Lasts for an instant between its end, the latest call that it needs, and its start, the ok of its acquire.
+    /// Lasts for an instant between its end, the latest call that it needs, and its start, the ok
+    /// of its acquire.
     pub(crate) fn is_point(&self) -> bool {
         self.end < self.start
     }
@@ -95,9 +96,9 @@ type Set<T> = HashSet<T, foldhash::fast::FixedState>;
 const CUT: &str = "an unknown acquire and an unknown release could cut a hold in two";
 
 impl Holds {
-    /// The verdict on these holds, where it holds of all readings of the sessions. Evidence that rests on holds
-    /// which are certain stands whatever other owners did; that nobody held the lock, or that all is well, says
-    /// something of every owner.
+    /// The verdict on these holds, where it holds of all readings of the sessions. Evidence that
+    /// rests on holds which are certain stands whatever other owners did; that nobody held the
+    /// lock, or that all is well, says something of every owner.
     pub(crate) fn settle(&self, ops: &[Timed<LockOp>], verdict: Fast) -> Fast {
         let other = self.left_out.or((!self.unsure.is_empty()).then_some(CUT));
         match (verdict, other) {

@@ -8,10 +8,9 @@ use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
-use crate::testkit::brute;
 use crate::testkit::locks::{Habits, LockClients, perturb};
 use crate::testkit::registers::{self, Mix, RegClients};
-use crate::testkit::{self, Rng, Shape};
+use crate::testkit::{self, Rng, Shape, brute};
 
 fn cases() -> u64 {
     std::env::var("FENCEPOST_CASES")

@@ -43,8 +43,9 @@ impl Fault {
         self.kind.is_some_and(of)
     }
 
-    /// From when to when it was in force: from its receipt, or where that does not say so surely, from its start; until its
-    /// healing began. `None`: it surely never was. An end of `None`: its healing is not known to have worked.
+    /// From when to when it was in force: from its receipt, or where that does not say so surely,
+    /// from its start; until its healing began. `None`: it surely never was. An end of `None`:
+    /// its healing is not known to have worked.
     pub fn span(&self) -> Option<(Stamp, Option<Stamp>)> {
         let to = self.end.map(|end| self.heal.unwrap_or(end));
         (!self.skipped).then(|| (self.sure.unwrap_or(self.start), to))
@@ -131,7 +132,8 @@ impl Faults {
         })
     }
 
-    /// A fault that may have kept this worker, across this moment, from noticing that its lease ran out.
+    /// A fault that may have kept this worker, across this moment, from noticing that its lease ran
+    /// out.
     pub fn across(&self, worker: Option<u32>, time: i64) -> Option<&Fault> {
         let w = worker?;
         self.all.iter().find(|i| {
@@ -143,8 +145,9 @@ impl Faults {
         })
     }
 
-    /// The last moment between these at which a fault on packets may have closed a connection of this worker. Unlike
-    /// other faults it lets new connections through, and may close those too.
+    /// The last moment between these at which a fault on packets may have closed a connection of
+    /// this worker. Unlike other faults it lets new connections through, and may close those
+    /// too.
     pub(super) fn may_close(&self, worker: Option<u32>, from: Stamp, to: Stamp) -> Option<Stamp> {
         let w = worker?;
         let on_packets =

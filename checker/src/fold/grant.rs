@@ -34,28 +34,31 @@ pub struct Grant {
     pub process: u64,
     pub worker: Option<u32>,
     pub who: Who,
-    /// The client that has it; `None` where locks are re-entrant, and whoever goes by the owner's name may enter.
+    /// The client that has it; `None` where locks are re-entrant, and whoever goes by the owner's
+    /// name may enter.
     pub(super) caller: Option<u64>,
     pub acquire: Stamp,
-    /// The try that was granted was sent no earlier: as its worker says, else the invoke of the acquire.
+    /// The try that was granted was sent no earlier: as its worker says, else the invoke of the
+    /// acquire.
     pub asked: Stamp,
     pub ok: Stamp,
     /// As granted, nanoseconds; `None` without a lease.
     pub ttl: Option<i64>,
-    /// Promised end, nanoseconds since the run began: the asking, or the sending of the last renewal
-    /// answered ok, + the granted TTL − margin; without a lease, + what the server allows a silent session. `None`:
-    /// held until released.
+    /// Promised end, nanoseconds since the run began: the asking, or the sending of the last
+    /// renewal answered ok, + the granted TTL − margin; without a lease, + what the server
+    /// allows a silent session. `None`: held until released.
     pub promised: Option<i64>,
-    /// From then on its worker goes on past its lease: nobody does before the answer + TTL, since the lease may have begun
-    /// as late as that, unless a later grant was answered sooner (`Fold::made_by`), or took over from a holder that a fault
+    /// From then on its worker goes on past its lease: nobody does before the answer + TTL, since
+    /// the lease may have begun as late as that, unless a later grant was answered sooner
+    /// (`Fold::made_by`), or took over from a holder that a fault
     /// held (`Fold::taken_over_by`); a renewal's end is its promised end.
     pub passed: Option<i64>,
     /// Sent and answer of the renewal that `promised` rests on.
     pub renewed: Option<(Stamp, Stamp)>,
     /// Times that one owner holds it (re-entrant), less the releases asked for.
     pub depth: u32,
-    /// First moment at which it is no longer certain, for another reason than its lease: its release was asked for, its
-    /// loss was noticed, its connection may have ended.
+    /// First moment at which it is no longer certain, for another reason than its lease: its
+    /// release was asked for, its loss was noticed, its connection may have ended.
     pub until: Option<Stamp>,
     /// Invocation of the release that ended it.
     pub release: Option<Stamp>,
@@ -70,7 +73,8 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Has no lease, and may end when its session was silent for too long: by a setting of the server, no promise.
+    /// Has no lease, and may end when its session was silent for too long: by a setting of the
+    /// server, no promise.
     pub fn ends_idle(&self) -> bool {
         self.ttl.is_none() && self.promised.is_some()
     }
@@ -90,14 +94,15 @@ impl Grant {
         self.until.is_some_and(|u| s.index >= u.index) || self.passed.is_some_and(|p| s.time > p)
     }
 
-    /// Time at which its lease passed or will pass, or its hold ended otherwise; `i64::MAX` while that is open.
+    /// Time at which its lease passed or will pass, or its hold ended otherwise; `i64::MAX` while
+    /// that is open.
     pub fn end_time(&self) -> i64 {
         let until = self.until.map_or(i64::MAX, |u| u.time);
         self.passed.unwrap_or(i64::MAX).min(until)
     }
 
-    /// Whether this is surely a later grant than `other`: asked for after the other was there, or with
-    /// a higher fence. (Answers may come in either order.)
+    /// Whether this is surely a later grant than `other`: asked for after the other was there, or
+    /// with a higher fence. (Answers may come in either order.)
     pub fn later_than(&self, other: &Grant) -> bool {
         match (self.fence, other.fence) {
             _ if self.asked.index > other.ok.index => true,
@@ -109,8 +114,8 @@ impl Grant {
         }
     }
 
-    /// One owner's re-entrant grants are one. Equal tokens of different workers, or of different clients where nothing is
-    /// re-entrant, are not one owner.
+    /// One owner's re-entrant grants are one. Equal tokens of different workers, or of different
+    /// clients where nothing is re-entrant, are not one owner.
     pub fn same_owner(&self, other: &Grant) -> bool {
         if self.owner == Value::Null && other.owner == Value::Null {
             return self.process == other.process;

@@ -1,19 +1,23 @@
-//! The one fold of a history into the state of its locks: open operations, grants and how long each is certain, what
-//! workers surely believe, and which faults are in force. Every check asks it, and the report draws it.
+//! The one fold of a history into the state of its locks: open operations, grants and how long each
+//! is certain, what workers surely believe, and which faults are in force. Every check asks it, and
+//! the report draws it.
 //!
-//! Feed [`Fold::step`] the events in the order of the history. It answers what the event was, in [`Seen`], and the fold then
-//! has the state after it. Who wants to keep more than the present, to draw it, say, finds there:
+//! Feed [`Fold::step`] the events in the order of the history. It answers what the event was, in
+//! [`Seen`], and the fold then has the state after it. Who wants to keep more than the present, to
+//! draw it, say, finds there:
 //!
-//! - holds: [`Seen::granted`] begins one. It goes on to change (its promised end by renewals, its end); [`Seen::forgotten`]
-//!   hands it out whole when the fold is done with it, and [`Fold::grants`] has the others at the end.
-//! - operations: [`What::Done`] is a completed one, from its invocation, under the grant that it named; [`Fold::open_ops`]
-//!   has at the end those that nobody answered.
-//! - faults: [`Fold::faults`] keeps all, with [`Fault::span`]; a pause is one whose kind [stops](fencepost_history::FaultKind::stops).
+//! - holds: [`Seen::granted`] begins one. It goes on to change (its promised end by renewals, its
+//!   end); [`Seen::forgotten`] hands it out whole when the fold is done with it, and
+//!   [`Fold::grants`] has the others at the end.
+//! - operations: [`What::Done`] is a completed one, from its invocation, under the grant that it
+//!   named; [`Fold::open_ops`] has at the end those that nobody answered.
+//! - faults: [`Fold::faults`] keeps all, with [`Fault::span`]; a pause is one whose kind
+//!   [stops](fencepost_history::FaultKind::stops).
 //!
 //! What the store saw is not in the history but in its own log: [`crate::store`].
 //!
-//! Memory is bounded by what is open, and for each key by the last `PAST` grants that ended: a grant
-//! that is forgotten is never evidence against anybody.
+//! Memory is bounded by what is open, and for each key by the last `PAST` grants that ended: a
+//! grant that is forgotten is never evidence against anybody.
 //!
 //! ```
 //! use fencepost_checker::fold::{End, Fold};
@@ -50,17 +54,16 @@ use fencepost_history::body::{Body, Phase};
 use fencepost_history::pairs::Pairs;
 use fencepost_history::stamp::{millis, within};
 use fencepost_history::{Event, EventType, RunFile, Value};
-pub use fencepost_history::{Mode, Stamp};
+pub use fencepost_history::{F, Mode, Stamp};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-pub use faults::{Fault, Faults};
-pub use fencepost_history::F;
-pub use grant::{End, Grant};
-pub use id::{GrantId, KeyId};
-pub use known::{Known, value_hash};
-pub use op::Op;
-pub use who::{Clients, Who};
+pub use self::faults::{Fault, Faults};
+pub use self::grant::{End, Grant};
+pub use self::id::{GrantId, KeyId};
+pub use self::known::{Known, value_hash};
+pub use self::op::Op;
+pub use self::who::{Clients, Who};
 
 /// Ended grants that are remembered, a key.
 const PAST: usize = 64;
@@ -74,7 +77,8 @@ struct Book {
 }
 
 /// What an event was.
-// One lives at a time, so a large variant costs nothing and a box would cost an allocation an event.
+// One lives at a time, so a large variant costs nothing and a box would cost an allocation an
+// event.
 #[allow(clippy::large_enum_variant)]
 #[derive(Debug)]
 pub enum What {
@@ -86,7 +90,8 @@ pub enum What {
     Queued(u64),
     /// A message of the service about this process's queued acquire reached its worker.
     Woken(u64),
-    /// The nemesis said something of this one of [`Faults::all`]; `None` of a healing of what never began.
+    /// The nemesis said something of this one of [`Faults::all`]; `None` of a healing of what never
+    /// began.
     Fault(Option<usize>),
     /// The run entered a phase; `None`: the event does not say which.
     Phase(Option<Phase>),
@@ -104,7 +109,8 @@ pub struct Seen {
     pub odd: Option<String>,
     /// A grant became certain: an acquire was answered ok.
     pub granted: Option<GrantId>,
-    /// A renewal was answered ok: of this grant, sent then; and whether the grant had lapsed before.
+    /// A renewal was answered ok: of this grant, sent then; and whether the grant had lapsed
+    /// before.
     pub renewed: Option<(GrantId, Stamp, bool)>,
     /// The renewal was of a grant that nobody knows; the sending stamp.
     pub renewed_unknown: Option<Stamp>,
@@ -153,7 +159,8 @@ pub struct Fold {
     books: Vec<Book>,
     grants: HashMap<GrantId, Grant, foldhash::fast::FixedState>,
     next_grant: GrantId,
-    /// A fence was lower than that of a grant that was surely earlier: from here on they tell no order.
+    /// A fence was lower than that of a grant that was surely earlier: from here on they tell no
+    /// order.
     pub disordered: bool,
     pairs: Pairs<Op>,
     /// The last claims of each worker: lower bound for claims that carry no stamp of their own.
@@ -295,8 +302,8 @@ impl Fold {
         (id, name)
     }
 
-    /// The grant that (owner, fence) names; what is missing of it matches anything. Where several go by one name, it is that of
-    /// whoever names it.
+    /// The grant that (owner, fence) names; what is missing of it matches anything. Where several
+    /// go by one name, it is that of whoever names it.
     fn resolve(&self, key: KeyId, owner: &Value, fence: Option<u64>, by: By) -> Option<GrantId> {
         let nameless = *owner == Value::Null && fence.is_none();
         let fits = |g: &Grant| {

@@ -19,7 +19,8 @@ pub struct Op {
     pub name: Arc<str>,
     pub invoke: Stamp,
     /// The operation took effect, if at all, no earlier than this: its invocation, or where its
-    /// worker was stopped then, or stopped at a point before the effect, the moment at which it was let go.
+    /// worker was stopped then, or stopped at a point before the effect, the moment at which it
+    /// was let go.
     pub act: Stamp,
     /// The worker is stopped, and what it does next for this operation it does after.
     pub frozen: bool,

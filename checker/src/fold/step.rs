@@ -1,15 +1,15 @@
 //! How each event moves the fold.
 
-use fencepost_history::Refusal;
 use fencepost_history::body::{Body, Call, Claim, Granted, Phase, PointState, Told, worker_named};
 use fencepost_history::stamp::nanos;
-use fencepost_history::{Event, EventType, FaultKind, Process, Value};
+use fencepost_history::{Event, EventType, FaultKind, Process, Refusal, Value};
 
 use super::faults::First;
 use super::{By, End, F, Fold, Grant, GrantId, How, KeyId, LIVE, Op, Seen, Stamp, What};
 
 impl Fold {
-    /// Takes the next event in. What no sequential client can have caused is passed over, and said in [`Seen::odd`].
+    /// Takes the next event in. What no sequential client can have caused is passed over, and said
+    /// in [`Seen::odd`].
     pub fn step(&mut self, e: &Event) -> Seen {
         let mut seen = Seen::nothing(e);
         match (&e.process, Body::decode(e)) {
@@ -174,8 +174,8 @@ impl Fold {
         seen.granted = Some(id);
     }
 
-    /// The time up to the answer + TTL is a doubt in favour of the client. Whom a fault held across the promised end
-    /// needs none: a takeover after that end shows that the lease had passed.
+    /// The time up to the answer + TTL is a doubt in favour of the client. Whom a fault held across
+    /// the promised end needs none: a takeover after that end shows that the lease had passed.
     fn taken_over_by(&mut self, b: &Grant) {
         for id in &self.books[b.key as usize].live {
             if let Some(a) = self.grants.get_mut(id)
@@ -191,8 +191,9 @@ impl Fold {
         }
     }
 
-    /// Where a grant is answered after its promised end, and a later one is held by then: it was made before any later one was answered.
-    /// Whom a fault held meanwhile may not know how old its answer is.
+    /// Where a grant is answered after its promised end, and a later one is held by then: it was
+    /// made before any later one was answered. Whom a fault held meanwhile may not know how old
+    /// its answer is.
     fn made_by(&self, a: &Grant) -> Option<i64> {
         let later = || {
             self.grants_of(a.key)
@@ -209,7 +210,8 @@ impl Fold {
         later().map(|b| b.ok.time).min()
     }
 
-    /// A hold that ends with its connection is never certain where that may be closed at any moment.
+    /// A hold that ends with its connection is never certain where that may be closed at any
+    /// moment.
     fn uncertain_from(&self, op: &Op, now: Stamp) -> Option<Stamp> {
         let worker = op.worker.filter(|_| self.ends_with_connection);
         self.faults.may_close(worker, op.invoke, now)
@@ -223,7 +225,8 @@ impl Fold {
         self.recent_of(key, 1).any(higher) && self.grants_of(key).any(earlier)
     }
 
-    /// A live grant that this acquire entered once more or, where locks are not re-entrant, that its client was told again.
+    /// A live grant that this acquire entered once more or, where locks are not re-entrant, that
+    /// its client was told again.
     fn entered_again(&self, op: &Op, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
         if *owner == Value::Null {
             return None;
@@ -446,8 +449,8 @@ impl Fold {
     }
 }
 
-/// When the try that was granted was sent, at the earliest. What its worker says counts where it lies within the acquire: before
-/// it lies the last keepalive of a session.
+/// When the try that was granted was sent, at the earliest. What its worker says counts where it
+/// lies within the acquire: before it lies the last keepalive of a session.
 fn try_sent(op: &Op, told: Option<Stamp>, now: Stamp) -> Stamp {
     let within = |s: &Stamp| {
         let times = op.invoke.time..=now.time;

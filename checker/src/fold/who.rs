@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// A caller: its process, the worker that carries it, and which of the worker's clients it is, where there are several.
+/// A caller: its process, the worker that carries it, and which of the worker's clients it is,
+/// where there are several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Who {
     pub process: u64,
@@ -48,7 +49,8 @@ impl Clients {
         }
     }
 
-    /// The same number for every process of one client, which goes on under a new one after an unknown outcome.
+    /// The same number for every process of one client, which goes on under a new one after an
+    /// unknown outcome.
     pub fn caller(&self, process: u64) -> u64 {
         match self.0.iter().map(|n| u64::from(*n)).sum() {
             0 => process,

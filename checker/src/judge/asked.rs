@@ -1,10 +1,9 @@
-//! Whether the service ever answered an acquire. Where each one failed from the start, the set-up did: the worker speaks
-//! to another service, say. `busy` is an answer.
+//! Whether the service ever answered an acquire. Where each one failed from the start, the set-up
+//! did: the worker speaks to another service, say. `busy` is an answer.
 
 use std::collections::BTreeMap;
 
-use fencepost_history::Refusal;
-use fencepost_history::{Event, EventType, names};
+use fencepost_history::{Event, EventType, Refusal, names};
 
 /// Texts of errors that are counted one by one.
 const TEXTS: usize = 64;
@@ -42,7 +41,8 @@ impl Asked {
         }
     }
 
-    /// Why the run has shown nothing. A fault before the first answer excuses it, and so does any later grant.
+    /// Why the run has shown nothing. A fault before the first answer excuses it, and so does any
+    /// later grant.
     pub(crate) fn useless(&self) -> Option<String> {
         if self.served {
             return None;

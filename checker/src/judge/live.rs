@@ -28,13 +28,15 @@ impl Certain {
 
 /// Judges a run while it goes on, for `fail-fast`.
 ///
-/// It takes the events as they are recorded, and the lines of the store's log whenever they come, and answers
-/// at once when a check becomes violated beyond doubt, once a check (and class). What a later event could still
-/// explain is not told: a double grant, say, until each of the two workers has shown that it had noticed no loss.
-/// So silence means nothing; [`super::judge`] has the verdict when the run is over.
+/// It takes the events as they are recorded, and the lines of the store's log whenever they come,
+/// and answers at once when a check becomes violated beyond doubt, once a check (and class). What a
+/// later event could still explain is not told: a double grant, say, until each of the two workers
+/// has shown that it had noticed no loss. So silence means nothing; [`super::judge`] has the
+/// verdict when the run is over.
 ///
-/// Memory is bounded by what is open (operations, grants, faults, keys), not by what has passed, with a fixed
-/// ceiling on what is remembered of the past (some 100 MB at most, and far less in a run of one hour).
+/// Memory is bounded by what is open (operations, grants, faults, keys), not by what has passed,
+/// with a fixed ceiling on what is remembered of the past (some 100 MB at most, and far less in a
+/// run of one hour).
 ///
 /// ```
 /// use fencepost_checker::judge::Live;

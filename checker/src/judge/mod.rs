@@ -8,21 +8,19 @@ mod outcome;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fencepost_history::Refusal;
 use fencepost_history::body::{Body, FaultStatus, Phase, Told};
 use fencepost_history::{
-    Event, EventType, F, ReadError, Reader, RunFile, Status, Warning, read_path,
+    Event, EventType, F, ReadError, Reader, Refusal, RunFile, Status, Warning, read_path,
 };
 
-use crate::checks::{self};
-use crate::checks::{Lineup, applied, unknown};
+use self::asked::Asked;
+pub use self::live::{Certain, Live};
+use self::outcome::Circumstances;
+use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
 use crate::verdict::{Step, Verdict, VerdictFile};
-use asked::Asked;
-pub use live::{Certain, Live};
-use outcome::Circumstances;
 
 /// Why a folder could not be judged at all. What is wrong inside a history is no
 /// error here but the outcome `malformed`, beside what could be judged.
@@ -60,8 +58,8 @@ pub fn judge(folder: &Path) -> Result<VerdictFile, JudgeError> {
     Ok(judge_observed(folder, &mut ())?.0)
 }
 
-/// [`judge`] with an observer. There is no [`Observed`] where anything was odd about the history: the observer may have
-/// seen only a part of it.
+/// [`judge`] with an observer. There is no [`Observed`] where anything was odd about the history:
+/// the observer may have seen only a part of it.
 ///
 /// # Errors
 /// As [`judge`].
@@ -163,7 +161,8 @@ struct Judging {
     /// The phase that was told last, if any was.
     phase: Option<Phase>,
     last: Option<u64>,
-    /// Writes and adds that the log says were accepted or refused, and those that clients were told so of.
+    /// Writes and adds that the log says were accepted or refused, and those that clients were
+    /// told so of.
     accepted: u64,
     refused: u64,
     acknowledged: u64,
@@ -215,7 +214,8 @@ impl Judging {
         line: u64,
         observer: &mut dyn Observer,
     ) -> Result<(), ReadError> {
-        // A lost machine is a fault that the history does not have: anybody might be accused of what it did.
+        // A lost machine is a fault that the history does not have: anybody might be accused of
+        // what it did.
         if event.time > self.known_until {
             if !std::mem::replace(&mut self.cut, true) {
                 self.warnings.push(format!(
@@ -312,7 +312,8 @@ impl Judging {
         }
     }
 
-    /// Why the store's log is not whole. A write that was acknowledged and refused all the same is no gap in it.
+    /// Why the store's log is not whole. A write that was acknowledged and refused all the same is
+    /// no gap in it.
     fn log_lacks(&self) -> Option<String> {
         let untold = self.refused.saturating_sub(self.told_refused);
         let lacking = self.acknowledged.saturating_sub(self.accepted + untold);

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{RunFile, Status};
 
-use crate::checks::told;
-use crate::checks::{self};
+use crate::checks::{
+    told, {self},
+};
 use crate::verdict::{CheckResult, Expected, Outcome, Verdict};
 
 const OVERALL: &str = checks::DOUBLE_HOLDER;
@@ -21,8 +22,8 @@ pub(crate) struct Circumstances {
     pub useless: Option<String>,
 }
 
-/// What is expected of one entry. The classes of `double-holder` and the whole are one finding: whichever
-/// is named is compared.
+/// What is expected of one entry. The classes of `double-holder` and the whole are one finding:
+/// whichever is named is compared.
 pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     let whole = run.expect.get(OVERALL);
     match run.expect.get(name) {
@@ -126,7 +127,8 @@ const OF_THE_SERVICE: &[&str] = &[
     checks::OWNER_ONLY,
 ];
 
-/// With a client of somebody else's it is the lock that is broken, and nobody knows from here which part of it.
+/// With a client of somebody else's it is the lock that is broken, and nobody knows from here which
+/// part of it.
 pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
     let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated;
     for name in OF_THE_SERVICE {

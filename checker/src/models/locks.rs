@@ -128,8 +128,9 @@ impl Model for Reentrant {
     }
 }
 
-/// Re-entrant read-write lock, as Java's and Curator's: a holder of the exclusive lock may take the shared one too
-/// and give back either (downgrade); a holder of the shared one alone cannot take the exclusive one (upgrade).
+/// Re-entrant read-write lock, as Java's and Curator's: a holder of the exclusive lock may take the
+/// shared one too and give back either (downgrade); a holder of the shared one alone cannot take
+/// the exclusive one (upgrade).
 pub struct ReentrantShared;
 
 impl Model for ReentrantShared {

@@ -1,7 +1,6 @@
 //! Registers: plain, compare-and-set, fenced; and how events spell their operations.
 
-use fencepost_history::Refusal;
-use fencepost_history::{Event, EventType, Strange, Value};
+use fencepost_history::{Event, EventType, Refusal, Strange, Value};
 
 use super::fences::Fences;
 use super::lock_ops::unread;

@@ -173,7 +173,8 @@ impl Expander<'_> {
         offers: bool,
         held: usize,
     ) -> Result<Vec<Config<W>>, Stop> {
-        // Also on one core: the two ways number states differently, and numbers break ties in a narrow frontier.
+        // Also on one core: the two ways number states differently, and numbers break ties in a
+        // narrow frontier.
         if self.bounds.parallel && !around.has_guides() && layer.len() >= PARALLEL {
             return self.expand_parallel(layer, around, offers, held);
         }

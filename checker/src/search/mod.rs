@@ -11,13 +11,13 @@
 //!
 //! What keeps frontiers small, each of which loses no solution:
 //! - a pending read is taken as soon as the state allows it, for it changes nothing;
-//! - an optional operation need not be used: a configuration that used no more,
-//!   with all else equal, can do whatever the other can, which is dropped;
-//!   equal optional operations are counted, not named;
-//! - once an overwriting operation takes effect, every overwriting one that is
-//!   pending is *free*: it can be put just before, unseen (see [`config`]);
-//! - two overwriting operations in a row with nothing seen between are never
-//!   tried, since the first is free anyway.
+//! - an optional operation need not be used: a configuration that used no more, with all else
+//!   equal, can do whatever the other can, which is dropped; equal optional operations are counted,
+//!   not named;
+//! - once an overwriting operation takes effect, every overwriting one that is pending is *free*:
+//!   it can be put just before, unseen (see [`config`]);
+//! - two overwriting operations in a row with nothing seen between are never tried, since the first
+//!   is free anyway.
 //!
 //! - states from which a coming read is out of reach are dropped (see [`guide`]).
 //!
@@ -42,19 +42,19 @@ mod toy;
 mod used;
 mod walk;
 
+pub(crate) use self::bounds::{Bounds, Stop};
+pub(crate) use self::guide::DEEP;
+use self::plan::Plan;
+use self::states::{Named, Space};
+use self::walk::{End, Walk};
 use crate::model::Model;
 use crate::ops::Timed;
-pub(crate) use bounds::{Bounds, Stop};
-pub(crate) use guide::DEEP;
-use plan::Plan;
-use states::{Named, Space};
-use walk::{End, Walk};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Found<S> {
     Linearizable,
-    /// At the return of the first of these operations nothing is possible any more; it may be because of
-    /// one of the others, reads that were to come.
+    /// At the return of the first of these operations nothing is possible any more; it may be
+    /// because of one of the others, reads that were to come.
     Stuck {
         ops: Vec<usize>,
         /// A stamp at which no known operation was pending, near the end, and

@@ -111,7 +111,8 @@ impl<M: Model> Space for Named<'_, M> {
 pub(super) struct Tables<'a> {
     pub space: &'a mut dyn Space,
     classes: usize,
-    /// A row of all classes for each state, one after the other: a million states are given back at once.
+    /// A row of all classes for each state, one after the other: a million states are given back
+    /// at once.
     rows: Vec<u32>,
     hashed: HashMap<(u32, u32), u32, Hash>,
     /// Reads that each state leaves possible, by part.

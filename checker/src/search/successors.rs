@@ -241,7 +241,8 @@ pub(super) fn known<L: Lookup, const W: usize>(
     }
 }
 
-/// Every configuration one optional operation further; where it is late, some of them, which nobody will use.
+/// Every configuration one optional operation further; where it is late, some of them, which nobody
+/// will use.
 pub(super) fn optional<L: Lookup, const W: usize>(
     look: &mut L,
     around: &Around<W>,

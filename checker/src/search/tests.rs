@@ -11,10 +11,9 @@ use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
-use crate::testkit::brute;
 use crate::testkit::locks::{self, Habits, LockClients};
 use crate::testkit::registers::{self, Mix, RegClients, Shows};
-use crate::testkit::{self, Rng, Shape};
+use crate::testkit::{self, Rng, Shape, brute};
 
 fn cases() -> u64 {
     std::env::var("FENCEPOST_CASES")

@@ -1,7 +1,7 @@
 //! Oracle: tries every order. For histories of a dozen operations.
 //!
-//! Shares nothing with the engines: it is what they are tested against, and what confirms that a witness alone is
-//! illegal.
+//! Shares nothing with the engines: it is what they are tested against, and what confirms that a
+//! witness alone is illegal.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -15,9 +15,9 @@ pub struct Span {
     pub ret: Option<u64>,
 }
 
-/// States in which all operations that returned and some of the others leave an object, in any order that keeps real
-/// time; with `first`, one is enough. `steps` gives the states after the operation of that number, none where it is not
-/// possible. At most 64 operations.
+/// States in which all operations that returned and some of the others leave an object, in any
+/// order that keeps real time; with `first`, one is enough. `steps` gives the states after the
+/// operation of that number, none where it is not possible. At most 64 operations.
 ///
 /// Wing and Gong 1993: pick any operation that no unpicked one precedes.
 pub fn ends<S: Clone + Eq + Hash, N: IntoIterator<Item = S>>(

@@ -1,7 +1,9 @@
-//! For tests: seeded histories, good by construction (clients call an object that follows its model, each operation
-//! taking effect at one instant of its interval), an oracle that tries every order, and what is said where a test cannot run.
+//! For tests: seeded histories, good by construction (clients call an object that follows its
+//! model, each operation taking effect at one instant of its interval), an oracle that tries every
+//! order, and what is said where a test cannot run.
 //!
-//! The checker's unit tests take these sources in as a module, since a crate of its own has other types than they see.
+//! The checker's unit tests take these sources in as a module, since a crate of its own has other
+//! types than they see.
 
 pub mod brute;
 pub mod events;

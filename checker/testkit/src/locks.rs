@@ -1,9 +1,10 @@
 //! Clients of a lock: acquire, work, release; now and then a try, a question,
 //! a release of what is not held, or a revocation of somebody else's hold.
 
-use super::{Rng, Workload};
 use fencepost_checker::Model;
 use fencepost_checker::models::lock_ops::{Answer, LockCall, LockOp};
+
+use super::{Rng, Workload};
 
 /// What lock clients do.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,8 +29,8 @@ pub struct Habits {
 }
 
 impl Habits {
-    /// Each client is an owner, takes one permit, sweeps up after most unknown outcomes, and now and then releases
-    /// what another holds.
+    /// Each client is an owner, takes one permit, sweeps up after most unknown outcomes, and now
+    /// and then releases what another holds.
     pub const fn owned() -> Habits {
         Habits {
             owners: true,

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Rng, Workload};
 use fencepost_checker::Model;
 use fencepost_checker::models::collections::{Queue, QueueOp, Set, SetOp};
 use fencepost_checker::models::kv::{Kv, KvCall, KvOp};
+
+use super::{Rng, Workload};
 
 /// Get, put and append; texts of puts and appends are distinct.
 pub struct KvClients {

@@ -1,8 +1,9 @@
 //! Clients of a register: read, write, compare-and-set, with fences or without.
 
-use super::{Rng, Workload};
 use fencepost_checker::Model;
 use fencepost_checker::models::register::{RegCall, RegOp, Took};
+
+use super::{Rng, Workload};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mix {

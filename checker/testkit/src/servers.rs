@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// An address of `127.0.net.1` that nobody listens on, and that no other call gives.
 ///
-/// Its port is below those that the kernel hands out, and is not bound to find out: a child that another thread starts meanwhile
-/// would have the listener until its exec.
+/// Its port is below those that the kernel hands out, and is not bound to find out: a child that
+/// another thread starts meanwhile would have the listener until its exec.
 pub fn free_addr(net: u8) -> SocketAddr {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     loop {

@@ -1,4 +1,5 @@
-//! Small histories written by hand: how they are read, and what the near-linear checkers say of them.
+//! Small histories written by hand: how they are read, and what the near-linear checkers say of
+//! them.
 #![allow(clippy::unwrap_used)]
 
 mod intake;

@@ -1,7 +1,8 @@
 //! A history on one line: `0-1 granted a fence=7, 2- release a`.
 //!
-//! Each operation has the indexes of its call and of its answer, if it got one; a word for both; and what its value says:
-//! an owner, or `member=json`. `@k` is its key. Each has a process of its own.
+//! Each operation has the indexes of its call and of its answer, if it got one; a word for both;
+//! and what its value says: an owner, or `member=json`. `@k` is its key. Each has a process of its
+//! own.
 
 use fencepost_checker::explain::Explanation;
 use fencepost_checker::{Engine, Options, Outcome, Report, check_events};

@@ -1,4 +1,5 @@
-//! Clients of the oracle's objects, the good histories that they make, and what goes wrong in those.
+//! Clients of the oracle's objects, the good histories that they make, and what goes wrong in
+//! those.
 
 use fencepost_history::{Event, EventType, Process, Value};
 use fencepost_testkit::Rng;
@@ -238,7 +239,8 @@ fn answer(kind: Kind, events: &mut [Event], i: usize, rng: &mut Rng) {
     };
 }
 
-/// Swaps two neighbours of different operations: an interval shrinks or grows, or an order turns round.
+/// Swaps two neighbours of different operations: an interval shrinks or grows, or an order turns
+/// round.
 fn slide(events: &mut [Event], rng: &mut Rng) {
     if events.len() < 2 {
         return;

@@ -1,9 +1,10 @@
-//! Good histories with injected faults, as events from end to end: every one that an independent oracle calls illegal is
-//! found, none that it calls legal, and every witness is illegal to the oracle too: by itself, or, where a search's
-//! window begins later, from the states that it names and from all that what came before allows.
+//! Good histories with injected faults, as events from end to end: every one that an independent
+//! oracle calls illegal is found, none that it calls legal, and every witness is illegal to the
+//! oracle too: by itself, or, where a search's window begins later, from the states that it names
+//! and from all that what came before allows.
 //!
-//! `FENCEPOST_CASES=10000 cargo test --release -p fencepost-checker --test faults -- --nocapture` sets the number of
-//! illegal ones wanted of each model.
+//! `FENCEPOST_CASES=10000 cargo test --release -p fencepost-checker --test faults -- --nocapture`
+//! sets the number of illegal ones wanted of each model.
 #![allow(clippy::unwrap_used)]
 
 mod clients;
@@ -19,10 +20,11 @@ use fencepost_history::{Event, EventType, Value};
 use fencepost_testkit::events::of_lock;
 use fencepost_testkit::locks::{Habits, LockClients, perturb};
 use fencepost_testkit::{Rng, Shape, history};
-use locks::{LOCK, Lock};
-use objects::Kind;
-use oracle::{Object, legal, operations, show};
-use witness::Stands;
+
+use self::locks::{LOCK, Lock};
+use self::objects::Kind;
+use self::oracle::{Object, legal, operations, show};
+use self::witness::Stands;
 
 fn wanted() -> u64 {
     let cases = std::env::var("FENCEPOST_CASES").ok();

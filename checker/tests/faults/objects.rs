@@ -1,4 +1,5 @@
-//! Registers, key-value stores, queues, sets and transactions, for the oracle: what each call does and answers.
+//! Registers, key-value stores, queues, sets and transactions, for the oracle: what each call does
+//! and answers.
 
 use fencepost_history::Value;
 

@@ -1,4 +1,5 @@
-//! Tries every order of a few operations. Own pairing and own specifications: it shares nothing with the checker.
+//! Tries every order of a few operations. Own pairing and own specifications: it shares nothing
+//! with the checker.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -69,7 +70,8 @@ pub trait Object {
 
     fn start(&self) -> Self::State;
 
-    /// States after `op`; none where its answer is not possible. `fences` are those that the history names.
+    /// States after `op`; none where its answer is not possible. `fences` are those that the
+    /// history names.
     fn steps(&self, s: &Self::State, op: &Op, fences: &[i128]) -> Vec<Self::State>;
 
     /// States that an explanation's words for one stand for.

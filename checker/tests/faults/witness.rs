@@ -1,4 +1,5 @@
-//! Confirms a witness: the events that an explanation cites, and nothing else of the history, are illegal.
+//! Confirms a witness: the events that an explanation cites, and nothing else of the history, are
+//! illegal.
 
 use fencepost_checker::explain::Explanation;
 use fencepost_history::Event;
@@ -10,7 +11,8 @@ use crate::oracle::{Object, Op, after, fences, legal, operations};
 pub enum Stands {
     /// From the object's start.
     Alone,
-    /// From the states that it says came before, which are possible; and no other state before it saves it.
+    /// From the states that it says came before, which are possible; and no other state before it
+    /// saves it.
     AfterStates,
 }
 

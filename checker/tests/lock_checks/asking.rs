@@ -1,4 +1,5 @@
-//! More steps of a script, and questions about its results, for the checks of liveness and the fold.
+//! More steps of a script, and questions about its results, for the checks of liveness and the
+//! fold.
 
 use fencepost_checker::judge::Live;
 use fencepost_checker::verdict::Verdict;

@@ -13,7 +13,8 @@ fn first() -> Script {
     script().grant(0, "a", 1)
 }
 
-/// Findings against the service and against the client, once worker 0 has claimed its grant long after.
+/// Findings against the service and against the client, once worker 0 has claimed its grant long
+/// after.
 fn blame(s: Script) -> (u64, u64) {
     let results = s.t(2110).claims(0, "a", 1, 2100).judge();
     (results[SERVICE].count, results[CLIENT].count)

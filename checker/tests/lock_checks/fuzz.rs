@@ -1,4 +1,5 @@
-//! Histories that make no sense: events dropped, doubled, moved, changed. Some answer, never a panic.
+//! Histories that make no sense: events dropped, doubled, moved, changed. Some answer, never a
+//! panic.
 
 use std::fs;
 

@@ -92,7 +92,8 @@ fn a_renewal_whose_reply_was_lost_extends_nothing() {
 
 #[test]
 fn the_time_waited_counts_against_the_promised_end() {
-    // B may have been granted, and its lease run out, at any time since it asked: before A was there too.
+    // B may have been granted, and its lease run out, at any time since it asked: before A was
+    // there too.
     let s = || script().acq(1).t(1100).grant(0, "a", 1).t(1300);
     s().got(1, "b", 2).clean();
     s().got(1, "b", 2)
@@ -176,8 +177,8 @@ fn a_killed_workers_lease_lives_on_but_not_where_locks_end_with_the_connection()
         .clean();
 }
 
-/// Where the hold ends with its connection, nobody knows how long the server keeps that of a paused client. Of a paused
-/// server it ends none.
+/// Where the hold ends with its connection, nobody knows how long the server keeps that of a paused
+/// client. Of a paused server it ends none.
 #[test]
 fn a_paused_holders_connection_may_end() {
     let run = |target: &str| {

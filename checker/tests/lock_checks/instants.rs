@@ -1,5 +1,5 @@
-//! Holds are judged over every instant at which a grant can have been made: against all of them, one by one, and where the
-//! instant decides who is to blame.
+//! Holds are judged over every instant at which a grant can have been made: against all of them,
+//! one by one, and where the instant decides who is to blame.
 
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::EventType;
@@ -12,7 +12,8 @@ const CLIENT: &str = "double-holder.client";
 
 #[test]
 fn the_holder_whose_lock_was_taken_is_not_accused() {
-    // A waited for longer than its TTL as well; the lock is taken from it 60 ms after it got it, and it acts under it.
+    // A waited for longer than its TTL as well; the lock is taken from it 60 ms after it got it,
+    // and it acts under it.
     let s = script()
         .acq(0)
         .t(200)
@@ -142,7 +143,8 @@ fn the_try_that_was_granted_is_what_the_promised_end_counts_from() {
 
 #[test]
 fn a_lapsed_lease_that_a_renewal_revived_overlaps_like_one_granted() {
-    // B waited past its TTL; then, slowly, a renewal of its is answered while A, granted meanwhile, surely holds.
+    // B waited past its TTL; then, slowly, a renewal of its is answered while A, granted meanwhile,
+    // surely holds.
     let s = |sent: i64| {
         script()
             .acq(1)
@@ -163,8 +165,9 @@ fn a_lapsed_lease_that_a_renewal_revived_overlaps_like_one_granted() {
 /// One grant: asked, answered, time to live, given back (asked for).
 type Span = (i64, i64, i64, Option<i64>);
 
-/// Whether there are instants of granting, one within each interval, such that the two never hold at once; the
-/// holds are half-open and end with the lease or at the earliest instant at which they may have been given back.
+/// Whether there are instants of granting, one within each interval, such that the two never hold
+/// at once; the holds are half-open and end with the lease or at the earliest instant at which they
+/// may have been given back.
 fn can_be_apart((a, b): (Span, Span)) -> bool {
     let sure = |s: Span, made: i64| {
         let lease = made + s.2;

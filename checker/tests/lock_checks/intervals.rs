@@ -99,7 +99,8 @@ fn a_fence_that_was_drawn_before_the_wait_is_found_and_nothing_else() {
 
 #[test]
 fn who_hears_late_of_its_turn_in_a_semaphore_has_an_older_number() {
-    // B stands in the queue under 5; C joins it, is served and answered; then B touches its session and is told.
+    // B stands in the queue under 5; C joins it, is served and answered; then B touches its session
+    // and is told.
     let run = r#"{"system":{"lease":true,"fence":true},"mode":"semaphore","permits":2}"#;
     let s = with(run).acq_mode(1, "semaphore").t(20);
     let s = s.acq_mode(2, "semaphore").got(2, "c", 6);

@@ -186,7 +186,8 @@ fn two_writes_that_overran_long_ago_are_one_double_holder() {
     assert_eq!(answer(&s, "double-holder").count, 1);
 }
 
-/// Asked at 0 and answered at 200 ms: promised until 985, while its worker may believe in it until 1185.
+/// Asked at 0 and answered at 200 ms: promised until 985, while its worker may believe in it until
+/// 1185.
 fn answered_slowly() -> Script {
     script().acq(0).t(200).got(0, "a", 1)
 }

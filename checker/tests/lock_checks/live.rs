@@ -102,7 +102,8 @@ fn the_whole_stands_for_its_classes_where_no_class_is_named() {
     assert!(!service(r#"{"double-holder.service":"any"}"#));
 }
 
-/// Whatever is told during a run is in its verdict: over random runs of a good service and of broken ones.
+/// Whatever is told during a run is in its verdict: over random runs of a good service and of
+/// broken ones.
 #[test]
 fn nothing_is_told_that_the_verdict_does_not_say() {
     let mut sure = 0;

@@ -1,5 +1,5 @@
-//! What looks odd and is right (N1 to N8 of `scenarios/controls/controls.toml`): no check flags it. Beside each stands the nearest
-//! history that is wrong.
+//! What looks odd and is right (N1 to N8 of `scenarios/controls/controls.toml`): no check flags it.
+//! Beside each stands the nearest history that is wrong.
 
 use super::script::{Script, fifo, script};
 

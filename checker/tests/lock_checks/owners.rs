@@ -56,7 +56,8 @@ fn a_grant_told_twice_is_one_where_nothing_is_re_entrant() {
         .holds("double-holder.service");
 }
 
-/// Clients 0 and 1 of worker 0 hold one lock, as one owner: they share a session, and whoever is in it may enter.
+/// Clients 0 and 1 of worker 0 hold one lock, as one owner: they share a session, and whoever is in
+/// it may enter.
 fn shared_session(run: &str, fence: u64) -> Script {
     let asks = |s: Script, p| {
         let s = s.invoke(p, "acquire", r#"{"worker":0,"ttl_ms":1000}"#);
@@ -70,7 +71,8 @@ fn clients_that_share_an_owner_are_still_two() {
     const PLAIN: &str = r#"{"system":{"lease":true,"fence":true},"lease":{"ttl_ms":1000}}"#;
     shared_session(PLAIN, 5).violates("double-holder.service");
     shared_session(REENTRANT, 5).clean();
-    // Each release is of the grant of who asks for it: that of client 0 was over when client 1 had its own.
+    // Each release is of the grant of who asks for it: that of client 0 was over when client 1 had
+    // its own.
     let released = |s: Script, p| {
         let release = r#"{"worker":0,"owner":"session","fence":5}"#;
         s.invoke(p, "release", release).held(p, true)
@@ -156,7 +158,8 @@ fn readers_may_have_one_fence() {
 
 #[test]
 fn what_a_worker_says_is_about_its_own_grant() {
-    // Workers 0 and 1 were given the same name and fence, one after the other's lease; then 0 says that its own is lost.
+    // Workers 0 and 1 were given the same name and fence, one after the other's lease; then 0 says
+    // that its own is lost.
     let s = script().grant(0, "a", 1).t(1500).grant(1, "a", 1).t(1510);
     let lost =
         r#"{"owner":"a","fence":1,"reason":"deadline","after":{"index":3,"time":1505000000}}"#;
@@ -166,7 +169,8 @@ fn what_a_worker_says_is_about_its_own_grant() {
 
 #[test]
 fn fences_that_went_back_once_tell_no_order() {
-    // Each session draws its own block of numbers: 22 was given back before 2 was granted, to who asked for it meanwhile.
+    // Each session draws its own block of numbers: 22 was given back before 2 was granted, to who
+    // asked for it meanwhile.
     let crossed = || {
         let s = script().t(10).acq(0).t(12).acq(1).t(20).got(1, "b", 22);
         let s = s.t(30).rel(1, "b", 22).held(1, true).t(40).got(0, "a", 2);

@@ -1,4 +1,5 @@
-//! Locks that were given back and are refused until their lease runs out: an unlock that does nothing.
+//! Locks that were given back and are refused until their lease runs out: an unlock that does
+//! nothing.
 
 use fencepost_history::EventType;
 
@@ -10,7 +11,8 @@ fn stays(n: u64, ms: i64) -> Script {
     again(script(), n, ms)
 }
 
-/// Taken and given back by process 0, refused to process 1 for `ms`, and granted once its lease is over; `n` times.
+/// Taken and given back by process 0, refused to process 1 for `ms`, and granted once its lease is
+/// over; `n` times.
 fn again(s: Script, n: u64, ms: i64) -> Script {
     (0..n).fold(s, |s, i| {
         let (at, owner) = (10 + 2000 * i as i64, format!("a{i}"));
@@ -78,7 +80,8 @@ fn who_gives_up_in_a_queue_has_its_place_until_it_is_told_so() {
     beside(100).clean();
 }
 
-/// Every acquire waits for 400 ms and is refused 30 ms late, as on a slow network: `n` of them, 50 ms apart.
+/// Every acquire waits for 400 ms and is refused 30 ms late, as on a slow network: `n` of them, 50
+/// ms apart.
 fn slowly(s: Script, from: i64, n: i64, late: i64) -> Script {
     (0..n).fold(s, |s, i| {
         let at = from + i * (410 + late);
@@ -107,7 +110,8 @@ fn who_gave_up_during_a_fault_is_in_nobodys_way_after_it() {
     slowly(lost(), 50_100, 8, 350).clean();
 }
 
-/// Process 0 has read and is dead since; process 1 reads now and then, and process 2 would write, `n` times alone.
+/// Process 0 has read and is dead since; process 1 reads now and then, and process 2 would write,
+/// `n` times alone.
 fn dead_reader(n: i64, beside: bool) -> Script {
     let shared =
         |s: Script, p: u64, owner: &str, fence: u64| s.acq_mode(p, "shared").got(p, owner, fence);

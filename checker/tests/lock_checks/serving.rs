@@ -30,7 +30,8 @@ fn asks(s: Script, w: u64, answer: &str, ms: i64) -> Script {
     }
 }
 
-/// A calm grant, a fault on `target` that must be served through, what the body does, heal, and a grant.
+/// A calm grant, a fault on `target` that must be served through, what the body does, heal, and a
+/// grant.
 fn through(serves: &str, target: &str, body: impl Fn(Script) -> Script) -> Results {
     let event = |action: &str, status: &str, more: &str| {
         format!(
@@ -93,7 +94,8 @@ fn one_that_stops_is_violated_though_it_recovers() {
     says(&r, Verdict::Holds, "recovered");
 }
 
-/// etcd begins each lease anew when another server leads: whoever died with the old one blocks its lock until then.
+/// etcd begins each lease anew when another server leads: whoever died with the old one blocks its
+/// lock until then.
 #[test]
 fn busy_is_an_answer_until_no_lease_can_stand() {
     let r = through(THROUGHOUT, "node:2", many(50, 0, "busy"));

@@ -162,8 +162,8 @@ impl Sim {
         false
     }
 
-    /// One step of a client at `c.next`. Steps of all clients are taken in the order of their effect, so
-    /// the service sees them in that order; stamps lie around the effect.
+    /// One step of a client at `c.next`. Steps of all clients are taken in the order of their
+    /// effect, so the service sees them in that order; stamps lie around the effect.
     fn step(&mut self, c: &mut Client) {
         let effect = c.next;
         // Now and then a client waits in the service's queue for longer than a lease.

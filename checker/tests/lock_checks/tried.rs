@@ -135,7 +135,8 @@ fn what_took_no_hold_was_not_tried_and_what_did_is_counted_in_a_fixed_order() {
     assert_eq!(tried(&s), wanted);
 }
 
-/// Files that were written before there was such a member have none; new ones read back as themselves.
+/// Files that were written before there was such a member have none; new ones read back as
+/// themselves.
 #[test]
 fn it_is_written_in_plain_words() {
     let s = script()

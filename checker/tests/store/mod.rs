@@ -1,4 +1,5 @@
-//! Writes Jepsen's store file, by what jepsen.store.format and Fressian say of it and with nothing of the reader's.
+//! Writes Jepsen's store file, by what jepsen.store.format and Fressian say of it and with nothing
+//! of the reader's.
 #![allow(dead_code)]
 
 use fencepost_history::Value;
@@ -25,7 +26,8 @@ pub struct Stream {
     tags: Vec<String>,
 }
 
-/// Codes of the packed whole numbers of two bytes and more: what stands for zero, and how many are on each side.
+/// Codes of the packed whole numbers of two bytes and more: what stands for zero, and how many are
+/// on each side.
 const PACKED: [(i64, i64); 6] = [
     (0x50, 16),
     (0x68, 8),
@@ -331,7 +333,8 @@ impl Store {
     }
 }
 
-/// A whole file as version 1 has it: streams of a few operations, and the vector and the index anew behind each.
+/// A whole file as version 1 has it: streams of a few operations, and the vector and the index anew
+/// behind each.
 pub fn version_1(events: &[Vec<(String, Term)>], dice: Dice) -> Store {
     let mut store = Store::new(1);
     let chunk = 1 + dice(9) as usize;

@@ -1,7 +1,9 @@
-//! How many runs `fencepost hunt` makes until a mistake shows: with `--explore` beside without, in turns, with the same seeds.
+//! How many runs `fencepost hunt` makes until a mistake shows: with `--explore` beside without, in
+//! turns, with the same seeds.
 //!
 //!     cargo build --release -p fencepost --bins --examples
-//!     target/release/examples/hunts "bug=release-in-steps gap_ms=20" "bug=separate-expire gap_ms=20"
+//!     target/release/examples/hunts "bug=release-in-steps gap_ms=20" "bug=separate-expire
+//! gap_ms=20"
 //!
 //! Each word is a lock client: parameters of `harness/examples/hunts/by-turns.toml`.
 

@@ -20,7 +20,8 @@ use super::row::{Came, Not, Row};
 /// A run that was told to end, and has not after so long, is killed.
 const ENDING: Duration = Duration::from_secs(120);
 
-/// One run and its row. It is told to end when `stop` says so, or when it takes longer than `limit`.
+/// One run and its row. It is told to end when `stop` says so, or when it takes longer than
+/// `limit`.
 pub(crate) async fn run(
     planned: &Planned,
     dir: &Path,
@@ -137,7 +138,8 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
     Row::new(planned, came, why)
 }
 
-/// The row of a run whose controller was killed, if a violation can be seen in what it left: seen once is seen.
+/// The row of a run whose controller was killed, if a violation can be seen in what it left: seen
+/// once is seen.
 pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     let (verdict, pass) = Pass::judge(dir).ok()?;
     (verdict.outcome == Outcome::Violated).then(|| {

@@ -11,8 +11,9 @@ use fencepost_history::{Event, Reader};
 /// Both in milliseconds; `None` where no fault was made, or nothing was granted afterwards.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Gaps {
-    /// The longest time from one grant to the next that overlaps a fault: from the last grant before its effect to
-    /// the first one after. A service that serves on throughout has the pace of its load here.
+    /// The longest time from one grant to the next that overlaps a fault: from the last grant
+    /// before its effect to the first one after. A service that serves on throughout has the
+    /// pace of its load here.
     pub outage_ms: Option<f64>,
     /// From the moment at which every fault was healed to the next grant.
     pub recovery_ms: Option<f64>,
@@ -83,8 +84,9 @@ impl Scan {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use serde_json::{Value as Json, json};
+
+    use super::*;
 
     fn gaps(lines: &[Json]) -> Gaps {
         let dir = tempfile::tempdir().unwrap();

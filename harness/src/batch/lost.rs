@@ -63,9 +63,9 @@ fn sums(runs: &[Run]) -> Run {
         .fold((0, 0), |(k, n), run| (k + run.0, n + run.1))
 }
 
-/// Wilson's interval at 95 % of a share that was seen in clusters: losses come in bursts, so that updates of one run
-/// tell less than as many of different runs. They count for as much as the spread between runs says (Korn and Graubard,
-/// Survey Methodology 24, 1998).
+/// Wilson's interval at 95 % of a share that was seen in clusters: losses come in bursts, so that
+/// updates of one run tell less than as many of different runs. They count for as much as the
+/// spread between runs says (Korn and Graubard, Survey Methodology 24, 1998).
 fn interval(runs: &[Run]) -> Option<(f64, f64)> {
     let m = runs.len() as f64;
     let (lost, all) = sums(runs);
@@ -96,11 +96,12 @@ fn student(degrees: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use fencepost_checker::verdict::Outcome;
+
     use super::super::figures::Updates;
     use super::super::plan::Planned;
     use super::super::row::Came;
     use super::*;
-    use fencepost_checker::verdict::Outcome;
 
     #[test]
     fn quantiles_are_those_of_the_tables() {

@@ -1,4 +1,5 @@
-//! Many runs: what is planned, carried out each in a process of its own, kept as it comes about, and told together.
+//! Many runs: what is planned, carried out each in a process of its own, kept as it comes about,
+//! and told together.
 
 mod execute;
 mod figures;
@@ -15,7 +16,7 @@ mod row;
 pub mod summary;
 pub mod table;
 
-pub use plan::{Planned, named};
-pub use pool::{Pool, carry_out};
-pub use results::{Results, clear};
-pub use row::{Came, Row, exit_code};
+pub use self::plan::{Planned, named};
+pub use self::pool::{Pool, carry_out};
+pub use self::results::{Results, clear};
+pub use self::row::{Came, Row, exit_code};

@@ -1,10 +1,11 @@
 //! Whether runs differ from others by more than noise. Pure.
 //!
-//! Runs are held against others of the same kind, and no others. Had nothing changed, each order of old and new runs
-//! would be as likely as any other: how often so many of the new ones come out worse is counted exactly, whatever the
-//! figures' distribution (the rank test of Mann and Whitney, summed over kinds; of what a run either shows or not,
-//! Fisher's exact test). Runs of one session share its machine, which no test on runs can see: who wants that covered
-//! gives several earlier sessions.
+//! Runs are held against others of the same kind, and no others. Had nothing changed, each order of
+//! old and new runs would be as likely as any other: how often so many of the new ones come out
+//! worse is counted exactly, whatever the figures' distribution (the rank test of Mann and Whitney,
+//! summed over kinds; of what a run either shows or not, Fisher's exact test). Runs of one session
+//! share its machine, which no test on runs can see: who wants that covered gives several earlier
+//! sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,8 +110,8 @@ impl Compared {
 /// Old and new values of one kind of runs.
 type Stratum = (Vec<f64>, Vec<f64>);
 
-/// By how many parts of their kind runs are paired: what differs between all of them (a worker's path, a parameter, the
-/// service itself) is what is compared.
+/// By how many parts of their kind runs are paired: what differs between all of them (a worker's
+/// path, a parameter, the service itself) is what is compared.
 fn parts<'a>(
     before: impl Iterator<Item = &'a Planned>,
     now: impl Iterator<Item = &'a Planned>,
@@ -140,8 +141,8 @@ fn strata(cost: Cost, parts: usize, before: &[Row], now: &[Row]) -> Vec<Stratum>
     all.into_values().filter(both).collect()
 }
 
-/// Everything that both sides have measured. Whether it is better, and how often something was violated, is asked only
-/// where `either` way is wanted: of a gate the runs' own answers decide.
+/// Everything that both sides have measured. Whether it is better, and how often something was
+/// violated, is asked only where `either` way is wanted: of a gate the runs' own answers decide.
 pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
     let parts = parts(
         before.iter().map(|r| &r.planned),
@@ -245,8 +246,8 @@ fn turned(strata: &[Stratum]) -> Vec<Stratum> {
         .collect()
 }
 
-/// How often chance alone puts the new values so far above the old. Ties, and what is tolerated, count for nothing: the
-/// true chance is smaller.
+/// How often chance alone puts the new values so far above the old. Ties, and what is tolerated,
+/// count for nothing: the true chance is smaller.
 fn by_rank(strata: &[Stratum]) -> f64 {
     let above = |(old, new): &Stratum| {
         let pairs = new
@@ -290,7 +291,8 @@ fn times_worse(strata: &[Stratum]) -> f64 {
     all[all.len() / 2]
 }
 
-/// How likely each number of pairs (new above old) is where nothing has changed: the highest value is a new one or not.
+/// How likely each number of pairs (new above old) is where nothing has changed: the highest value
+/// is a new one or not.
 fn ranks(new: usize, old: usize) -> Vec<f64> {
     // One line of the table: so many new values against 0, 1, … old ones.
     let mut line: Vec<Vec<f64>> = vec![vec![1.0]; old + 1];

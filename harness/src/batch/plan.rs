@@ -98,7 +98,8 @@ impl Planned {
         Duration::from_secs(self.lasts)
     }
 
-    /// What runs have in common that differ by their seed alone: scenario, service, and what else was set.
+    /// What runs have in common that differ by their seed alone: scenario, service, and what else
+    /// was set.
     pub fn kind(&self) -> [String; 3] {
         let host = self.host.iter().filter(|host| *host != "local");
         let settings = host
@@ -115,7 +116,8 @@ impl Planned {
     }
 }
 
-/// Gives each run a name of its own: system, column or scenario, worker where there are several, seed.
+/// Gives each run a name of its own: system, column or scenario, worker where there are several,
+/// seed.
 pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
     let workers: BTreeSet<Option<String>> = runs.iter().map(|r| r.worker.clone()).collect();
     let workers: Vec<_> = workers.into_iter().collect();

@@ -27,8 +27,9 @@ pub struct Pool {
     pub retries: u32,
 }
 
-/// Carries out what is left, and keeps every row as it comes. Ctrl-C ends the runs that go on; the others are not begun,
-/// and true is returned. Forks on the calling thread only: a run dies with the thread that started it.
+/// Carries out what is left, and keeps every row as it comes. Ctrl-C ends the runs that go on; the
+/// others are not begun, and true is returned. Forks on the calling thread only: a run dies with
+/// the thread that started it.
 ///
 /// # Errors
 /// When the results cannot be kept.

@@ -114,8 +114,9 @@ impl Results {
         Ok(results)
     }
 
-    /// Goes on where the runs of a folder were interrupted; begins where there were none. What did not come to its end,
-    /// or failed by the harness, is done again, but for violations that can be seen in what is left.
+    /// Goes on where the runs of a folder were interrupted; begins where there were none. What did
+    /// not come to its end, or failed by the harness, is done again, but for violations that
+    /// can be seen in what is left.
     ///
     /// # Errors
     /// When the folder holds results of other runs.
@@ -305,7 +306,8 @@ impl Results {
     }
 }
 
-/// Keeps the folder of a run that the harness failed for whoever wants to know why: the next try needs its name.
+/// Keeps the folder of a run that the harness failed for whoever wants to know why: the next try
+/// needs its name.
 ///
 /// # Errors
 /// When it cannot be renamed.

@@ -90,7 +90,8 @@ impl Row {
         Some(first([code].into_iter().chain(by_limit)))
     }
 
-    /// Whether it came to an end of its own: it was neither interrupted, nor left out, nor failed by the harness.
+    /// Whether it came to an end of its own: it was neither interrupted, nor left out, nor failed
+    /// by the harness.
     pub(crate) fn is_final(&self) -> bool {
         !matches!(
             self.outcome,
@@ -143,8 +144,8 @@ impl Row {
     }
 }
 
-/// Codes of findings first, then of what kept a run from finding any: nothing hides a violation or a limit that was
-/// passed.
+/// Codes of findings first, then of what kept a run from finding any: nothing hides a violation or
+/// a limit that was passed.
 const ORDER: [u8; 9] = [
     exit::VIOLATED,
     exit::OVER_LIMIT,

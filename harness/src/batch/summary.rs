@@ -1,6 +1,8 @@
-//! `summary.md` of many runs: how many came out well, the first that did not with its story, and the others in a line.
+//! `summary.md` of many runs: how many came out well, the first that did not with its story, and
+//! the others in a line.
 //!
-//! GitHub refuses a job's summary of more than a megabyte: each part is bounded, and says what it leaves out.
+//! GitHub refuses a job's summary of more than a megabyte: each part is bounded, and says what it
+//! leaves out.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,8 +13,7 @@ use fencepost_reports::words::clip;
 
 use super::lost;
 use super::noise::Compared;
-use super::row::Came;
-use super::row::{Row, exit_code};
+use super::row::{Came, Row, exit_code};
 use super::table::{HEADER, groups};
 
 /// Bytes of each part; there are five.

@@ -6,8 +6,7 @@ use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
 
 use super::figures::Figures;
-use super::row::Came;
-use super::row::Row;
+use super::row::{Came, Row};
 
 /// Columns of [`Group::cells`].
 pub(crate) const HEADER: [&str; 8] = [
@@ -46,7 +45,8 @@ pub fn of(rows: &[Row]) -> Table {
     plain(HEADER, groups(rows).iter().map(|g| Vec::from(g.cells())))
 }
 
-/// Several lists of runs: lines of one scenario beside each other, each with the number of its list.
+/// Several lists of runs: lines of one scenario beside each other, each with the number of its
+/// list.
 pub fn beside(sides: &[Vec<Row>]) -> Table {
     let mut lines: Vec<(String, usize, Vec<String>)> = Vec::new();
     for (n, rows) in sides.iter().enumerate() {
@@ -149,10 +149,11 @@ pub fn plain<'a>(
 
 #[cfg(test)]
 mod tests {
+    use fencepost_checker::verdict::{Outcome, Verdict};
+
     use super::super::plan::Planned;
     use super::super::row::Came;
     use super::*;
-    use fencepost_checker::verdict::{Outcome, Verdict};
 
     fn row(seed: u64, outcome: Outcome, p99: f64) -> Row {
         let planned = Planned {

@@ -1,6 +1,7 @@
 //! `fencepost agent`: what a run `--on swarm` starts on every engine.
 
-use std::{net::Ipv4Addr, process::ExitCode};
+use std::net::Ipv4Addr;
+use std::process::ExitCode;
 
 use fencepost_checker::exit;
 

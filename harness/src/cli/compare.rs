@@ -12,9 +12,10 @@ use crate::batch::{Results, Row, folder, noise, table};
 
 /// Show runs, gates or matrices side by side, and what differs by more than noise
 ///
-/// Runs are paired by scenario, service and settings; where these differ between all of them, that is what is compared.
-/// What is called worse or better differs by more than 10 %, and by more than noise: by exact tests (Mann and Whitney's on
-/// figures, Fisher's on violations) that are wrong in at most one of 100 comparisons where nothing differs.
+/// Runs are paired by scenario, service and settings; where these differ between all of them, that
+/// is what is compared. What is called worse or better differs by more than 10 %, and by more than
+/// noise: by exact tests (Mann and Whitney's on figures, Fisher's on violations) that are wrong in
+/// at most one of 100 comparisons where nothing differs.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Run folders, folders of `fencepost ci` or `fencepost matrix`, or their JSON files

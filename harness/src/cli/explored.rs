@@ -1,4 +1,5 @@
-//! Runs in place of written ones: the same scenario with other schedules, from files of their own; and what they tried.
+//! Runs in place of written ones: the same scenario with other schedules, from files of their own;
+//! and what they tried.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,10 +10,10 @@ use crate::out::raw;
 
 /// Remove what runs left behind whose controller was killed
 ///
-/// Processes, containers, networks and firewall tables of those runs, and nothing else; servers of others that
-/// they had disturbed are brought back. The next run does
-/// it by itself. A run whose controller lives is not touched. On a swarm's manager: on every engine, and
-/// also after the controllers of other machines.
+/// Processes, containers, networks and firewall tables of those runs, and nothing else; servers of
+/// others that they had disturbed are brought back. The next run does
+/// it by itself. A run whose controller lives is not touched. On a swarm's manager: on every
+/// engine, and also after the controllers of other machines.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// One JSON object on standard output

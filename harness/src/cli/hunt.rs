@@ -19,9 +19,9 @@ use crate::scenario::{self, Scenario, longest};
 
 /// Repeat a scenario with other seeds and other schedules of its faults until it shows a violation
 ///
-/// Every third run has the schedule as it is written; in the others times are a quarter to four times as long, and faults
-/// hit others of the same kind. There, what no lease can prevent is no finding. Exit code 1: found, 0: not found in this
-/// time.
+/// Every third run has the schedule as it is written; in the others times are a quarter to four
+/// times as long, and faults hit others of the same kind. There, what no lease can prevent is no
+/// finding. Exit code 1: found, 0: not found in this time.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Name of a built-in scenario, or the path of your own .toml
@@ -41,7 +41,8 @@ pub(crate) struct Args {
     /// Begin no run after so long
     #[arg(long, value_name = "TIME", default_value = "10m")]
     budget: Span,
-    /// After the first run, aim all faults at states of the lock that they have met least, and say which they met
+    /// After the first run, aim all faults at states of the lock that they have met least, and say
+    /// which they met
     #[arg(long)]
     explore: bool,
     /// Runs at once

@@ -1,18 +1,18 @@
 //! `fencepost images`: the images of lock services.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Subcommand;
-use comfy_table::{Table, presets::UTF8_HORIZONTAL_ONLY};
+use comfy_table::Table;
+use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use fencepost_checker::exit;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::process::{block_on, fail};
+use crate::host::{HostError, docker};
+use crate::images::{self, AGENT, Image, RECIPES, Recipe, Say};
 use crate::out::raw;
-use crate::{
-    host::{HostError, docker},
-    images::{self, AGENT, Image, RECIPES, Recipe, Say},
-};
 
 /// Build or list the images that --on docker starts servers from
 #[derive(clap::Args)]

@@ -130,8 +130,9 @@ pub fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use fencepost_checker::exit;
+
+    use super::*;
 
     #[test]
     fn the_command_line_is_well_formed() {

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 
-use super::{process::fail, show};
+use super::process::fail;
+use super::show;
 
 /// Write a run's report.html, summary.md and junit.xml again
 #[derive(clap::Args)]

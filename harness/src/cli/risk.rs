@@ -18,9 +18,11 @@ use crate::batch::{Planned, Pool, Results, Row, carry_out, folder, named, table}
 use crate::hunt::{Place, to_toml};
 use crate::scenario::longest;
 
-/// Measure how often a holder that stops writes over newer data: lease × length of the stop × requests a second
+/// Measure how often a holder that stops writes over newer data: lease × length of the stop ×
+/// requests a second
 ///
-/// The store checks no fences, so that each stale write is accepted and seen. Writes a page, risk.html.
+/// The store checks no fences, so that each stale write is accepted and seen. Writes a page,
+/// risk.html.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Lock service to test
@@ -171,7 +173,8 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
             let dir = results.dir().join(&row.planned.run);
             match folder::verdict(&dir) {
                 Ok(verdict) => {
-                    // Without fences the store's order shows nothing, and what came past another's grant counts.
+                    // Without fences the store's order shows nothing, and what came past another's
+                    // grant counts.
                     let check = |name: &str| verdict.checks.get(name).filter(|c| c.applicable);
                     let stale = check(checks::STALE_FENCE_ACCEPTED)
                         .or_else(|| check(checks::LEASE_OVERRUN));

@@ -24,7 +24,8 @@ use crate::system::{self, System, Which};
 pub(crate) struct Args {
     /// Name of a built-in scenario (`fencepost list scenarios`), or the path of your own .toml
     scenario: String,
-    /// Lock service to test, instead of the scenario's (`fencepost list systems`), or the path of the .toml that describes yours
+    /// Lock service to test, instead of the scenario's (`fencepost list systems`), or the path of
+    /// the .toml that describes yours
     #[arg(long)]
     system: Option<String>,
     /// Where its servers run
@@ -215,8 +216,8 @@ fn options(args: Args) -> Result<Options, String> {
     })
 }
 
-/// Brings the scenario to where its system runs already, and takes back what a system other than its `own` does not
-/// promise. What is wrong with a system is told when the run begins.
+/// Brings the scenario to where its system runs already, and takes back what a system other than
+/// its `own` does not promise. What is wrong with a system is told when the run begins.
 fn suit(s: &mut Scenario, own: &Which, delayed: bool) -> Vec<String> {
     let Ok(system) = s.system.open(s.params.clone()) else {
         return Vec::new();
@@ -303,8 +304,9 @@ pub(super) fn parameters(said: &[String]) -> Result<system::Params, String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use clap::Parser;
+
+    use super::*;
 
     #[derive(Parser)]
     struct Line {

@@ -17,10 +17,12 @@ use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 /// Seeds of `--full`.
 const FULL: u64 = 5;
 
-/// Prove the checks on this machine: mistakes that real locks had are made and must be flagged, their correct twins must not
+/// Prove the checks on this machine: mistakes that real locks had are made and must be flagged,
+/// their correct twins must not
 ///
-/// Without an option: every control that this machine can run, once. What it cannot run is counted, with the reason
-/// (docs/track-record.md). The exit code is 0 where every other one came out as it must.
+/// Without an option: every control that this machine can run, once. What it cannot run is counted,
+/// with the reason (docs/track-record.md). The exit code is 0 where every other one came out as it
+/// must.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Only what needs nothing installed but Python

@@ -55,15 +55,16 @@ pub(crate) fn headline(said: &Lines) {
     }
 }
 
-/// The same of a folder that was judged already. What keeps it from being told is told by `fencepost report`.
+/// The same of a folder that was judged already. What keeps it from being told is told by
+/// `fencepost report`.
 pub(crate) fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
     if let Ok(said) = fencepost_reports::headline(dir, pass) {
         headline(&said);
     }
 }
 
-/// Many runs: a line for each kind, what differs from earlier ones, what failed and how to see it again, and where the
-/// page is.
+/// Many runs: a line for each kind, what differs from earlier ones, what failed and how to see it
+/// again, and where the page is.
 pub(crate) fn results(results: &Results, page: &str) {
     let rows = results.rows();
     println!("{}", table::of(rows));

@@ -16,10 +16,12 @@ use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, folder, summar
 use crate::hunt::{Size, Smaller, smaller, to_toml};
 use crate::scenario::{Scenario, longest};
 
-/// Find a smaller scenario that still shows a run's violation: fewer faults, workers, clients, operations
+/// Find a smaller scenario that still shows a run's violation: fewer faults, workers, clients,
+/// operations
 ///
-/// A step is kept when the same check is violated again in at least half as many of its repeats as with the run's own
-/// scenario. What comes out is measured once more, and how often it shows is said, as is what could not be left out.
+/// A step is kept when the same check is violated again in at least half as many of its repeats as
+/// with the run's own scenario. What comes out is measured once more, and how often it shows is
+/// said, as is what could not be left out.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Folder of the run that showed it
@@ -33,7 +35,8 @@ pub(crate) struct Args {
     /// Runs at once
     #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
     jobs: NonZeroUsize,
-    /// Folder of the smaller scenario and its last run; runs/shrink when not given, where an earlier one is moved aside
+    /// Folder of the smaller scenario and its last run; runs/shrink when not given, where an
+    /// earlier one is moved aside
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -174,7 +177,8 @@ impl Search<'_> {
         let enough = first.times.div_ceil(2);
         let mut kept = vec![from.clone()];
         let needed = self.steps(&mut kept, enough, end).await?;
-        // Each step was kept for a few runs' sake: what comes out is measured by itself, or else what was before it.
+        // Each step was kept for a few runs' sake: what comes out is measured by itself, or else
+        // what was before it.
         while let Some(small) = kept.pop() {
             let shown = self.shows(&small, None).await?;
             if shown.times >= enough || kept.is_empty() {
@@ -186,7 +190,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds each smaller scenario that still shows it, and returns what could not be left out of the last.
+    /// Adds each smaller scenario that still shows it, and returns what could not be left out of
+    /// the last.
     async fn steps(
         &self,
         kept: &mut Vec<Scenario>,
@@ -269,7 +274,8 @@ impl Search<'_> {
         }
     }
 
-    /// Repeats a scenario; where `enough` runs have to violate the check, no longer than until that is decided.
+    /// Repeats a scenario; where `enough` runs have to violate the check, no longer than until that
+    /// is decided.
     async fn shows(&self, s: &Scenario, enough: Option<u64>) -> Result<Shown, Stop> {
         let tries = self.out.join("tries");
         if tries.exists() {

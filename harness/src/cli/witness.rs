@@ -22,7 +22,8 @@ pub(crate) struct Args {
     /// Check and raise the fence on writes only
     #[arg(long)]
     no_raise_on_read: bool,
-    /// Ask this server of raftlock whether a fence is current, instead of comparing fences; once for each server
+    /// Ask this server of raftlock whether a fence is current, instead of comparing fences; once
+    /// for each server
     #[arg(long, value_name = "HOST:PORT")]
     sequencer: Vec<String>,
 }

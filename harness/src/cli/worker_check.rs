@@ -32,7 +32,8 @@ const LINES: usize = 3;
 /// Check that a worker keeps to docs/worker-protocol.md: what is wrong, what was asked and answered
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Lock service that is started for the worker (`fencepost list systems`), or the path of the .toml that describes yours
+    /// Lock service that is started for the worker (`fencepost list systems`), or the path of the
+    /// .toml that describes yours
     #[arg(long, default_value = "raftlock")]
     system: String,
     /// Where its servers run
@@ -82,7 +83,8 @@ fn opened(args: &Args) -> Result<Box<dyn System>, String> {
     which.open(params).map_err(|e| e.to_string())
 }
 
-/// Starts the service and the store, looks at the worker, and stops everything; answers how much was wrong.
+/// Starts the service and the store, looks at the worker, and stops everything; answers how much
+/// was wrong.
 async fn examine(args: &Args, system: Box<dyn System>) -> Result<usize, String> {
     let dir = tempfile::tempdir().map_err(|e| format!("a folder for the logs: {e}"))?;
     let folder = RunFolder::at(&dir.path().join("run")).map_err(|e| e.to_string())?;

@@ -1,21 +1,21 @@
 //! What a host does, whichever it is.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_history::run::MachineFacts;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    error::HostError,
-    placement::Placement,
-    ran::Ran,
-    register::Undo,
-    running::Running,
-    site::Site,
-    spec::{Amend, DataFate, NodeSpec, ProcessSpec},
-    unit::{Process, Unit},
-};
+use super::error::HostError;
+use super::placement::Placement;
+use super::ran::Ran;
+use super::register::Undo;
+use super::running::Running;
+use super::site::Site;
+use super::spec::{Amend, DataFate, NodeSpec, ProcessSpec};
+use super::unit::{Process, Unit};
 use crate::images::{Image, Say};
 
 /// What a host needs to know of the run it serves.
@@ -64,11 +64,12 @@ pub trait Host: Send + Sync {
     /// Told right before a fault kills the node's processes: nobody else shall start it again.
     async fn expect_kill(&self, _index: usize) {}
 
-    /// Kills the node if it runs, then starts its program again in the same network namespace, so that
-    /// its address and a partition that is in force both stay.
+    /// Kills the node if it runs, then starts its program again in the same network namespace, so
+    /// that its address and a partition that is in force both stay.
     async fn restart_node(&self, index: usize, data: DataFate) -> Result<(), HostError>;
 
-    /// Changes the arguments, files or image that the node is started with from now on. What runs is left alone.
+    /// Changes the arguments, files or image that the node is started with from now on. What runs
+    /// is left alone.
     async fn amend_node(&self, index: usize, _change: Amend<'_>) -> Result<(), HostError> {
         Err(HostError::Unavailable {
             what: format!("changing node:{index}"),
@@ -77,7 +78,8 @@ pub trait Host: Send + Sync {
         })
     }
 
-    /// How the node's program ended, its exit status or signal; `None` while it runs, and where that is not known (yet).
+    /// How the node's program ended, its exit status or signal; `None` while it runs, and where
+    /// that is not known (yet).
     async fn node_exit(&self, index: usize) -> Option<String>;
 
     /// The same, asked for again until it is known, for so long at most.
@@ -96,10 +98,12 @@ pub trait Host: Send + Sync {
     /// The copy of a running node is what a crash would leave, at best.
     async fn snapshot_node(&self, index: usize, label: &str) -> Result<(), HostError>;
 
-    /// Starts a worker or the witness: a program of this machine with a namespace and address of its own.
+    /// Starts a worker or the witness: a program of this machine with a namespace and address of
+    /// its own.
     async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError>;
 
-    /// Runs a command beside a node's program: with its network, files and user. To its end, or for so long at most.
+    /// Runs a command beside a node's program: with its network, files and user. To its end, or for
+    /// so long at most.
     async fn run_beside(
         &self,
         index: usize,
@@ -115,8 +119,8 @@ pub trait Host: Send + Sync {
         true
     }
 
-    /// Notes what takes back a deed done to a server elsewhere, before it is done: whoever cleans up after this
-    /// controller does it.
+    /// Notes what takes back a deed done to a server elsewhere, before it is done: whoever cleans
+    /// up after this controller does it.
     fn owe(&self, _undo: Undo) -> Result<(), HostError> {
         Ok(())
     }
@@ -139,7 +143,8 @@ pub trait Host: Send + Sync {
         Vec::new()
     }
 
-    /// Its machines with what each of them runs, once the nodes are started; none where there is only this one.
+    /// Its machines with what each of them runs, once the nodes are started; none where there is
+    /// only this one.
     async fn machines(&self) -> Result<Vec<MachineFacts>, HostError> {
         Ok(Vec::new())
     }

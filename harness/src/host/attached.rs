@@ -1,29 +1,30 @@
-//! Nodes that ran before: containers of somebody else's, to which workers are plugged. They are disturbed and brought
-//! back, never removed; the register remembers them, so that the next run mends what a killed controller left.
+//! Nodes that ran before: containers of somebody else's, to which workers are plugged. They are
+//! disturbed and brought back, never removed; the register remembers them, so that the next run
+//! mends what a killed controller left.
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use bollard::{
-    Docker as Engine,
-    container::LogOutput,
-    models::ContainerInspectResponse,
-    query_parameters::{
-        InspectContainerOptions, InspectNetworkOptions, KillContainerOptionsBuilder,
-        ListContainersOptionsBuilder, LogsOptionsBuilder, StartContainerOptions,
-    },
+use bollard::Docker as Engine;
+use bollard::container::LogOutput;
+use bollard::models::ContainerInspectResponse;
+use bollard::query_parameters::{
+    InspectContainerOptions, InspectNetworkOptions, KillContainerOptionsBuilder,
+    ListContainersOptionsBuilder, LogsOptionsBuilder, StartContainerOptions,
 };
 use futures_util::StreamExt;
 
+use super::command::Where;
+use super::docker::{self, Exec, Seats, docker_error};
+use super::machine::Machine;
+use super::register::Registration;
+use super::running::{self, Containers, Network};
 use super::{
     DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, Process, ProcessSpec, Ran,
-    Site, Unit, UnitId,
-    command::Where,
-    docker::{self, Exec, Seats, docker_error},
-    machine::Machine,
-    proc,
-    register::Registration,
-    running::{self, Containers, Network},
+    Site, Unit, UnitId, proc,
 };
 use crate::images::Image;
 
@@ -151,7 +152,8 @@ impl Attached {
     }
 }
 
-/// Those that are down are started in this order: the engine gives each the lowest address that is free.
+/// Those that are down are started in this order: the engine gives each the lowest address that is
+/// free.
 fn by_address(nodes: &[Node]) -> Vec<&Node> {
     let mut all: Vec<&Node> = nodes.iter().collect();
     all.sort_by_key(|node| node.unit.addr());
@@ -166,7 +168,8 @@ fn refused(name: &str, reason: &str) -> HostError {
     }
 }
 
-/// Containers by name, or those of a compose project's services, in the order that the scenario has.
+/// Containers by name, or those of a compose project's services, in the order that the scenario
+/// has.
 async fn names(engine: &Engine, wanted: &Containers) -> Result<Vec<String>, HostError> {
     let Some(project) = &wanted.compose else {
         return Ok(wanted.names.clone());
@@ -231,8 +234,8 @@ fn main_pid(seen: &ContainerInspectResponse) -> Option<i32> {
         .filter(|pid| *pid > 0 && proc::alive(*pid))
 }
 
-/// Brings a container of somebody else's back to where it was: running, continued, with true clocks and its own rules.
-/// Answers whether there was something to do.
+/// Brings a container of somebody else's back to where it was: running, continued, with true clocks
+/// and its own rules. Answers whether there was something to do.
 pub async fn mend(engine: &Engine, container: &str, run_id: &str) -> Result<bool, HostError> {
     let inspect = || engine.inspect_container(container, None::<InspectContainerOptions>);
     let failed = |e: bollard::errors::Error| docker_error(container, &e);

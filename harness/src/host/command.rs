@@ -1,14 +1,15 @@
 //! Commands that a run asks for beside its servers: bounded in time, with what they print.
 
-use std::{collections::BTreeMap, io::Read, path::PathBuf, time::Duration};
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{
-    HostError, RunAs, UnitId,
-    machine::{KILL_WITHIN, Machine},
-    namespace::NetNs,
-    ran::{OUTPUT, Ran, late},
-    spawn::{self, Launch},
-};
+use super::machine::{KILL_WITHIN, Machine};
+use super::namespace::NetNs;
+use super::ran::{OUTPUT, Ran, late};
+use super::spawn::{self, Launch};
+use super::{HostError, RunAs, UnitId};
 
 /// Where a command of this machine runs.
 #[derive(Default)]

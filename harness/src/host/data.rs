@@ -1,7 +1,8 @@
 //! A node's data directory: files before the first start, wipes, snapshots. The same code for
 //! every host, on a path by which this process reaches the directory.
 
-use std::{fs, io, path::Path};
+use std::path::Path;
+use std::{fs, io};
 
 use super::{DataFate, FileSpec, HostError};
 

@@ -1,21 +1,19 @@
-//! What a node's data directory lies on where it is not the machine's own disk: a small one to fill, and a layered one
-//! that faults make slow, fail and lie.
+//! What a node's data directory lies on where it is not the machine's own disk: a small one to
+//! fill, and a layered one that faults make slow, fail and lie.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use fencepost_nemesis::layer::{control::Control, rule::Command};
+use fencepost_nemesis::layer::control::Control;
+use fencepost_nemesis::layer::rule::Command;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use tokio::{process::Child, time::Instant};
+use tokio::process::Child;
+use tokio::time::Instant;
 
-use super::{
-    HostError, NodeSpec, RunAs, UnitId,
-    machine::{Machine, blocking},
-    spawn::{self, Launch},
-};
+use super::machine::{Machine, blocking};
+use super::spawn::{self, Launch};
+use super::{HostError, NodeSpec, RunAs, UnitId};
 
 /// How long a disk may take to be there.
 const SOON: Duration = Duration::from_secs(10);
@@ -83,7 +81,8 @@ impl Disk {
         Ok(disk)
     }
 
-    /// In a process of its own, so that nobody waits for a disk whose controller is gone. Returns once it is seen there.
+    /// In a process of its own, so that nobody waits for a disk whose controller is gone. Returns
+    /// once it is seen there.
     async fn start(
         &mut self,
         machine: &Machine,

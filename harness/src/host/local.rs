@@ -1,35 +1,29 @@
 //! Nodes as processes of this machine, each in a network namespace of its own behind one bridge.
 //!
-//! Bridge and veths are inside the run's own namespace ([`enter_run_namespace`](super::namespace::enter_run_namespace)),
-//! so they vanish with the last process.
+//! Bridge and veths are inside the run's own namespace
+//! ([`enter_run_namespace`](super::namespace::enter_run_namespace)), so they vanish with the last
+//! process.
 
-use std::{
-    collections::HashMap,
-    net::Ipv4Addr,
-    path::{Path, PathBuf},
-    process::ExitStatus,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::{Mutex, watch};
 
+use super::command::Where;
+use super::disk::Disk;
+use super::machine::{KILL_WITHIN, Machine, blocking};
+use super::namespace::{self, Isolation};
+use super::register::Registration;
+use super::spawn::{self, Launch};
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, OwnImage, Process,
-    ProcessSpec, Ran, RunAs, Site, Unit, UnitId,
-    command::Where,
-    data,
-    disk::Disk,
-    machine::{KILL_WITHIN, Machine, blocking},
-    namespace::{self, Isolation},
-    net,
-    register::Registration,
-    spawn::{self, Launch},
-    unprivileged,
+    ProcessSpec, Ran, RunAs, Site, Unit, UnitId, data, net, unprivileged,
 };
 
 const PREFIX: u8 = 22;

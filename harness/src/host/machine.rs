@@ -1,20 +1,18 @@
 //! What both hosts share: programs of this machine in namespaces of their own.
 
-use std::{
-    path::PathBuf,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{
-    HostError, HostOptions, NetMode, Process, ProcessSpec, RunAs, Site, Unit, UnitId,
-    namespace::NetNs,
-    net::{self, Plug},
-    proc,
-    register::Registration,
-    spawn::{self, Launch, RUN_VAR},
-};
 use parking_lot::Mutex;
+
+use super::namespace::NetNs;
+use super::net::{self, Plug};
+use super::register::Registration;
+use super::spawn::{self, Launch, RUN_VAR};
+use super::{
+    HostError, HostOptions, NetMode, Process, ProcessSpec, RunAs, Site, Unit, UnitId, proc,
+};
 
 /// How long a killed process may take to go: only one in uninterruptible sleep takes longer.
 pub(super) const KILL_WITHIN: Duration = Duration::from_secs(5);

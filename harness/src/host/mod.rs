@@ -1,5 +1,6 @@
 //! Where a run's processes live. A host starts the nodes of a lock service; workers and the
-//! witness are programs of this machine (on a swarm, workers are its agents'). All of them share one network.
+//! witness are programs of this machine (on a swarm, workers are its agents'). All of them share
+//! one network.
 //!
 //! A host never names a system and knows no fault: it hands out [`Unit`]s, and a fault acts on
 //! a unit's processes and network namespace.
@@ -32,18 +33,19 @@ pub mod swarm;
 pub mod unit;
 mod unprivileged;
 
-pub use api::{Host, HostOptions, Lost};
-pub use attached::mend;
-pub use error::HostError;
 pub use fencepost_history::HostKind;
-pub use id::UnitId;
-pub use placement::Placement;
-pub use ran::Ran;
-pub use register::Undo;
-pub use running::{Containers, Running};
-pub use site::{NetMode, Site};
-pub use spec::{Amend, DataFate, FileSpec, NodeSpec, OwnImage, Prepare, ProcessSpec, RunAs};
-pub use unit::{Process, Unit};
+
+pub use self::api::{Host, HostOptions, Lost};
+pub use self::attached::mend;
+pub use self::error::HostError;
+pub use self::id::UnitId;
+pub use self::placement::Placement;
+pub use self::ran::Ran;
+pub use self::register::Undo;
+pub use self::running::{Containers, Running};
+pub use self::site::{NetMode, Site};
+pub use self::spec::{Amend, DataFate, FileSpec, NodeSpec, OwnImage, Prepare, ProcessSpec, RunAs};
+pub use self::unit::{Process, Unit};
 
 /// Prepares a run's network on the named host.
 ///

@@ -2,18 +2,14 @@
 //! for each unit. They live as long as a descriptor or a process holds them, so nothing of
 //! them is left after `kill -9`.
 
-use std::{
-    fs::File,
-    os::fd::{AsFd, AsRawFd, BorrowedFd},
-    path::PathBuf,
-    sync::OnceLock,
-};
+use std::fs::File;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
-use nix::{
-    mount::MsFlags,
-    sched::{CloneFlags, setns, unshare},
-    unistd::{getgid, getuid},
-};
+use nix::mount::MsFlags;
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::unistd::{getgid, getuid};
 
 use super::HostError;
 
@@ -43,8 +39,8 @@ pub fn mode() -> Option<&'static Isolation> {
     MODE.get()
 }
 
-/// Moves this process into fresh network, mount and IPC namespaces; without privilege, into a user namespace
-/// first. For the local host, to be called from `main` while there is one thread.
+/// Moves this process into fresh network, mount and IPC namespaces; without privilege, into a user
+/// namespace first. For the local host, to be called from `main` while there is one thread.
 pub fn enter_run_namespace() -> &'static Isolation {
     MODE.get_or_init(|| {
         let _before_any_user_namespace = real_uid();

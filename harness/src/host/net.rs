@@ -1,15 +1,14 @@
 //! Bridges, veths and addresses by rtnetlink: nothing needs to be installed.
 
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr},
-    os::fd::AsRawFd,
-};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::AsRawFd;
 
 use futures_util::TryStreamExt;
 use rtnetlink::{Handle, LinkBridge, LinkUnspec, LinkVeth};
 
-use super::{HostError, namespace::NetNs};
+use super::HostError;
+use super::namespace::NetNs;
 
 /// Where a unit is plugged in.
 #[derive(Debug, Clone)]
@@ -113,7 +112,8 @@ pub(super) fn take_link(
     taken.map_err(|e| failed(format!("address {addr}"), &e))
 }
 
-/// The same for an address whenever it is given out: whoever remembers it from an earlier run still finds it there.
+/// The same for an address whenever it is given out: whoever remembers it from an earlier run still
+/// finds it there.
 fn hardware(addr: Ipv4Addr) -> Vec<u8> {
     // Locally administered, as the engine's own, which begin 02:42.
     [&[0x02, 0x46][..], &addr.octets()].concat()

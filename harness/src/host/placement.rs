@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{error::HostError, id::UnitId};
+use super::error::HostError;
+use super::id::UnitId;
 
-/// A scenario's `[placement]`. Each list is gone through again and again; an empty one is all engines.
+/// A scenario's `[placement]`. Each list is gone through again and again; an empty one is all
+/// engines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Placement {
@@ -23,7 +25,8 @@ enum Named {
 }
 
 impl Placement {
-    /// The index of a unit's engine, among engines of these host names. The witness is with the controller, on the first.
+    /// The index of a unit's engine, among engines of these host names. The witness is with the
+    /// controller, on the first.
     pub(super) fn of(&self, id: UnitId, engines: &[&str]) -> Result<usize, HostError> {
         let (list, n) = match id {
             UnitId::Node(n) => (&self.nodes, n),

@@ -1,19 +1,18 @@
 //! A note that a run is under way, so that what it leaves behind can be found when it is killed.
 //!
-//! One file a run in a directory of the user's own: the first line says who controls it, each further line
-//! names a process that it started. Lines are only ever appended.
+//! One file a run in a directory of the user's own: the first line says who controls it, each
+//! further line names a process that it started. Lines are only ever appended.
 
-use std::{
-    fs::{self, File},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostError, HostKind, namespace::real_uid, proc};
+use super::namespace::real_uid;
+use super::{HostError, HostKind, proc};
 
 /// Prefix of a run's directory for the data of local nodes.
 pub(crate) const SCRATCH: &str = "fencepost-run-";
@@ -49,7 +48,8 @@ pub struct Head {
     pub scratch: PathBuf,
 }
 
-/// The id of a container that was there before the run: it is brought back as it was, and never removed.
+/// The id of a container that was there before the run: it is brought back as it was, and never
+/// removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Borrowed {
     borrowed: String,
@@ -163,8 +163,8 @@ impl Registration {
             .map_err(HostError::io(self.path.display()))
     }
 
-    /// Ends the entry: nothing of the run is left. Where a server waits for something still, the next one to clean up
-    /// finds it.
+    /// Ends the entry: nothing of the run is left. Where a server waits for something still, the
+    /// next one to clean up finds it.
     pub fn remove(&self) -> Result<(), HostError> {
         let file = match self.owed.is_empty() {
             true => fs::remove_file(&self.path),
@@ -182,7 +182,8 @@ impl Registration {
     }
 }
 
-/// `$XDG_RUNTIME_DIR/fencepost`, or `fencepost-UID` in the temporary directory; mode 0700 and the user's own.
+/// `$XDG_RUNTIME_DIR/fencepost`, or `fencepost-UID` in the temporary directory; mode 0700 and the
+/// user's own.
 pub fn directory() -> Result<PathBuf, HostError> {
     let uid = real_uid();
     let run = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);

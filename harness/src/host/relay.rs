@@ -1,29 +1,25 @@
-//! A process of ours that stays in the machine's own network, where the run itself has left it: it carries connections to
-//! servers outside, and runs the commands that reach them. It ends with the controller.
+//! A process of ours that stays in the machine's own network, where the run itself has left it: it
+//! carries connections to servers outside, and runs the commands that reach them. It ends with the
+//! controller.
 
-use std::{
-    io::{self, IoSlice, IoSliceMut, Read, Write},
-    net::TcpListener,
-    os::{
-        fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
-        unix::net::UnixStream,
-        unix::process::CommandExt,
-    },
-    process::{Child, Command, Stdio},
-    sync::OnceLock,
-    time::Duration,
-};
+use std::io::{self, IoSlice, IoSliceMut, Read, Write};
+use std::net::TcpListener;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
+use std::time::Duration;
 
-use nix::sys::{
-    prctl,
-    signal::Signal,
-    socket::{
-        AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, recvmsg,
-        sendmsg, socketpair,
-    },
+use nix::sys::prctl;
+use nix::sys::signal::Signal;
+use nix::sys::socket::{
+    AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, recvmsg,
+    sendmsg, socketpair,
 };
 use serde::{Deserialize, Serialize};
-use tokio::{io::AsyncReadExt, net::TcpStream};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
 
 use super::ran::{OUTPUT, Ran, late};
 

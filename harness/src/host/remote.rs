@@ -1,13 +1,20 @@
-//! Servers that run elsewhere and cannot be touched. Each has a place in the run's own network, from which connections
-//! are carried to it: so a worker can be cut off from it like from any other server.
+//! Servers that run elsewhere and cannot be touched. Each has a place in the run's own network,
+//! from which connections are carried to it: so a worker can be cut off from it like from any other
+//! server.
 
-use std::{net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::local::Local;
+use super::machine::blocking;
+use super::register::Undo;
 use super::{
     DataFate, Host, HostError, HostOptions, NodeSpec, Process, ProcessSpec, Ran, Site, Unit,
-    UnitId, local::Local, machine::blocking, register::Undo, relay,
+    UnitId, relay,
 };
 
 pub(crate) struct Remote {

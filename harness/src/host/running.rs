@@ -87,8 +87,8 @@ impl Network {
         (first..u32::from(addr)).any(|a| a != u32::from(self.gateway) && !self.taken.contains(&a))
     }
 
-    /// The first of a row of free addresses, near the end: the engine gives them out from the beginning. Runs at the
-    /// same time take different ones.
+    /// The first of a row of free addresses, near the end: the engine gives them out from the
+    /// beginning. Runs at the same time take different ones.
     pub(crate) fn room(&self, run_id: &str) -> Result<Ipv4Addr, HostError> {
         let size = 1_u32
             .checked_shl(32 - u32::from(self.prefix))

@@ -17,7 +17,8 @@ pub enum NetMode {
         gateway: Ipv4Addr,
         prefix: u8,
     },
-    /// Nodes and workers in the namespaces of containers on a swarm's network; the witness in this process's.
+    /// Nodes and workers in the namespaces of containers on a swarm's network; the witness in this
+    /// process's.
     Overlay,
     /// Loopback addresses; no network fault can be installed, for this reason.
     Loopback { reason: String },
@@ -33,7 +34,8 @@ pub struct Site {
     pub(crate) base: Ipv4Addr,
     /// Where a node's data directory is, as its own program sees it: `{}` stands for the index.
     pub(crate) data_dir: String,
-    /// Where servers ran already: they have addresses of their own, and ours follow `base` without gaps.
+    /// Where servers ran already: they have addresses of their own, and ours follow `base` without
+    /// gaps.
     pub(crate) nodes: Vec<Ipv4Addr>,
 }
 
@@ -52,7 +54,8 @@ impl Site {
         }
     }
 
-    /// Nodes are .11 and up, workers start 256 above the base, the witness is .2, the controller .1.
+    /// Nodes are .11 and up, workers start 256 above the base, the witness is .2, the controller
+    /// .1.
     #[must_use]
     pub fn addr(&self, id: UnitId) -> Ipv4Addr {
         let offset = match (id, self.nodes.first()) {

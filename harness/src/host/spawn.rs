@@ -1,28 +1,23 @@
 //! Starting programs of this machine: each in a session of its own, in its namespace, and bound to
 //! die with this process.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io,
-    os::fd::{AsRawFd, RawFd},
-    path::{Path, PathBuf},
-    process::{ExitStatus, Stdio},
-    sync::{Arc, OnceLock, mpsc},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Arc, OnceLock, mpsc};
+use std::time::Duration;
 
-use nix::{
-    sched::CloneFlags,
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use tokio::{
-    process::{Child, Command},
-    sync::{oneshot, watch},
-};
+use nix::sched::CloneFlags;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::process::{Child, Command};
+use tokio::sync::{oneshot, watch};
 
-use super::{HostError, RunAs, Unit, UnitId, namespace::NetNs, proc};
+use super::namespace::NetNs;
+use super::{HostError, RunAs, Unit, UnitId, proc};
 
 /// In the environment of everything that a run starts, so that it can be found again.
 pub const RUN_VAR: &str = "FENCEPOST_RUN";

@@ -1,6 +1,7 @@
 //! What is to be started.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,8 @@ pub struct NodeSpec {
     pub name: String,
     /// What it is to the service: `server`, `sentinel`, …; information for reports and targets.
     pub role: String,
-    /// The recipe of its image (see `images`), used by the docker host unless the run names another.
+    /// The recipe of its image (see `images`), used by the docker host unless the run names
+    /// another.
     pub recipe: String,
     /// An image that no recipe makes, in its place.
     pub image: Option<OwnImage>,
@@ -27,7 +29,8 @@ pub struct NodeSpec {
     /// Skipped if `unless` exists below the data directory.
     pub prepare: Option<Prepare>,
     pub run_as: RunAs,
-    /// Absolute paths without which the program is of no use (a jar): looked for on the local host.
+    /// Absolute paths without which the program is of no use (a jar): looked for on the local
+    /// host.
     pub needs: Vec<String>,
     /// The size of a tmpfs under the data directory: what a full disk is made of.
     pub tmpfs_bytes: Option<u64>,

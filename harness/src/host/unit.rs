@@ -1,20 +1,19 @@
 //! A started thing: a node, a worker or the witness, as faults see it.
 
-use std::{
-    net::Ipv4Addr,
-    path::{Path, PathBuf},
-    process::ExitStatus,
-    sync::Arc,
-};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::Arc;
 
-use fencepost_nemesis::{Members, Proc, ProcId, far::Agent};
+use fencepost_nemesis::far::Agent;
+use fencepost_nemesis::{Members, Proc, ProcId};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    process::{ChildStdin, ChildStdout},
-    sync::watch,
-};
+use tokio::process::{ChildStdin, ChildStdout};
+use tokio::sync::watch;
 
-use super::{id::UnitId, namespace::NetNs, register::Born};
+use super::id::UnitId;
+use super::namespace::NetNs;
+use super::register::Born;
 
 /// What a fault needs to know of one started thing. The pid changes with a restart; the
 /// namespace and the address do not.
@@ -73,7 +72,8 @@ impl Unit {
         }
     }
 
-    /// As a fault's target, with the port of its service; None while it is down, and of the witness.
+    /// As a fault's target, with the port of its service; None while it is down, and of the
+    /// witness.
     #[must_use]
     pub fn proc(&self, port: Option<u16>) -> Option<Proc> {
         let id = match self.id {
@@ -138,7 +138,8 @@ impl Unit {
         self.data_dir.as_deref()
     }
 
-    /// The main process, by the pid that this machine's `/proc` shows; None while it is down, or elsewhere.
+    /// The main process, by the pid that this machine's `/proc` shows; None while it is down, or
+    /// elsewhere.
     #[must_use]
     pub fn pid(&self) -> Option<i32> {
         let main = *self.main.lock();

@@ -1,6 +1,8 @@
 //! Starting a server that refuses to be root.
 
-use std::{ffi::CStr, io, sync::OnceLock};
+use std::ffi::CStr;
+use std::io;
+use std::sync::OnceLock;
 
 /// What a child does after fork; every value is ready, so that it allocates nothing.
 #[derive(Debug, Clone, Copy)]

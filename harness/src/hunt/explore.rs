@@ -64,7 +64,8 @@ impl Explorer {
         }
     }
 
-    /// The scenario with each of its faults aimed at what was tried least; the rest as [`vary`] has it.
+    /// The scenario with each of its faults aimed at what was tried least; the rest as [`vary`] has
+    /// it.
     pub(crate) fn vary(&mut self, seed: u64) -> Scenario {
         let s = &self.scenario;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -108,7 +109,8 @@ impl Explorer {
         all
     }
 
-    /// First the fault that was tried least; then whom it hit least, of a lock that is held or free; then the rarest moment.
+    /// First the fault that was tried least; then whom it hit least, of a lock that is held or
+    /// free; then the rarest moment.
     fn choose(&self, plan: &Plan, rng: &mut ChaCha8Rng) -> (Aim, Choice) {
         let mut all = Vec::new();
         for choice in choices(plan) {
@@ -147,8 +149,8 @@ fn choices(plan: &Plan) -> Vec<Choice> {
     own.chain(plan.mix.iter().cloned()).collect()
 }
 
-/// What a fault with these targets can be aimed at. That somebody goes on past a lease takes another fault, and whoever has
-/// nothing to do with a lock is hit often enough by chance.
+/// What a fault with these targets can be aimed at. That somebody goes on past a lease takes
+/// another fault, and whoever has nothing to do with a lock is hit often enough by chance.
 fn situations(targets: &Targets, s: &Scenario) -> Vec<(Hit, Lease)> {
     use Lease::{First, Fourth, Free, Second, Third};
     let quarters = [First, Second, Third, Fourth];
@@ -193,7 +195,8 @@ fn calm(plan: &Plan, s: &Scenario) -> Duration {
     calm.map_or(s.ttl() / 2, |span| longest(span, s.ttl()))
 }
 
-/// A fault of a plan as a plan of its own, which an event sets off, from `start` on, where it can meet its aim.
+/// A fault of a plan as a plan of its own, which an event sets off, from `start` on, where it can
+/// meet its aim.
 fn aimed(
     s: &Scenario,
     plan: &Plan,
@@ -229,7 +232,8 @@ fn aimed(
     let between = |a: f64, b: f64| Span::Between(Span::Ttl(a).into(), Span::Ttl(b).into());
     let after = match (gone, event) {
         (Some(gone), CueKind::Grant) => between(gone, gone + 0.25),
-        // What an event begins may take less than a millisecond, or a part of the lease: each scale is as likely.
+        // What an event begins may take less than a millisecond, or a part of the lease: each scale
+        // is as likely.
         _ => Span::Ttl((BRIEF * 10f64.powf(rng.random_range(-3.0..0.0)) * 1e4).round() / 1e4),
     };
     Plan {
@@ -317,7 +321,8 @@ mix = [{ fault = "pause", target = "workers" }, { fault = "pause", target = "all
             let mut explorer = Explorer::new(&s);
             let possible = s.faults.iter().flat_map(choices);
             let possible = possible.flat_map(|c| situations(&c.target, &s));
-            // As often as makes every other target, and every other moment of this one, more frequent.
+            // As often as makes every other target, and every other moment of this one, more
+            // frequent.
             for (other, at) in possible.filter(|one| *one != (hit, lease)) {
                 let alike = other == hit && (at == Lease::Free) == (lease == Lease::Free);
                 explorer.learn(&[tried(other, at, if alike { 1 } else { 9 })]);

@@ -1,4 +1,5 @@
-//! Scenarios that are made from others: varied until something breaks, and made smaller while it still does. Pure.
+//! Scenarios that are made from others: varied until something breaks, and made smaller while it
+//! still does. Pure.
 
 mod explore;
 mod risk;
@@ -6,8 +7,8 @@ mod shrink;
 mod text;
 mod vary;
 
-pub(crate) use explore::Explorer;
-pub(crate) use risk::Place;
-pub(crate) use shrink::{Size, Smaller, smaller};
-pub(crate) use text::to_toml;
-pub(crate) use vary::vary;
+pub(crate) use self::explore::Explorer;
+pub(crate) use self::risk::Place;
+pub(crate) use self::shrink::{Size, Smaller, smaller};
+pub(crate) use self::text::to_toml;
+pub(crate) use self::vary::vary;

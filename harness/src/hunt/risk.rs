@@ -1,5 +1,5 @@
-//! Scenarios for a map of the risk: a holder stops for so long between its own deadline check and its write, while another
-//! client asks for the same lock so often.
+//! Scenarios for a map of the risk: a holder stops for so long between its own deadline check and
+//! its write, while another client asks for the same lock so often.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// The scenario that stops the holder `times` times. The store checks no fences, so that each stale write is seen.
+    /// The scenario that stops the holder `times` times. The store checks no fences, so that each
+    /// stale write is seen.
     ///
     /// # Errors
     /// When the numbers make no scenario.

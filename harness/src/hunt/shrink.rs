@@ -57,8 +57,8 @@ pub(crate) struct Smaller {
     pub scenario: Scenario,
 }
 
-/// Every scenario that is one step smaller. What makes the runs of the next steps short comes first, then what a reader
-/// has to follow.
+/// Every scenario that is one step smaller. What makes the runs of the next steps short comes
+/// first, then what a reader has to follow.
 pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
     let mut all = Vec::new();
     let mut step = |what: String, change: &dyn Fn(&mut Scenario)| {

@@ -27,13 +27,15 @@ const NODES: [Target; 6] = [
 ];
 const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
-/// What no lease can prevent: a fault that lasts longer, or comes at another moment, may well show it.
+/// What no lease can prevent: a fault that lasts longer, or comes at another moment, may well show
+/// it.
 const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
 /// The damage of that where the store checks no fence.
 const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
-/// The same scenario with faults at other times, on others, for other lengths. A seed gives one answer. What was demanded
-/// of the faults as they were written, and of nothing else, is demanded no more.
+/// The same scenario with faults at other times, on others, for other lengths. A seed gives one
+/// answer. What was demanded of the faults as they were written, and of nothing else, is demanded
+/// no more.
 pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut varied = s.clone();

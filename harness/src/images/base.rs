@@ -1,13 +1,14 @@
 //! A bare Debian: pulled where a registry answers, else made by debootstrap.
 
-use std::{path::Path, process::Stdio, time::Duration};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
-use bollard::{Docker, query_parameters::CreateImageOptionsBuilder};
+use bollard::Docker;
+use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::{StreamExt, stream};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
-    process::{ChildStdout, Command},
-};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::process::{ChildStdout, Command};
 use tokio_util::bytes::Bytes;
 
 use super::say::Say;

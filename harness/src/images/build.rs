@@ -2,28 +2,24 @@
 
 use std::collections::HashMap;
 
-use bollard::{
-    Docker,
-    container::LogOutput,
-    models::{ContainerConfig, ContainerCreateBody, HostConfig, ImageInspect},
-    query_parameters::{
-        CommitContainerOptionsBuilder, CreateContainerOptionsBuilder, ListContainersOptionsBuilder,
-        LogsOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
-        WaitContainerOptions,
-    },
+use bollard::Docker;
+use bollard::container::LogOutput;
+use bollard::models::{ContainerConfig, ContainerCreateBody, HostConfig, ImageInspect};
+use bollard::query_parameters::{
+    CommitContainerOptionsBuilder, CreateContainerOptionsBuilder, ListContainersOptionsBuilder,
+    LogsOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions, WaitContainerOptions,
 };
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    base,
-    recipe::{AGENT, Recipe, SCRIPT, fnv},
-    say::Say,
-};
-use crate::host::{HostError, docker::docker_error};
+use super::base;
+use super::recipe::{AGENT, Recipe, SCRIPT, fnv};
+use super::say::Say;
+use crate::host::HostError;
+use crate::host::docker::docker_error;
 
-/// Containers in which images are made are called this and the pid of who makes them. (A label would be the image's
-/// too, and every container's that is made from it.)
+/// Containers in which images are made are called this and the pid of who makes them. (A label
+/// would be the image's too, and every container's that is made from it.)
 const BUILD_NAME: &str = "fencepost-build-";
 const PACKAGES_LABEL: &str = "fencepost.packages";
 const BASE_LABEL: &str = "fencepost.base";
@@ -66,7 +62,8 @@ pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<I
         .map_err(|e| docker_error(&tag, &e))
 }
 
-/// The image of a swarm's agents, built if it is not there: it has this very program, and its hash for a tag.
+/// The image of a swarm's agents, built if it is not there: it has this very program, and its hash
+/// for a tag.
 ///
 /// # Errors
 /// As [`ensure`].
@@ -74,7 +71,8 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
     let own = std::env::current_exe().map_err(HostError::io("this program's own path"))?;
     let bytes = std::fs::read(&own).map_err(HostError::io(own.display()))?;
     let hash = fnv(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
-    // A swarm pulls before it starts anything: what runs privileged must not have a name that a public registry answers to.
+    // A swarm pulls before it starts anything: what runs privileged must not have a name that a
+    // public registry answers to.
     let tag = format!("localhost/fencepost-agent:{hash:016x}");
     if docker.inspect_image(&tag).await.is_err() {
         let base = ensure(docker, &AGENT, say).await?.name;

@@ -5,7 +5,7 @@ mod build;
 mod recipe;
 mod say;
 
-pub use build::{Image, OURSELVES, agent, ensure, named, remove_leftovers};
-pub(crate) use recipe::fnv;
-pub use recipe::{AGENT, RECIPES, Recipe, package_of, recipe_in, recipe_of};
-pub use say::Say;
+pub use self::build::{Image, OURSELVES, agent, ensure, named, remove_leftovers};
+pub(crate) use self::recipe::fnv;
+pub use self::recipe::{AGENT, RECIPES, Recipe, package_of, recipe_in, recipe_of};
+pub use self::say::Say;

@@ -44,7 +44,8 @@ pub const RECIPES: &[Recipe<'static>] = &[
     recipe("raftlock", "", "trixie", &[], &[]),
 ];
 
-/// What a swarm's agents need beside this program: the tools of faults, and Python for the workers of built-in systems.
+/// What a swarm's agents need beside this program: the tools of faults, and Python for the workers
+/// of built-in systems.
 pub const AGENT: Recipe<'static> = recipe(
     "agent",
     "",

@@ -1,6 +1,7 @@
 //! What a long task says while it goes on.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
 /// Receives what a long task is doing, a line at a time, for a progress display.
 #[derive(Clone)]

@@ -13,8 +13,8 @@ pub(crate) use fencepost_history::Stamp;
 use fencepost_history::{Event, EventType, Process, Value};
 use thiserror::Error;
 
-pub(crate) use folder::{FolderError, RunFolder};
-pub(crate) use runfile::{describe, now, write};
+pub(crate) use self::folder::{FolderError, RunFolder};
+pub(crate) use self::runfile::{describe, now, write};
 
 /// Kept aside so that the end of a run can still be written when the disk is full.
 /// The smaller one is for disks that have no room for the larger.

@@ -1,10 +1,9 @@
 //! `run.json`: what was run, so that it can be judged and repeated.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use fencepost_history::run::{Allow, Facts, LeaseFacts, RunFile, Status, StoreFacts};
 use serde::Serialize;

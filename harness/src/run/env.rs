@@ -1,16 +1,18 @@
 //! The run as faults see it: its processes, and what its system can do.
 
-use async_trait::async_trait;
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_nemesis::env::{Admin, LeaderHint, Membership, Promote, ServerClock, TransferLeader};
-use fencepost_nemesis::env::{Data, DataDir, Elsewhere, Releases, Restart, ServerVersion};
+use async_trait::async_trait;
+use fencepost_nemesis::env::{
+    Admin, Data, DataDir, Elsewhere, LeaderHint, Membership, Promote, Releases, Restart,
+    ServerClock, ServerVersion, TransferLeader,
+};
 use fencepost_nemesis::release::Release;
 use fencepost_nemesis::{Env, Proc, ProcId};
+use parking_lot::Mutex;
 
 use super::core::{Command, CoreHandle, Holders};
 use super::launch::Launcher;
@@ -46,7 +48,8 @@ impl RunEnv {
 
     /// The nodes that have ended without a fault's doing.
     pub(crate) fn dead_nodes(&self) -> Vec<usize> {
-        // Held throughout: a node that a fault starts again is alive before it is no longer noted as down.
+        // Held throughout: a node that a fault starts again is alive before it is no longer noted
+        // as down.
         let down = self.down.lock();
         let dead =
             |(n, u): &(usize, &Arc<Unit>)| u.proc(None).is_none() && !down.contains(&(*n as u32));

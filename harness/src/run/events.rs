@@ -37,8 +37,8 @@ pub(crate) fn word(op: OpName) -> &'static str {
     }
 }
 
-/// The invocation of an operation by a client of `worker`, and when the load meant it to be asked; none for requests that are
-/// not operations.
+/// The invocation of an operation by a client of `worker`, and when the load meant it to be asked;
+/// none for requests that are not operations.
 pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Draft> {
     let call = Call {
         f: operation(op.name())?,
@@ -334,8 +334,9 @@ pub(crate) fn from_json(json: &serde_json::Value) -> Value {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use fencepost_workloads::protocol::{Acquire, Granted, Mode, Write};
+
+    use super::*;
 
     fn line(draft: Draft) -> String {
         let mut out = Vec::new();

@@ -1,8 +1,8 @@
-//! `fail_fast`: the checks are shown a run as it goes on, and end it at the first violation that is certain and that
-//! the scenario does not allow.
+//! `fail_fast`: the checks are shown a run as it goes on, and end it at the first violation that is
+//! certain and that the scenario does not allow.
 //!
-//! On a thread of its own, so that the core never waits for a check. What only the whole history, or a log that is
-//! fetched at the end, can show is left to the end.
+//! On a thread of its own, so that the core never waits for a check. What only the whole history,
+//! or a log that is fetched at the end, can show is left to the end.
 
 use std::fs::File;
 use std::io::Read;
@@ -19,8 +19,8 @@ use fencepost_history::{Event, RunFile};
 use super::core::{Command, CoreHandle};
 use super::promised::Promised;
 
-/// Starts to judge; events go into the sender in the order of the history. Ends with it. `log` is the store's log
-/// where the store writes it as it goes.
+/// Starts to judge; events go into the sender in the order of the history. Ends with it. `log` is
+/// the store's log where the store writes it as it goes.
 ///
 /// # Errors
 /// When no thread can be started.
@@ -128,8 +128,9 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use std::io::Write;
+
+    use super::*;
 
     #[test]
     fn a_log_is_read_as_it_grows_line_by_line() {

@@ -6,7 +6,8 @@ use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
-use fencepost_workloads::stores::{self, store::Home};
+use fencepost_workloads::stores::store::Home;
+use fencepost_workloads::stores::{self};
 
 use super::error::RunError;
 use super::reach;
@@ -86,7 +87,8 @@ fn demanded(s: &Scenario, check: &str) -> bool {
     s.expect.get(check) == Some(&Expected::Holds)
 }
 
-/// What is not demanded of a service that takes another's place (`--system`), and why: a line for each reason.
+/// What is not demanded of a service that takes another's place (`--system`), and why: a line for
+/// each reason.
 pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if !facts.fence {
@@ -131,7 +133,8 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     why
 }
 
-/// What is not demanded of a service without a lock-delay in the place of one that keeps a dead holder's lock back, and why.
+/// What is not demanded of a service without a lock-delay in the place of one that keeps a dead
+/// holder's lock back, and why.
 pub(crate) fn undelay(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     if facts.lease && facts.lock_delay_ms == 0 {
@@ -168,7 +171,8 @@ fn shortest_death(s: &Scenario) -> Option<Duration> {
     s.faults.iter().filter(kills).map(down).min()
 }
 
-/// Whether a fault of the plan may make a service put another server in the place of the one that leads.
+/// Whether a fault of the plan may make a service put another server in the place of the one that
+/// leads.
 fn may_promote(plan: &Plan) -> bool {
     plan.faults().any(|(fault, hit)| {
         // Who is dead with all the others is replaced by nobody.

@@ -26,17 +26,16 @@ mod watch;
 
 use std::sync::Arc;
 
+use fencepost_history::Status;
 use fencepost_nemesis::schedule::{Scheduler, read_lines};
 use tokio::sync::mpsc;
 
-pub(crate) use error::RunError;
-pub(crate) use events::from_json;
-pub(crate) use options::{Options, Report};
-pub(crate) use outline::outline;
-
-use core::{Command, Ending, Progress};
-use fencepost_history::Status;
-use testbed::Testbed;
+use self::core::{Command, Ending, Progress};
+pub(crate) use self::error::RunError;
+pub(crate) use self::events::from_json;
+pub(crate) use self::options::{Options, Report};
+pub(crate) use self::outline::outline;
+use self::testbed::Testbed;
 
 /// Carries a scenario out and judges it.
 ///

@@ -5,7 +5,8 @@ use std::fmt::Write;
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_nemesis::{Target, Targets};
-use fencepost_workloads::stores::{self, store::Home};
+use fencepost_workloads::stores::store::Home;
+use fencepost_workloads::stores::{self};
 use serde_json::Value;
 
 use super::{Options, RunError, fits};

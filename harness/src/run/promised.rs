@@ -1,5 +1,6 @@
-//! What the lock under test promises: as its service does, but for what its worker says of it, and last of all but for
-//! what the scenario says. The checks rest on that, and what is asked of the lock.
+//! What the lock under test promises: as its service does, but for what its worker says of it, and
+//! last of all but for what the scenario says. The checks rest on that, and what is asked of the
+//! lock.
 
 use std::sync::OnceLock;
 
@@ -39,7 +40,8 @@ impl Promised {
     /// Takes in what a worker says of its lock.
     ///
     /// # Errors
-    /// The scenario asks for something that the lock does not have; or another worker said otherwise.
+    /// The scenario asks for something that the lock does not have; or another worker said
+    /// otherwise.
     pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
         let facts = self.scenario.promises.over(said.over(self.service.clone()));
         if *self.told.get_or_init(|| facts.clone()) != facts {
@@ -58,7 +60,8 @@ impl Promised {
         self.refused.lock().clone()
     }
 
-    /// The lease in ms that a cycle asks for, if it wants so many; `None` where the lock has no lease.
+    /// The lease in ms that a cycle asks for, if it wants so many; `None` where the lock has no
+    /// lease.
     pub(crate) fn lease(&self, ttl_ms: u64) -> Option<u64> {
         self.facts().lease.then_some(ttl_ms)
     }

@@ -134,8 +134,8 @@ impl Cluster<'_> {
     }
 }
 
-/// What can be refused before anything was asked: what would be done to servers that are somebody else's. `can` says for which
-/// deeds there is a hook.
+/// What can be refused before anything was asked: what would be done to servers that are somebody
+/// else's. `can` says for which deeds there is a hook.
 ///
 /// # Errors
 /// Why a plan could never take hold.

@@ -73,7 +73,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Arc;
 
-    use fencepost_nemesis::{ProcId, env::ServerVersion};
+    use fencepost_nemesis::ProcId;
+    use fencepost_nemesis::env::ServerVersion;
 
     use super::*;
     use crate::host::Site;

@@ -442,7 +442,8 @@ impl Testbed {
     }
 }
 
-/// What controllers that were killed have left goes first. That it cannot be removed is told, and no reason not to run.
+/// What controllers that were killed have left goes first. That it cannot be removed is told, and
+/// no reason not to run.
 async fn clean_up(say: &Say) {
     match crate::heal::heal().await {
         Ok(healed) => {

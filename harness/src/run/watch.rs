@@ -1,5 +1,6 @@
-//! Looks after the servers: one that ends although neither a fault nor the run ended it goes into the history, with how
-//! it ended and its last words (the check `servers-run-on`); and so does who leads them, for whoever reads the run.
+//! Looks after the servers: one that ends although neither a fault nor the run ended it goes into
+//! the history, with how it ended and its last words (the check `servers-run-on`); and so does who
+//! leads them, for whoever reads the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ const ASKED: Duration = Duration::from_secs(2);
 /// How often a service is asked who leads it, at most.
 const LEADER: Duration = Duration::from_millis(250);
 
-/// Tells whenever another server leads. Asking takes a twentieth of the time at most, however dear it is.
+/// Tells whenever another server leads. Asking takes a twentieth of the time at most, however dear
+/// it is.
 pub(crate) async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;

@@ -2,7 +2,8 @@
 
 use thiserror::Error;
 
-use crate::{refusal::Refusal, system::FileError};
+use crate::refusal::Refusal;
+use crate::system::FileError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ScenarioError {

@@ -13,7 +13,7 @@ mod types;
 
 pub(crate) use fencepost_history::{HostKind, Mode, Workload};
 
-pub(crate) use builtin::{builtin, builtins};
-pub(crate) use error::ScenarioError;
-pub(crate) use parse::{find, parse, validate};
-pub(crate) use types::{Kind, Scenario, longest, shortest};
+pub(crate) use self::builtin::{builtin, builtins};
+pub(crate) use self::error::ScenarioError;
+pub(crate) use self::parse::{find, parse, validate};
+pub(crate) use self::types::{Kind, Scenario, longest, shortest};

@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used)]
-//! docs/scenarios.md is written from the scenarios up to its first heading of second rank: FENCEPOST_FIX=1 writes it,
-//! else it must be the same.
+//! docs/scenarios.md is written from the scenarios up to its first heading of second rank:
+//! FENCEPOST_FIX=1 writes it, else it must be the same.
 
 use fencepost_checker::verdict::Expected;
-use fencepost_nemesis::{Targets, schedule::Plan};
+use fencepost_nemesis::Targets;
+use fencepost_nemesis::schedule::Plan;
 
 use super::{Scenario, builtins, parse};
 

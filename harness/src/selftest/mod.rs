@@ -1,7 +1,8 @@
-//! The detector's own proof: mistakes that must be flagged, each beside a twin of which nothing may be.
+//! The detector's own proof: mistakes that must be flagged, each beside a twin of which nothing may
+//! be.
 //!
-//! `scenarios/controls/controls.toml` lists them; every one becomes two runs whose scenarios say what must come out, so that
-//! many runs are carried out and told as any others.
+//! `scenarios/controls/controls.toml` lists them; every one becomes two runs whose scenarios say
+//! what must come out, so that many runs are carried out and told as any others.
 
 mod needs;
 mod outcome;
@@ -9,7 +10,7 @@ mod plan;
 mod registry;
 pub(crate) mod table;
 
-pub(crate) use needs::Machine;
-pub(crate) use outcome::{Row, exit_code, rows};
-pub(crate) use plan::{Plan, Wish, plan};
-pub(crate) use registry::{controls, write_files};
+pub(crate) use self::needs::Machine;
+pub(crate) use self::outcome::{Row, exit_code, rows};
+pub(crate) use self::plan::{Plan, Wish, plan};
+pub(crate) use self::registry::{controls, write_files};

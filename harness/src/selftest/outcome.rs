@@ -60,7 +60,8 @@ pub(crate) fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> 
     lines.iter().map(|line| row(line, runs, dir)).collect()
 }
 
-/// That of the runs; but a run is as expected also where the check that a control demands did not apply.
+/// That of the runs; but a run is as expected also where the check that a control demands did not
+/// apply.
 pub(crate) fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
     match of_runs {
         exit::OK if rows.iter().any(|row| row.state == State::Failed) => exit::NOT_SEEN,
@@ -120,7 +121,8 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
     }
 }
 
-/// When a check's evidence was complete; `None` where it was not violated or the folder cannot be read.
+/// When a check's evidence was complete; `None` where it was not violated or the folder cannot be
+/// read.
 fn found(run: &Path, check: &str) -> Option<Found> {
     let verdict = folder::verdict(run).ok()?;
     let result = verdict.checks.get(check)?;

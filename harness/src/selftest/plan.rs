@@ -199,7 +199,8 @@ fn one(
     run
 }
 
-/// The same run on the servers that a file describes, with the scenario's parameters, which another system would drop.
+/// The same run on the servers that a file describes, with the scenario's parameters, which another
+/// system would drop.
 fn elsewhere(run: &Planned, s: &Scenario, system: String, wish: &Wish) -> Planned {
     let kept = s
         .params

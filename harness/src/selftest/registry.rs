@@ -15,7 +15,8 @@ const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/controls.rs")
 
 const LIST: &str = "controls.toml";
 
-/// A mistake that real locks had; or, where it is flagged as nothing, what looks like one and is right.
+/// A mistake that real locks had; or, where it is flagged as nothing, what looks like one and is
+/// right.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Control {
@@ -96,7 +97,8 @@ impl Control {
         }
     }
 
-    /// The way's scenario with other expectations: what the mistake is flagged as is violated, what it must not be is not.
+    /// The way's scenario with other expectations: what the mistake is flagged as is violated, what
+    /// it must not be is not.
     fn demanding(&self, text: &str) -> String {
         let (head, _) = text.split_once("\n[expect]").unwrap_or((text, ""));
         let mut out = format!("{head}\n[expect]\n");
@@ -113,7 +115,8 @@ impl Control {
     }
 }
 
-/// Writes every file of the controls into a directory, with the scenarios in which mistakes must be flagged.
+/// Writes every file of the controls into a directory, with the scenarios in which mistakes must be
+/// flagged.
 ///
 /// # Errors
 /// What could not be written.

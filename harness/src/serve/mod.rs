@@ -1,7 +1,8 @@
 //! The store of runs in a browser: read-only, and nothing outside its folder.
 //!
-//! Pages are those of `fencepost-reports`. Whoever is on this machine may read the runs, but no web page that merely
-//! sends a browser here: on a loopback address only requests that name one are answered.
+//! Pages are those of `fencepost-reports`. Whoever is on this machine may read the runs, but no web
+//! page that merely sends a browser here: on a loopback address only requests that name one are
+//! answered.
 
 mod pack;
 mod shelf;
@@ -20,7 +21,7 @@ use axum::routing::get;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use shelf::Shelf;
+use self::shelf::Shelf;
 
 /// Bytes of a file that are read at a time.
 const PIECE: usize = 1 << 16;

@@ -1,6 +1,9 @@
 //! What a lock service is, whichever it is, and what those in code have in common.
 
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 pub use fencepost_history::run::Facts;
@@ -69,8 +72,8 @@ pub trait System: Send + Sync {
         true
     }
 
-    /// The command line of the worker that it brings, where it speaks to none of ours. What the worker is made of
-    /// may be written into `dir`.
+    /// The command line of the worker that it brings, where it speaks to none of ours. What the
+    /// worker is made of may be written into `dir`.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -78,8 +81,8 @@ pub trait System: Send + Sync {
         Ok(None)
     }
 
-    /// Called once the nodes run: forms the cluster where that takes a command, waits until it serves, and
-    /// reads the version from a server.
+    /// Called once the nodes run: forms the cluster where that takes a command, waits until it
+    /// serves, and reads the version from a server.
     ///
     /// # Errors
     /// [`SystemError::NotReady`] after `within`.
@@ -101,8 +104,8 @@ pub struct Service {
     pub elsewhere: Option<Arc<dyn Elsewhere>>,
 }
 
-/// Takes out of `params` what is for the lock client of this name: the keys that it knows, and whatever the table
-/// `client` holds.
+/// Takes out of `params` what is for the lock client of this name: the keys that it knows, and
+/// whatever the table `client` holds.
 pub(crate) fn client_params(params: &mut Params, client: &str) -> Params {
     let mut own = match params.remove("client") {
         Some(Value::Object(table)) => table,

@@ -1,6 +1,8 @@
-//! The servers of a running service, between the names that faults have for them and their addresses.
+//! The servers of a running service, between the names that faults have for them and their
+//! addresses.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use fencepost_nemesis::ProcId;
 

@@ -1,16 +1,17 @@
 //! Parameters that every system takes, wherever they make a difference.
 
-use std::{num::NonZero, path::Path, sync::Arc, time::Duration};
+use std::num::NonZero;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_nemesis::release::is_release;
 use serde::Deserialize;
 
 use super::{ClientInit, Facts, Params, Service, System, SystemError};
-use crate::{
-    host::{Host, HostKind, NodeSpec, OwnImage, Running, Site},
-    images,
-};
+use crate::host::{Host, HostKind, NodeSpec, OwnImage, Running, Site};
+use crate::images;
 
 /// The names of these parameters.
 const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];

@@ -1,19 +1,19 @@
 //! etcd. Its JSON gateway is what the harness itself talks to:
 //! <https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/>
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{LeaderHint, Member, Membership, ServerVersion, TransferLeader},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion, TransferLeader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::SystemEntry;
+use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemError, addr, cluster::Cluster, http, servers,
+    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, addr, http, servers,
     until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -243,7 +243,8 @@ impl Membership for Control {
             self.change(via, "add", json!({ "peerURLs": [peer], "isLearner": true }))
                 .await?;
         }
-        // The new one asks any of them for the members, and ends if it is not among them. Who is down is not asked.
+        // The new one asks any of them for the members, and ends if it is not among them. Who is
+        // down is not asked.
         futures_util::future::join_all(self.0.addrs.iter().map(|n| caught_up(*n))).await;
         let joins = |spec: &mut NodeSpec| spec.set_flag("--initial-cluster-state=existing");
         self.0.amend(old.node, &joins).await
@@ -260,7 +261,8 @@ impl Membership for Control {
     }
 }
 
-/// A linearizable read: answered only with a quorum, and once the node has applied all that was committed.
+/// A linearizable read: answered only with a quorum, and once the node has applied all that was
+/// committed.
 async fn caught_up(node: SocketAddr) -> Result<(), String> {
     post(node, "/v3/kv/range", json!({ "key": "AA==" }))
         .await

@@ -1,8 +1,11 @@
 //! The systems of `scenarios/systems/`, embedded in the binary with the workers that they bring.
 
-use std::{io, path::Path, sync::Arc};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
 
-use super::{Definition, described::check};
+use super::Definition;
+use super::described::check;
 use crate::refusal::Refusal;
 
 /// Name and text of each file, in the order of names.

@@ -1,8 +1,8 @@
 //! The lock services: which servers each is made of, when it is ready, what it promises and what
 //! it can do. One file a service and one line in [`SYSTEMS`], or one file of `scenarios/systems/`.
 //!
-//! A system never names a host: it describes its nodes by [`NodeSpec`](crate::host::NodeSpec)s and reaches them by
-//! the addresses of a [`Site`](crate::host::Site).
+//! A system never names a host: it describes its nodes by [`NodeSpec`](crate::host::NodeSpec)s and
+//! reaches them by the addresses of a [`Site`](crate::host::Site).
 
 mod api;
 mod cluster;
@@ -23,9 +23,11 @@ mod settings_tests;
 mod which;
 mod zookeeper;
 
-pub use api::{ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError};
-pub(crate) use api::{addr, client_params, odd, params, servers, until_ready, voting};
-pub use common::is_of_disk;
-pub use described::{Definition, Promises};
-pub use registry::{SYSTEMS, all, open};
-pub use which::{FileError, Which};
+pub use self::api::{
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError,
+};
+pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
+pub use self::common::is_of_disk;
+pub use self::described::{Definition, Promises};
+pub use self::registry::{SYSTEMS, all, open};
+pub use self::which::{FileError, Which};

@@ -1,12 +1,12 @@
 //! No servers at all: the worker grants every lock to itself. Shows what the harness costs.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::Deserialize;
 
-use super::SystemEntry;
-use super::{ClientInit, Facts, Params, Service, System, SystemError, client_params};
+use super::{ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
 #[derive(Deserialize)]

@@ -1,14 +1,17 @@
 //! PostgreSQL. A lock has no lease: it ends with the connection that took it.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{ProcId, env::ServerClock};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::ServerClock;
 use serde::Deserialize;
 
-use super::SystemEntry;
+use super::api::cause;
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, api::cause, client_params,
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
@@ -18,7 +21,8 @@ const PORT: u16 = 5432;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Postgres {
-    /// The server ends an idle session after this: the bound for a silent holder. 0, PostgreSQL's own default: never.
+    /// The server ends an idle session after this: the bound for a silent holder. 0, PostgreSQL's
+    /// own default: never.
     idle_session_timeout_ms: u64,
     #[serde(skip)]
     client: Params,
@@ -80,7 +84,8 @@ impl System for Postgres {
                 "idle_session_timeout",
                 self.idle_session_timeout_ms.to_string(),
             ),
-            // A holder that was cut off is noticed when the server has something to say to it, or by these.
+            // A holder that was cut off is noticed when the server has something to say to it, or
+            // by these.
             ("tcp_keepalives_idle", "1".into()),
             ("tcp_keepalives_interval", "1".into()),
             ("tcp_keepalives_count", "3".into()),
@@ -138,7 +143,8 @@ impl System for Postgres {
     }
 }
 
-/// One text from a server that trusts the user `postgres`, on a connection of its own. The caller bounds the time.
+/// One text from a server that trusts the user `postgres`, on a connection of its own. The caller
+/// bounds the time.
 async fn query(addr: SocketAddr, sql: &str) -> Result<String, String> {
     let mut config = tokio_postgres::Config::new();
     config

@@ -1,26 +1,22 @@
 //! Our own lock service. The servers are this very program: `fencepost node raftlock`.
 
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{Admin, Format, LeaderHint, Member, Membership, TransferLeader},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{Admin, Format, LeaderHint, Member, Membership, TransferLeader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::SystemEntry;
+use super::api::odd;
+use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemError, addr, api::odd, cluster::Cluster,
-    http, servers, until_ready, voting,
+    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, addr, http, servers,
+    until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
 
@@ -32,7 +28,8 @@ const ASK: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields, default)]
 struct Raftlock {
     nodes: usize,
-    /// So many of them form the cluster, and are what clients are told of; the others wait to be added. All by default.
+    /// So many of them form the cluster, and are what clients are told of; the others wait to be
+    /// added. All by default.
     founders: Option<usize>,
     /// Raft groups that share the name space.
     groups: u32,
@@ -195,7 +192,8 @@ struct Control {
 }
 
 impl Control {
-    /// By the highest term of the first group that any node reports with a leader; one that is cut off knows none.
+    /// By the highest term of the first group that any node reports with a leader; one that is cut
+    /// off knows none.
     async fn leader_index(&self) -> Option<usize> {
         let asked =
             futures_util::future::join_all(self.cluster.addrs.iter().map(|n| status(*n))).await;
@@ -249,7 +247,8 @@ impl TransferLeader for Control {
     }
 }
 
-/// The new replica waits under the next number; one change adds it and removes the old (docs/raftlock.md).
+/// The new replica waits under the next number; one change adds it and removes the old
+/// (docs/raftlock.md).
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {

@@ -1,24 +1,20 @@
 //! One Redis server. Its lock is advisory to nobody but its clients: `SET key owner NX PX`.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{ServerClock, ServerVersion},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{ServerClock, ServerVersion};
 use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::Deserialize;
 
-use super::SystemEntry;
+use super::cluster::Cluster;
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
-    cluster::Cluster, until_ready,
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
+    until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
 

@@ -1,20 +1,20 @@
 //! A Redis primary with two replicas, watched by three sentinels with a quorum of two.
-//! `node:0` is the first primary, `node:1` and `node:2` its replicas, `node:3` to `node:5` the sentinels.
+//! `node:0` is the first primary, `node:1` and `node:2` its replicas, `node:3` to `node:5` the
+//! sentinels.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use ::redis::{Value, from_redis_value};
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{LeaderHint, Promote, TransferLeader},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{LeaderHint, Promote, TransferLeader};
 use serde::Deserialize;
 
-use super::SystemEntry;
+use super::redis::{self, Aof, Clock, PORT};
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params,
-    redis::{self, Aof, Clock, PORT},
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -24,8 +24,9 @@ const SERVERS: usize = 3;
 const SENTINELS: usize = 3;
 const MASTER: &str = "mymaster";
 const QUORUM: &str = "2";
-/// By its own pace a sentinel needs up to twenty seconds to make a replica of a primary that comes back: it asks each
-/// ten seconds what a server is, and lets it be wrong for four greetings of two seconds.
+/// By its own pace a sentinel needs up to twenty seconds to make a replica of a primary that comes
+/// back: it asks each ten seconds what a server is, and lets it be wrong for four greetings of two
+/// seconds.
 const PACE: [&str; 6] = [
     "SENTINEL",
     "DEBUG",

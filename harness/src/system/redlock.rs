@@ -1,17 +1,15 @@
 //! Five Redis masters that know nothing of one another. The algorithm is the client's:
 //! <https://redis.io/docs/latest/develop/use/patterns/distributed-locks/>
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::Deserialize;
 
-use super::SystemEntry;
-use super::{
-    ClientInit, Facts, Params, Service, System, SystemError, client_params,
-    cluster::Cluster,
-    redis::{self, Aof, Clock, PORT, Versions},
-};
+use super::cluster::Cluster;
+use super::redis::{self, Aof, Clock, PORT, Versions};
+use super::{ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
 #[derive(Deserialize)]

@@ -31,8 +31,9 @@ pub fn all() -> Vec<(String, String)> {
 
 /// The system of that name, configured.
 ///
-/// Every system takes `release` (of the image, such as `7.0`), `image` and `program` (one of another's making) and
-/// `disk_mb` (a small disk under each node's data), `disk` (one that faults can bend).
+/// Every system takes `release` (of the image, such as `7.0`), `image` and `program` (one of
+/// another's making) and `disk_mb` (a small disk under each node's data), `disk` (one that faults
+/// can bend).
 ///
 /// # Errors
 /// An unknown name, or a parameter that the system does not know.

@@ -1,17 +1,16 @@
 //! Which lock service a scenario is about: a name, or the table that describes it.
 
-use std::{fmt, path::Path, sync::Arc};
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
 
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
-};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{
-    Definition, Params, System, SystemError,
-    described::{self, check},
-    registry::{configured, open},
-};
+use super::described::{self, check};
+use super::registry::{configured, open};
+use super::{Definition, Params, System, SystemError};
 use crate::refusal::Refusal;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,7 +34,8 @@ pub enum FileError {
 }
 
 impl Which {
-    /// By a word: a path (with a slash or ending in `.toml`) is read, below `dir` where it is relative.
+    /// By a word: a path (with a slash or ending in `.toml`) is read, below `dir` where it is
+    /// relative.
     ///
     /// # Errors
     /// When the file cannot be read or is refused.

@@ -1,24 +1,22 @@
 //! ZooKeeper. Asked by four-letter words:
 //! <https://zookeeper.apache.org/doc/current/zookeeperAdmin.html#sc_zkCommands>
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{LeaderHint, Member, Membership, ServerVersion},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion};
 use serde::Deserialize;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use zookeeper_client::{Client, EnsembleUpdate};
 
-use super::SystemEntry;
+use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemError, cluster::Cluster, servers,
-    until_ready, voting,
+    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, servers, until_ready,
+    voting,
 };
 use crate::host::{FileSpec, Host, NodeSpec, Site};
 

@@ -7,6 +7,6 @@ mod session;
 #[cfg(test)]
 mod session_tests;
 
-pub(crate) use error::WorkerError;
-pub(crate) use link::{Link, Reading};
-pub(crate) use session::{Asked, Heard, Session};
+pub(crate) use self::error::WorkerError;
+pub(crate) use self::link::{Link, Reading};
+pub(crate) use self::session::{Asked, Heard, Session};

@@ -3,13 +3,13 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 
+use fencepost_history::Stamp;
 use fencepost_workloads::protocol::{
     Answer, FromWorker, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
 };
 
 use super::error::{WorkerError, shown};
 use super::link::{Link, Reading};
-use fencepost_history::Stamp;
 
 /// Stamps kept for `after`. One older than these counts as the run's beginning,
 /// which only shortens what a grant is certain to hold.

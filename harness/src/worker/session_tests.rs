@@ -3,10 +3,10 @@
 
 use std::io::{PipeReader, PipeWriter, Read, Write};
 
+use fencepost_history::Stamp;
 use fencepost_workloads::protocol::{Answer, Op, OpName, WorkerEvent};
 
 use super::*;
-use fencepost_history::Stamp;
 
 struct Fake {
     session: Session,

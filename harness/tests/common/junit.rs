@@ -1,5 +1,6 @@
-//! The rules of Jenkins' schema of `junit.xml` (xunit plugin, junit-10.xsd), which refuses a file that breaks one, and what
-//! no schema says: that the sums are right, and that no two cases are taken for one.
+//! The rules of Jenkins' schema of `junit.xml` (xunit plugin, junit-10.xsd), which refuses a file
+//! that breaks one, and what no schema says: that the sums are right, and that no two cases are
+//! taken for one.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use quick_xml::events::{BytesStart, Event};
 
 type Names = &'static [&'static str];
 
-/// Element, elements that it may stand in, attributes that it must have, and others that it may have.
+/// Element, elements that it may stand in, attributes that it must have, and others that it may
+/// have.
 const RULES: [(&str, Names, Names, Names); 9] = [
     (
         "testsuites",

@@ -1,5 +1,6 @@
-//! Facts of a run folder, measured by other code than the checks': grants that surely overlap, refusals while surely
-//! nobody held, and faults under which a service stopped that was to serve on. Plain JSON, nothing shared with the checker.
+//! Facts of a run folder, measured by other code than the checks': grants that surely overlap,
+//! refusals while surely nobody held, and faults under which a service stopped that was to serve
+//! on. Plain JSON, nothing shared with the checker.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
@@ -16,9 +17,10 @@ struct Hold {
     end: f64,
 }
 
-/// What was found: grants beside others that they conflict with, refusals of a lock that nobody had, and faults that
-/// were not served through as their plans demand. `unfreed`: after how many releases, in a run without faults, such a refusal
-/// took longer than rivals are in each other's way.
+/// What was found: grants beside others that they conflict with, refusals of a lock that nobody
+/// had, and faults that were not served through as their plans demand. `unfreed`: after how many
+/// releases, in a run without faults, such a refusal took longer than rivals are in each other's
+/// way.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Measured {
     pub overlaps: u64,
@@ -204,8 +206,8 @@ fn refused_free(events: &[Value]) -> (u64, u64) {
     (free.len() as u64, releases.len() as u64)
 }
 
-/// Faults whose plans demand service, under which too little was answered, or nothing granted for longer than a lease
-/// can stand.
+/// Faults whose plans demand service, under which too little was answered, or nothing granted for
+/// longer than a lease can stand.
 fn unserved(events: &[Value], run: &Value) -> u64 {
     let leases = events.iter().filter_map(|e| match e["type"] == "ok" {
         true => e["value"]["ttl_ms"].as_f64(),
@@ -291,8 +293,8 @@ fn unserved(events: &[Value], run: &Value) -> u64 {
     failing
 }
 
-/// How many faults of a name took hold and hit such a target: a server, or a client that had a lock, was giving it back, had
-/// asked for it, or had nothing to do with any. One may be several.
+/// How many faults of a name took hold and hit such a target: a server, or a client that had a
+/// lock, was giving it back, had asked for it, or had nothing to do with any. One may be several.
 pub fn hits(dir: &Path) -> BTreeMap<(String, String), u64> {
     let events = super::history(dir);
     let mut all = BTreeMap::new();

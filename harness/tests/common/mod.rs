@@ -23,7 +23,8 @@ pub fn command(dir: &Path, line: &str) -> Command {
     c
 }
 
-/// Runs `fencepost LINE` in `dir`; one at a time, since leases of runs side by side starve on a small machine.
+/// Runs `fencepost LINE` in `dir`; one at a time, since leases of runs side by side starve on a
+/// small machine.
 pub fn fencepost(dir: &Path, line: &str) -> Output {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();

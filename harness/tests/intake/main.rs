@@ -1,6 +1,7 @@
 //! Histories as users bring them, through the command itself: the answer that each kind must get.
 //!
-//! The cases here are our own; where `../shared` is there, every row of its `histories/intake/wanted.tsv` too.
+//! The cases here are our own; where `../shared` is there, every row of its
+//! `histories/intake/wanted.tsv` too.
 #![allow(clippy::unwrap_used)]
 
 mod cases;
@@ -12,7 +13,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use common::check::{of_file, program, said, through_pipe};
+use self::common::check::{of_file, program, said, through_pipe};
 
 /// Events as `process type f value` with JSON values, one a line; index and time by their order.
 fn events(text: &str) -> String {

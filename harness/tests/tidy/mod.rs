@@ -82,7 +82,8 @@ fn character(c: &[char], from: usize) -> usize {
     }
 }
 
-/// The end of the item or block that begins at `from`: behind its `;`, or behind the brace that closes it.
+/// The end of the item or block that begins at `from`: behind its `;`, or behind the brace that
+/// closes it.
 fn item_end(text: &str, from: usize) -> usize {
     let (mut depth, mut inner) = (0, 0);
     for (at, c) in text[from..].char_indices() {

@@ -1,4 +1,5 @@
-//! Which file of a crate uses which other, read from `use` and from paths; and the circles among them.
+//! Which file of a crate uses which other, read from `use` and from paths; and the circles among
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! What faults say to an agent. No message carries a point in time: the controller's is the only clock.
+//! What faults say to an agent. No message carries a point in time: the controller's is the only
+//! clock.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -14,12 +15,14 @@ use crate::receipt::Receipt;
 /// The beginning of a conversation. All but the first are about the network namespace of a process.
 #[derive(Serialize, Deserialize)]
 pub enum Ask {
-    /// Answers whether it is available. One `Reply` then installs it and a later one heals it, as does hanging up.
+    /// Answers whether it is available. One `Reply` then installs it and a later one heals it, as
+    /// does hanging up.
     Share(Box<Share>),
     ForeignRules(ProcId),
     Apply(ProcId, String),
     DeleteTable(ProcId, String),
-    /// Answers the addresses of a UDP socket and of a TCP listener, then carries the socket's datagrams.
+    /// Answers the addresses of a UDP socket and of a TCP listener, then carries the socket's
+    /// datagrams.
     End(ProcId),
     /// Answers how a connection to each fares.
     Connect(ProcId, Vec<SocketAddr>),

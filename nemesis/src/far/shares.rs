@@ -1,4 +1,5 @@
-//! One fault on several machines: each agent gets its share of the targets, and their receipts become one.
+//! One fault on several machines: each agent gets its share of the targets, and their receipts
+//! become one.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -124,7 +125,8 @@ impl Handle for Parts {
 
 /// Lets all agents install, or heal, at once.
 async fn step(mut parts: Vec<Part>, env: &dyn Env, order: &Order) -> Installed {
-    // Whoever still prepares has a receiver: one agent's effect would spoil what another measures before its own.
+    // Whoever still prepares has a receiver: one agent's effect would spoil what another measures
+    // before its own.
     let preparing = watch::Sender::new(());
     let mut talks = Vec::new();
     for Part { agent, wire } in &mut parts {

@@ -66,7 +66,8 @@ impl<R: Request> Fault for R {
     }
 }
 
-/// The server for the try of this number: all that run in turn, since only one of them may take the request.
+/// The server for the try of this number: all that run in turn, since only one of them may take the
+/// request.
 pub(crate) fn via(env: &dyn Env, attempt: usize) -> ProcId {
     let all = Proc::ids(&env.procs()).into_iter();
     let nodes = all.filter(|id| matches!(id, ProcId::Node(_)));

@@ -1,5 +1,5 @@
-//! Moves names between the groups of a service that shares them out in buckets: all to one group that is drawn, and where a group
-//! has none, evenly over all again.
+//! Moves names between the groups of a service that shares them out in buckets: all to one group
+//! that is drawn, and where a group has none, evenly over all again.
 //!
 //! Proof: how many buckets each group keeps, before and once none is on its way.
 

@@ -4,9 +4,10 @@
 //! read its own clock, which must show what was asked for; where the service can tell its
 //! server's time, that is asked too. Healing restores the original bytes.
 
-use async_trait::async_trait;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -18,7 +19,6 @@ use crate::receipt::{Reason, Receipt};
 use crate::vdso::bend::{self, Bend, Bends};
 use crate::vdso::patch::{self, Patched};
 use crate::vdso::readback;
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "bend the clocks that processes read: jump, drift, strobe";
 

@@ -5,19 +5,19 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
+use fencepost_history::body::FaultStatus;
 use fencepost_testkit::needs::left_out;
 
 use super::tests::{N, have, install, possible};
 use super::*;
 use crate::testing::{Started, TestEnv, block_on};
 use crate::vdso::image::Image;
-use fencepost_history::body::FaultStatus;
 
 /// Seconds that a program is ahead of us, as it says.
 type Ahead<'a> = &'a dyn Fn() -> i64;
 
-/// A jump of an hour and back, several times, under load: the program must live, and tell the bent time,
-/// and nobody else may.
+/// A jump of an hour and back, several times, under load: the program must live, and tell the bent
+/// time, and nobody else may.
 fn rides_it_out(s: &Started, clock: &str, tells: Option<Ahead>) {
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
@@ -119,8 +119,8 @@ fn static_program(name: &str) -> Option<std::path::PathBuf> {
     (header.starts_with(b"\x7fELF\x02") && !interpreter).then_some(file)
 }
 
-/// Docker's command line is a static Go program, and asks for `events --since` by its own clock, once the
-/// daemon has answered its ping. We play the daemon, and bend its clock in between.
+/// Docker's command line is a static Go program, and asks for `events --since` by its own clock,
+/// once the daemon has answered its ping. We play the daemon, and bend its clock in between.
 #[test]
 fn a_static_go_program_tells_the_bent_time() {
     let Some(docker) = static_program("docker").filter(|_| possible()) else {
@@ -185,7 +185,8 @@ fn a_java_program_tells_the_bent_time() {
     }
     let dir = tempfile::tempdir().unwrap();
     let source = dir.path().join("Tick.java");
-    // The wall clock alone: a JVM waits until absolute times of the monotonic clock, which would be an hour away.
+    // The wall clock alone: a JVM waits until absolute times of the monotonic clock, which would be
+    // an hour away.
     let program = "class Tick { public static void main(String[] a) throws Exception {\n\
         var file = java.nio.file.Path.of(a[0]);\n\
         while (true) { System.nanoTime(); long now = System.currentTimeMillis();\n\

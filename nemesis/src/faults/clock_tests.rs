@@ -1,10 +1,11 @@
 #![allow(clippy::unwrap_used)]
 use std::process::{Command, Stdio};
 
+use fencepost_history::body::FaultStatus;
+
 use super::*;
 use crate::testing::{Started, TestEnv, block_on, order};
 use crate::vdso::image::Image;
-use fencepost_history::body::FaultStatus;
 
 pub(super) const N: ProcId = ProcId::Node(0);
 

@@ -1,8 +1,10 @@
-//! Which TCP connections of a target are closed, when, and who is told: a function of packets and their times.
+//! Which TCP connections of a target are closed, when, and who is told: a function of packets and
+//! their times.
 //!
-//! A closed connection carries nothing any more, and an end that may know of it gets a reset for whatever it sends. A
-//! reset counts only with the very sequence number that its receiver expects. So a silent end is sent a SYN, which
-//! it must answer with an acknowledgement (RFC 5961, section 4), and that names the number.
+//! A closed connection carries nothing any more, and an end that may know of it gets a reset for
+//! whatever it sends. A reset counts only with the very sequence number that its receiver expects.
+//! So a silent end is sent a SYN, which it must answer with an acknowledgement (RFC 5961, section
+//! 4), and that names the number.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -29,12 +31,14 @@ pub(crate) enum When {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rule {
     pub when: When,
-    /// How long after the other end the target learns of it; `Duration::MAX`: when the fault heals.
+    /// How long after the other end the target learns of it; `Duration::MAX`: when the fault
+    /// heals.
     pub lag: Duration,
 }
 
 enum State {
-    /// `first` are the sequence numbers from which bytes count: of those that come, and of those that leave.
+    /// `first` are the sequence numbers from which bytes count: of those that come, and of those
+    /// that leave.
     Open {
         closes: Option<Duration>,
         first: [Option<u32>; 2],
@@ -135,8 +139,8 @@ impl Closer {
     }
 }
 
-/// What may still pass of a segment that reaches the limit. Counted by sequence numbers, so that bytes that are sent
-/// again count once.
+/// What may still pass of a segment that reaches the limit. Counted by sequence numbers, so that
+/// bytes that are sent again count once.
 fn last_bytes<'a>(
     when: When,
     leaves: bool,
@@ -170,8 +174,8 @@ impl Policy for Closer {
         }
     }
 
-    /// At the end nothing more is closed, and the target learns of all that was: what it answers then reaches the other
-    /// end's kernel, which resets it.
+    /// At the end nothing more is closed, and the target learns of all that was: what it answers
+    /// then reaches the other end's kernel, which resets it.
     fn due(&mut self, now: Duration) -> Vec<Vec<u8>> {
         while let Some((at, c)) = self.timers.first().copied()
             && at <= now

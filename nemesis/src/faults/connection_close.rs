@@ -1,7 +1,9 @@
-//! Closes the targets' TCP connections as a proxy or a firewall does, while new ones can be made: at once, after a
-//! time, or after so many bytes; the target learns of it at once, late, or not while the fault holds.
+//! Closes the targets' TCP connections as a proxy or a firewall does, while new ones can be made:
+//! at once, after a time, or after so many bytes; the target learns of it at once, late, or not
+//! while the fault holds.
 //!
-//! Proof: a connection of our own over one link of each target fares just so, and one made after healing does not.
+//! Proof: a connection of our own over one link of each target fares just so, and one made after
+//! healing does not.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -190,7 +192,8 @@ impl Fault for ConnectionClose {
         nft::have("iptables", "iptables")
     }
 
-    /// A worker at the other end loses its connections too; a server there serves all others as before.
+    /// A worker at the other end loses its connections too; a server there serves all others as
+    /// before.
     fn affects(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Vec<ProcId> {
         let mut hit = Proc::ids(targets);
         let peers = cuts::others(self.from, &Proc::ids(&env.procs()), &hit).unwrap_or_default();

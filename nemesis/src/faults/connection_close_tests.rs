@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)]
+use fencepost_history::body::FaultStatus;
+
 use super::*;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
-use fencepost_history::body::FaultStatus;
 
 /// The target, its peer, and one whose connections are not concerned.
 const IDS: [ProcId; 3] = [ProcId::Worker(0), ProcId::Node(0), ProcId::Worker(1)];

@@ -139,9 +139,10 @@ pub(crate) fn cuts(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use rand_chacha::ChaCha8Rng;
     use rand_chacha::rand_core::SeedableRng;
+
+    use super::*;
 
     fn nodes(n: u32) -> Vec<ProcId> {
         (0..n).map(ProcId::Node).collect()

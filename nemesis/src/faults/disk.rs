@@ -1,15 +1,17 @@
 //! Fills the file system under a node's data directory.
 //!
 //! Only where that file system is small and the node's own (a tmpfs that the host mounted for
-//! it): never the machine's disk. Proof: a write there fails with ENOSPC, and succeeds after healing.
+//! it): never the machine's disk. Proof: a write there fails with ENOSPC, and succeeds after
+//! healing.
 
-use async_trait::async_trait;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -20,7 +22,6 @@ use crate::layer::control::PROBE;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "fill the disk under a node's data (a small file system of its own)";
 
@@ -198,10 +199,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::process::Command;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::env::DataDir;
     use crate::testing::{Started, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     struct Node(Proc);
 

@@ -2,8 +2,6 @@
 //!
 //! Proof: the bytes as they are read back.
 
-use async_trait::async_trait;
-use fencepost_history::body::FaultStatus;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -11,7 +9,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use rand::{Rng, RngExt, seq::IndexedRandom};
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
+use fencepost_history::body::FaultStatus;
+use rand::seq::IndexedRandom;
+use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
@@ -22,7 +24,6 @@ use crate::fault::{Fault, Installed};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "flip bits in a node's files while it is down, or live";
 
@@ -36,7 +37,8 @@ const LAST: usize = 16;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DiskCorrupt {
-    /// Which files, as paths in the data directory with `*` and `?`; the ends of those written last when not given.
+    /// Which files, as paths in the data directory with `*` and `?`; the ends of those written
+    /// last when not given.
     files: Option<String>,
     /// How many bits of each target.
     bits: u32,

@@ -2,9 +2,10 @@
 //!
 //! Proof: operations of our own on the same disk fail; of a single failure, that the node met it.
 
-use async_trait::async_trait;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -15,7 +16,6 @@ use crate::layer::rule::{Effect, Op, Rule};
 use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str =
     "fail reads, writes or fsyncs of a node's disk with EIO, once or all";
@@ -194,10 +194,11 @@ mod tests {
     use std::fs::{self, File};
     use std::io::Write;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::testing::disk::Node;
     use crate::testing::{block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     fn failing(params: serde_json::Value) -> DiskError {
         serde_json::from_value(params).unwrap()

@@ -1,10 +1,12 @@
-//! A disk that lies: fsync is answered, and nothing is safe. When the node is killed, what it has written since is gone.
+//! A disk that lies: fsync is answered, and nothing is safe. When the node is killed, what it has
+//! written since is gone.
 //!
 //! Proof: a write of our own on the same disk, synced and then gone as it would be at a kill.
 
-use async_trait::async_trait;
 use std::time::Instant;
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -15,7 +17,6 @@ use crate::layer::rule::{Effect, Lost, Op, Rule};
 use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str =
     "lose at the next kill what a node wrote, synced or not: a disk that lies";
@@ -153,12 +154,13 @@ mod tests {
     use std::fs::{self, File};
     use std::io::Write;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::layer::control::Control;
     use crate::layer::rule::Command;
     use crate::testing::disk::Node;
     use crate::testing::{block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     fn lying(honest: bool) -> DiskLostFsync {
         DiskLostFsync { honest }

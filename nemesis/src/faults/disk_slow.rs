@@ -2,9 +2,10 @@
 //!
 //! Proof: how long operations of our own take on the same disk, before, during and after.
 
-use async_trait::async_trait;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -15,7 +16,6 @@ use crate::layer::rule::{Effect, Latency, Op, Rule};
 use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "make reads, writes or fsyncs of a node's disk slow";
 
@@ -224,10 +224,11 @@ mod tests {
     use std::fs::File;
     use std::io::Write;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::testing::disk::{ID, Node};
     use crate::testing::{Started, TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     fn slow(params: serde_json::Value) -> DiskSlow {
         serde_json::from_value(params).unwrap()

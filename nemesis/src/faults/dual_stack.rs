@@ -1,5 +1,5 @@
-//! Where processes have an IPv6 address beside their IPv4 one, a fault of the network is made, and proven, on both: else a
-//! cluster that talks IPv6 would survive a partition that it never had.
+//! Where processes have an IPv6 address beside their IPv4 one, a fault of the network is made, and
+//! proven, on both: else a cluster that talks IPv6 would survive a partition that it never had.
 
 use std::net::IpAddr;
 
@@ -14,8 +14,8 @@ use crate::net::probe::Link;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-/// Installs with `procs` as they are and, at the same time, with those that have one of `links` over IPv6 too, by their
-/// IPv6 addresses.
+/// Installs with `procs` as they are and, at the same time, with those that have one of `links`
+/// over IPv6 too, by their IPv6 addresses.
 pub(crate) async fn install<F>(
     procs: Vec<Proc>,
     links: &[Link],
@@ -70,7 +70,8 @@ async fn over_ipv6(procs: &[Proc], links: &[Link]) -> Result<Vec<Proc>, Reason> 
     Ok(six)
 }
 
-/// The IPv6 address of the interface that has this one. Link-local ones are on every interface, and nobody is known by them.
+/// The IPv6 address of the interface that has this one. Link-local ones are on every interface, and
+/// nobody is known by them.
 fn beside(addr: IpAddr) -> Result<Option<IpAddr>, Reason> {
     let all: Vec<InterfaceAddress> = getifaddrs()?.collect();
     let four = |i: &InterfaceAddress| Some(IpAddr::V4(i.address?.as_sockaddr_in()?.ip()));
@@ -128,7 +129,8 @@ mod tests {
                 return None;
             }
         }
-        // A link that has just come up may lose the first search for a neighbour, and the next is a second later.
+        // A link that has just come up may lose the first search for a neighbour, and the next is a
+        // second later.
         block_on(async {
             let link = (ProcId::Node(0), ProcId::Node(1));
             let six = over_ipv6(&rig.procs, &[link]).await.unwrap();

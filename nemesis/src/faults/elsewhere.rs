@@ -1,5 +1,5 @@
-//! Pause and kill of servers that are no processes of this machine: commands of their owner do it, and the servers' own
-//! answers prove it.
+//! Pause and kill of servers that are no processes of this machine: commands of their owner do it,
+//! and the servers' own answers prove it.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ use crate::receipt::{Reason, Receipt};
 /// How long a server may take to fall silent, or to answer again.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// The fault that does the same to servers elsewhere; the fault itself where its targets are processes here.
+/// The fault that does the same to servers elsewhere; the fault itself where its targets are
+/// processes here.
 pub(crate) fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) -> Box<dyn Fault> {
     let nodes = targets.iter().any(|p| matches!(p.id, ProcId::Node(_)));
     match (env.elsewhere().filter(|_| nodes), fault.kind()) {
@@ -125,10 +126,11 @@ impl Handle for Undo {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::registry::build_fault;
     use crate::testing::{Started, TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     #[test]
     fn a_server_elsewhere_is_paused_by_its_owner() {

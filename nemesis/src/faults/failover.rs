@@ -1,12 +1,13 @@
 //! Moves leadership in order (transfer), or makes a replica the primary (promotion), through the
 //! system's own capability.
 //!
-//! Proof: the service names another leader than before. There is nothing to undo: healing checks that
-//! some node leads.
+//! Proof: the service names another leader than before. There is nothing to undo: healing checks
+//! that some node leads.
 
-use async_trait::async_trait;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -15,7 +16,6 @@ use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "hand leadership over, or promote a replica";
 
@@ -76,7 +76,8 @@ impl Fault for Failover {
             return Installed::nothing(Receipt::skipped(Reason::new("nobody says who leads")));
         };
         let before = hint.leader().await;
-        // Who is made primary while nobody is must be named: else the old one, come back, would look like it.
+        // Who is made primary while nobody is must be named: else the old one, come back, would
+        // look like it.
         if before.is_none() && (self.how != How::Promote || self.to.is_none()) {
             let r = "no node leads now: a promotion then needs `how = \"promote\"` and `to`";
             return Installed::nothing(Receipt::skipped(Reason::new(r)));
@@ -144,10 +145,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Mutex;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::env::{Promote, TransferLeader};
     use crate::testing::{block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     struct Cluster {
         leader: Mutex<Option<ProcId>>,

@@ -1,7 +1,9 @@
-//! A rolling upgrade to a release that does not exist yet: each server starts again as its own program with the format of its data
-//! and messages raised by one. Once all servers know that format, it is put in force.
+//! A rolling upgrade to a release that does not exist yet: each server starts again as its own
+//! program with the format of its data and messages raised by one. Once all servers know that
+//! format, it is put in force.
 //!
-//! Proof: the newest format that each tells, before and once it serves again; then the format in force at every server.
+//! Proof: the newest format that each tells, before and once it serves again; then the format in
+//! force at every server.
 
 use std::time::Duration;
 

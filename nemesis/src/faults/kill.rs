@@ -2,9 +2,10 @@
 //!
 //! Proof is that the pids are gone; of healing, that a new process runs.
 
-use async_trait::async_trait;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,6 @@ use crate::fault::{Fault, Handle, Installed};
 use crate::order::Order;
 use crate::process::{Proc, ProcId, Stat};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "kill processes and start them again with data kept, wiped or older";
 
@@ -77,7 +77,8 @@ impl Fault for Kill {
 
     async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
         let receipt = end(env, targets, self.signal).await;
-        // Whoever starts may be given the lowest address that is free: in this order each comes back to its own.
+        // Whoever starts may be given the lowest address that is free: in this order each comes
+        // back to its own.
         let mut targets: Vec<&Proc> = targets.iter().collect();
         targets.sort_by_key(|p| p.addr);
         let old = targets.iter().map(|p| (p.id, p.root)).collect();
@@ -171,10 +172,11 @@ impl Handle for Down {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::fault::Fault;
     use crate::testing::{Started, TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     const N: ProcId = ProcId::Node(0);
 

@@ -21,8 +21,8 @@ pub(crate) fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     Ok(root.join(dir.strip_prefix("/").unwrap_or(&dir)))
 }
 
-/// The layered disk of one target, with a rule of ours or none. Dropping it takes the rule back. It outlives the target's
-/// process, as the disk does.
+/// The layered disk of one target, with a rule of ours or none. Dropping it takes the rule back. It
+/// outlives the target's process, as the disk does.
 pub(crate) struct Layered {
     pub id: ProcId,
     rule: String,
@@ -106,7 +106,8 @@ impl Layered {
         said.map_err(|e| Reason(format!("the disk of {} does not answer: {e}", self.id)))
     }
 
-    /// What becomes of a probe when the power is cut: whether what was synced is there, and what was written after it.
+    /// What becomes of a probe when the power is cut: whether what was synced is there, and what
+    /// was written after it.
     pub(crate) fn outlives_the_power(&self) -> Result<Outlives, Reason> {
         let gone = || Reason(format!("{} has no probe", self.id));
         let Probe(file) = self.probes.first().ok_or_else(gone)?;

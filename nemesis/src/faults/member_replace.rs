@@ -1,7 +1,9 @@
-//! Replaces members of a cluster, as after the loss of a machine: the server is killed, its data wiped, and a new
-//! member at the same address takes its place, by the service's own change of membership.
+//! Replaces members of a cluster, as after the loss of a machine: the server is killed, its data
+//! wiped, and a new member at the same address takes its place, by the service's own change of
+//! membership.
 //!
-//! Proof: another server, and the new one itself, list a voter with another id there, and the old id no more.
+//! Proof: another server, and the new one itself, list a voter with another id there, and the old
+//! id no more.
 
 use std::time::Duration;
 
@@ -140,10 +142,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Mutex;
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::receipt::Receipt;
     use crate::testing::{TestEnv, block_on};
-    use fencepost_history::body::FaultStatus;
 
     /// Says yes to everything, and does what its fields say.
     struct Cluster {

@@ -1,6 +1,7 @@
-//! One file a fault. The others: `cuts` belongs to `partition`, `shape` and `shown` to `packets`, `closer` to
-//! `connection-close` and `dual_stack` to all three; `layered` to those named `disk_…`, `rolling` to those that change one
-//! node after another, `administered` to those that ask a service to change itself; `elsewhere` is `pause` and `kill` by hooks.
+//! One file a fault. The others: `cuts` belongs to `partition`, `shape` and `shown` to `packets`,
+//! `closer` to `connection-close` and `dual_stack` to all three; `layered` to those named `disk_…`,
+//! `rolling` to those that change one node after another, `administered` to those that ask a
+//! service to change itself; `elsewhere` is `pause` and `kill` by hooks.
 
 mod administered;
 pub(crate) mod bucket_move;

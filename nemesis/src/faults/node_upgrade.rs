@@ -1,4 +1,5 @@
-//! Stops servers and starts them again as another release, on the data that they had, one after another.
+//! Stops servers and starts them again as another release, on the data that they had, one after
+//! another.
 //!
 //! Proof: the version that each server tells before, and once it serves again.
 
@@ -146,13 +147,13 @@ fn releases(env: &dyn Env) -> Result<&dyn Releases, Reason> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::body::FaultStatus;
     use serde_json::json;
 
     use crate::env::{Data, Env};
     use crate::receipt::Receipt;
     use crate::registry::build_fault;
     use crate::testing::{TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     /// The receipts of a fault on all nodes, which are 1.9.0 at first.
     fn run(env: &TestEnv, fault: &str, release: &str) -> (Receipt, Option<Receipt>) {

@@ -3,11 +3,12 @@
 //!
 //! Proof: our own packets over one link of each target, before, during and after.
 
-use async_trait::async_trait;
-use fencepost_history::body::FaultStatus;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
+use fencepost_history::body::FaultStatus;
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -25,7 +26,6 @@ use crate::net::{NetNs, nft};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str =
     "delay, lose, double, reorder or slow packets; drop replies after apply";

@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)]
+use fencepost_history::body::FaultStatus;
+
 use super::*;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
-use fencepost_history::body::FaultStatus;
 
 const IDS: [ProcId; 2] = [ProcId::Node(0), ProcId::Worker(0)];
 

@@ -5,12 +5,13 @@
 //! Proof: datagrams that pass before, fail while it holds, and pass after healing; and the rules
 //! of each namespace, byte for byte the same before and after.
 
-use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use rand::Rng;
 use serde::Deserialize;
 use serde_json::json;
@@ -25,7 +26,6 @@ use crate::net::probe::{Link, Probe};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "cut links between nodes, or workers from nodes, by DROP or RST";
 

@@ -1,9 +1,10 @@
 #![allow(clippy::unwrap_used)]
+use fencepost_history::body::FaultStatus;
+
 use super::*;
 use crate::net::NetNs;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
-use fencepost_history::body::FaultStatus;
 
 const IDS: [ProcId; 4] = [
     ProcId::Node(0),

@@ -2,10 +2,11 @@
 //!
 //! Proof is `/proc/PID/task/*/stat`: every thread in state `T`, and none of them after healing.
 
-use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
@@ -16,14 +17,13 @@ use crate::fault::{Fault, Handle, Installed};
 use crate::order::Order;
 use crate::process::{Members, Proc, Stat, thread_states};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "stop processes (SIGSTOP) and continue them (SIGCONT)";
 
 /// How long a stop or a continue may take to show; a thread in state `D` stops late.
 const WAIT: Duration = Duration::from_secs(3);
-/// A stop that does not show for so long is taken back for a moment: whoever called vfork waits in state `D` until its child
-/// calls exec, which a child that was stopped just before it never does.
+/// A stop that does not show for so long is taken back for a moment: whoever called vfork waits in
+/// state `D` until its child calls exec, which a child that was stopped just before it never does.
 const ANEW: Duration = Duration::from_millis(50);
 
 /// No parameters.
@@ -212,10 +212,11 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::process::ProcId;
     use crate::testing::{Started, TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     const W: ProcId = ProcId::Worker(0);
 

@@ -104,7 +104,8 @@ pub(crate) async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(),
         .map_err(|e| Reason(format!("did not start: {e}")))
 }
 
-/// Stops it and starts it on its data. As a service manager does: who does not end in time is killed.
+/// Stops it and starts it on its data. As a service manager does: who does not end in time is
+/// killed.
 pub(crate) async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
     if stop(env, node, how).await.is_err() {
         stop(env, node, How::Kill).await?;
@@ -112,7 +113,8 @@ pub(crate) async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), 
     start(env, node.id, Data::Kept).await
 }
 
-/// Tries, with the number of the try, until it succeeds. At `end` the reason is `what`, with the last error.
+/// Tries, with the number of the try, until it succeeds. At `end` the reason is `what`, with the
+/// last error.
 pub(crate) async fn until<T, F>(
     end: Instant,
     what: &str,

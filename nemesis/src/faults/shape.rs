@@ -132,8 +132,9 @@ fn tcp_payload(packet: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use rand_chacha::rand_core::SeedableRng;
+
+    use super::*;
 
     fn run(shape: Shape, n: u64, len: usize) -> Vec<Fate> {
         shape.check().unwrap();

@@ -74,8 +74,8 @@ impl Shown {
         None
     }
 
-    /// Whether round trips show the delay. The shortest one tells, unless the jitter may take all of
-    /// the delay away.
+    /// Whether round trips show the delay. The shortest one tells, unless the jitter may take all
+    /// of the delay away.
     fn is_late(&self, before: &Shown, shape: &Shape) -> bool {
         let least = shape.delay_ms - shape.jitter_ms;
         if least < shape.delay_ms / 4.0 {

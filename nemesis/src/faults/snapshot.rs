@@ -3,6 +3,7 @@
 //! Bends nothing by itself, so it has nothing to heal.
 
 use async_trait::async_trait;
+use fencepost_history::FaultKind;
 use serde::Deserialize;
 
 use crate::env::Env;
@@ -10,7 +11,6 @@ use crate::fault::{Fault, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
-use fencepost_history::FaultKind;
 
 pub(crate) const ABOUT: &str = "copy a node's data for a later kill with data = \"snapshot\"";
 
@@ -58,10 +58,11 @@ impl Fault for Snapshot {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::body::FaultStatus;
+
     use super::*;
     use crate::process::ProcId;
     use crate::testing::{Started, TestEnv, block_on, order};
-    use fencepost_history::body::FaultStatus;
 
     fn taken(works: bool) -> Installed {
         let s = Started::shell("sleep 600");

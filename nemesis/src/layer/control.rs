@@ -1,4 +1,5 @@
-//! How a layered disk is told what to do: by a file of its own, so that it is reached wherever the node's data is.
+//! How a layered disk is told what to do: by a file of its own, so that it is reached wherever the
+//! node's data is.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +11,8 @@ use super::rule::{Answer, Command};
 /// Below the root of the disk; no directory lists it, and only root may open it.
 pub(crate) const CONTROL: &str = ".fencepost-disk";
 
-/// A file by which a fault looks whether it took hold, in the data directory of a node. A layered disk does not count what is done to it.
+/// A file by which a fault looks whether it took hold, in the data directory of a node. A layered
+/// disk does not count what is done to it.
 pub(crate) const PROBE: &str = ".fencepost-probe";
 
 /// No answer is longer.

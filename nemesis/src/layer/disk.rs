@@ -17,7 +17,8 @@ use super::rule::{Answer, Command, Lost, Met, Op};
 use super::rules::{Fate, Rules};
 use super::unkept::Unkept;
 
-/// Nothing is remembered by the kernel but pages that were read: names and sizes are asked for each time.
+/// Nothing is remembered by the kernel but pages that were read: names and sizes are asked for each
+/// time.
 pub(crate) const TTL: Duration = Duration::ZERO;
 pub(crate) const BORN: Generation = Generation(0);
 
@@ -226,8 +227,8 @@ fn moment(at: TimeOrNow) -> SystemTime {
     }
 }
 
-/// Held back on a thread of its own: the one that took the operation serves others meanwhile. There are never more
-/// than threads of the node that wait for their disk.
+/// Held back on a thread of its own: the one that took the operation serves others meanwhile. There
+/// are never more than threads of the node that wait for their disk.
 fn after(wait: Duration, answer: impl FnOnce() + Send + 'static) {
     if wait.is_zero() {
         return answer();

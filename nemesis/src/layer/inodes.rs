@@ -1,5 +1,5 @@
-//! The files below a layered disk that the kernel knows of, each held by a descriptor: it stays right whatever becomes of
-//! the file's name.
+//! The files below a layered disk that the kernel knows of, each held by a descriptor: it stays
+//! right whatever becomes of the file's name.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};

@@ -1,5 +1,5 @@
-//! A disk that can be slow, fail and lie: a file system of ours (FUSE) over a directory, in a process of its own. Faults
-//! tell it what to do by its [`control`] file.
+//! A disk that can be slow, fail and lie: a file system of ours (FUSE) over a directory, in a
+//! process of its own. Faults tell it what to do by its [`control`] file.
 
 pub mod control;
 mod disk;
@@ -13,4 +13,4 @@ mod serve;
 mod tests;
 mod unkept;
 
-pub use serve::serve;
+pub use self::serve::serve;

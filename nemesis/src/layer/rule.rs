@@ -27,7 +27,8 @@ impl Op {
     }
 }
 
-/// A log-normal distribution, given by what half and what 99 % of the draws stay below. Both the same: no draw differs.
+/// A log-normal distribution, given by what half and what 99 % of the draws stay below. Both the
+/// same: no draw differs.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Latency {
     pub median_ms: f64,
@@ -35,7 +36,8 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// A killed process waits for the operation that it is in: nothing may take longer than a kill waits.
+    /// A killed process waits for the operation that it is in: nothing may take longer than a kill
+    /// waits.
     pub(crate) const MOST_MS: f64 = 5_000.0;
 
     /// Standard deviations from the median to the 99th percentile.
@@ -110,7 +112,8 @@ pub struct Lost {
     pub bytes: u64,
 }
 
-/// What is written into the control file, each by one write. Each is answered, by an [`Answer`] in JSON that is read there.
+/// What is written into the control file, each by one write. Each is answered, by an [`Answer`] in
+/// JSON that is read there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Command {

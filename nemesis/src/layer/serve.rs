@@ -17,8 +17,8 @@ use super::disk::Disk;
 /// So many operations at once; one that waits takes no thread of these.
 const THREADS: usize = 2;
 
-/// Lays a disk with what is in `below` over the directory `at`, and serves it until that is unmounted. `at` is a path in the
-/// mount namespace `inside`, where that is not our own.
+/// Lays a disk with what is in `below` over the directory `at`, and serves it until that is
+/// unmounted. `at` is a path in the mount namespace `inside`, where that is not our own.
 ///
 /// # Errors
 /// Without the right to mount, or `/dev/fuse`.
@@ -31,7 +31,8 @@ pub fn serve(below: &Path, at: &Path, inside: Option<&Path>) -> io::Result<()> {
     let disk = Disk::over(below)?;
     let device = File::options().read(true).write(true).open("/dev/fuse")?;
     let namespace = inside.map(File::open).transpose()?;
-    // Only a thread goes there: our own /proc, by which files are reached, is not that of a container.
+    // Only a thread goes there: our own /proc, by which files are reached, is not that of a
+    // container.
     let there = std::thread::scope(|s| s.spawn(|| lay(&device, at, namespace.as_ref())).join());
     there.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts panicked")))?;
     let mut config = Config::default();

@@ -1,5 +1,6 @@
-//! What a lying disk has not kept: files as they were before they were written, for as long as that was not truly synced.
-//! As with LazyFS, it is contents that are lost: names, once made, changed or removed, stay so.
+//! What a lying disk has not kept: files as they were before they were written, for as long as that
+//! was not truly synced. As with LazyFS, it is contents that are lost: names, once made, changed or
+//! removed, stay so.
 
 use std::collections::{BTreeMap, HashMap, btree_map, hash_map};
 use std::fs::File;
@@ -43,7 +44,8 @@ impl Kept {
         Ok(())
     }
 
-    /// Puts the file back, and counts the bytes that this changes: none where it has no name any more.
+    /// Puts the file back, and counts the bytes that this changes: none where it has no name any
+    /// more.
     fn restore(&self) -> io::Result<u64> {
         let now = self.file.metadata()?;
         let size = now.len();

@@ -1,7 +1,7 @@
 //! The iptables rules that lead a namespace's packets to a [queue](super::queue) of ours.
 //!
-//! They carry `--queue-bypass`: without a reader, packets just pass, so that a controller that was killed leaves
-//! the network whole.
+//! They carry `--queue-bypass`: without a reader, packets just pass, so that a controller that was
+//! killed leaves the network whole.
 
 use std::net::IpAddr;
 

@@ -1,6 +1,7 @@
 //! The nftables of a process's namespace, on this machine or on an agent's.
 
-use super::{nft, ns::NetNs};
+use super::nft;
+use super::ns::NetNs;
 use crate::far::{Agent, Ask};
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;

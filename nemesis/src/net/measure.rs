@@ -128,8 +128,8 @@ impl Probe {
         near.connection(far, wait).await
     }
 
-    /// Asks over a new TCP connection and waits for the reply: (the request arrived there, the reply
-    /// arrived here).
+    /// Asks over a new TCP connection and waits for the reply: (the request arrived there, the
+    /// reply arrived here).
     ///
     /// # Errors
     /// When sockets cannot be made.

@@ -11,4 +11,4 @@ pub(crate) mod probe;
 pub(crate) mod queue;
 pub(crate) mod sockets;
 
-pub(crate) use ns::NetNs;
+pub(crate) use self::ns::NetNs;

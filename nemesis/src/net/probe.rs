@@ -18,7 +18,8 @@ use crate::receipt::Reason;
 pub(crate) type Link = (ProcId, ProcId);
 
 const DATAGRAMS: u32 = 3;
-/// Further ones, each with a wait of its own, where an agent passes them on: it may be kept from running.
+/// Further ones, each with a wait of its own, where an agent passes them on: it may be kept from
+/// running.
 const BY_AGENTS: u32 = 4;
 
 /// Ends of all links that are to be probed.
@@ -46,7 +47,8 @@ impl Probe {
         Ok((end(a)?, end(b)?))
     }
 
-    /// Sends datagrams over all links at once and sees which arrive. Those over `cut` are not expected to.
+    /// Sends datagrams over all links at once and sees which arrive. Those over `cut` are not
+    /// expected to.
     ///
     /// # Errors
     /// When a socket fails in another way than losing packets.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -14,7 +15,6 @@ use nix::sys::socket::{
     sockopt,
 };
 use serde::Serialize;
-use std::os::fd::{AsRawFd, OwnedFd};
 
 use super::end::family;
 use super::ns::NetNs;
@@ -42,7 +42,8 @@ pub(crate) enum Fate {
 pub(crate) trait Policy: Send + 'static {
     fn fate(&mut self, now: Duration, packet: &[u8]) -> Fate;
 
-    /// Packets of its own making that are due. Asked a last time, with `Duration::MAX`, when the queue ends.
+    /// Packets of its own making that are due. Asked a last time, with `Duration::MAX`, when the
+    /// queue ends.
     fn due(&mut self, _now: Duration) -> Vec<Vec<u8>> {
         Vec::new()
     }
@@ -135,7 +136,8 @@ impl Drop for Running {
 ///
 /// The crate's socket is not close-on-exec: a process started meanwhile would inherit it, and the
 /// kernel would go on queueing for a reader that never reads. So this thread gets a table of
-/// descriptors of its own, empty but for the standard streams (else it would hold others' pipes open).
+/// descriptors of its own, empty but for the standard streams (else it would hold others' pipes
+/// open).
 fn open(ns: NetNs, number: u16) -> Result<Queue, Reason> {
     ns.enter_for_good()?;
     drop(ns);

@@ -106,8 +106,8 @@ impl Scheduler {
             .any(|l| l.plan.on.is_some() && l.nth == 0 && waits(l))
     }
 
-    /// Whether a fault holds, or is being installed, that has an end of its own and must not be cut short: one that
-    /// waits for an event, or the first that an event began.
+    /// Whether a fault holds, or is being installed, that has an end of its own and must not be cut
+    /// short: one that waits for an event, or the first that an event began.
     pub fn awaits_end(&self) -> bool {
         let own_end = |l: &Live| {
             let first = l.plan.on.is_some() && l.plan.hold.is_some() && l.nth == 1;
@@ -232,7 +232,8 @@ impl Scheduler {
         self.plans.iter().filter_map(due).min()
     }
 
-    /// An install came to its end: whom it hit, and since when it is in place if the nemesis holds a handle of it.
+    /// An install came to its end: whom it hit, and since when it is in place if the nemesis holds
+    /// a handle of it.
     pub fn settled(
         &mut self,
         id: &str,

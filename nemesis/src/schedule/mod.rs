@@ -27,13 +27,13 @@ mod serves;
 mod span;
 mod state;
 
-pub use action::Action;
-pub use cue::{Cue, CueKind};
-pub use plan::{Choice, On, Piece, Plan, PlanError, Until};
-pub use save::{Line, SaveError, read_lines};
-pub use serves::Demand;
-pub use span::{Span, SpanError};
-pub use state::Scheduler;
+pub use self::action::Action;
+pub use self::cue::{Cue, CueKind};
+pub use self::plan::{Choice, On, Piece, Plan, PlanError, Until};
+pub use self::save::{Line, SaveError, read_lines};
+pub use self::serves::Demand;
+pub use self::span::{Span, SpanError};
+pub use self::state::Scheduler;
 
 #[cfg(test)]
 mod tests;

@@ -83,8 +83,9 @@ impl From<Demand> for Written {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn three_ways_to_say_it() {

@@ -115,9 +115,10 @@ impl Span {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use rand_chacha::ChaCha8Rng;
     use rand_chacha::rand_core::SeedableRng;
+
+    use super::*;
 
     fn of(text: &str) -> Duration {
         let span: Span = text.parse().unwrap();

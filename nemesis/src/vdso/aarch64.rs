@@ -1,10 +1,12 @@
-//! The code that goes into a vDSO on AArch64. Plain data, so that every machine builds and tests it.
+//! The code that goes into a vDSO on AArch64. Plain data, so that every machine builds and tests
+//! it.
 //!
 //! Uses only registers that the caller gives up (AAPCS64), and no stack. This vDSO has no `time`.
 
 use super::processor::Processor;
 
-/// Each instruction as a word and as text. On AArch64 a test holds that the assembler makes the one of the other.
+/// Each instruction as a word and as text. On AArch64 a test holds that the assembler makes the one
+/// of the other.
 macro_rules! listing {
     ($($word:literal $text:literal)*) => {
         const WORDS: &[u32] = &[$($word),*];
@@ -73,7 +75,8 @@ listing! {
 const TIMEOFDAY: usize = 36 * 4;
 /// `svc #0`.
 pub(crate) const SVC: [u8; 4] = 0xd400_0001_u32.to_le_bytes();
-/// `bti c`, `bti jc`, `paciasp`, `pacibsp`: where branch targets are enforced, a call may land on nothing else.
+/// `bti c`, `bti jc`, `paciasp`, `pacibsp`: where branch targets are enforced, a call may land on
+/// nothing else.
 const LANDING_PADS: [u32; 4] = [0xd503_245f, 0xd503_24df, 0xd503_233f, 0xd503_237f];
 
 pub(crate) fn processor() -> Processor {

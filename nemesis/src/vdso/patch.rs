@@ -100,8 +100,8 @@ fn instruction_pointers(pid: i32) -> Result<Vec<u64>, Reason> {
     Ok(all)
 }
 
-/// Bends the clocks of one process. All its threads are stopped for a moment, and none of them is in
-/// the bytes that change.
+/// Bends the clocks of one process. All its threads are stopped for a moment, and none of them is
+/// in the bytes that change.
 ///
 /// # Errors
 /// When the processor is another, the process is gone or may not be written to, or its vDSO has no
@@ -132,8 +132,8 @@ fn is_ours(image: &Image) -> bool {
     image.bytes.windows(MARK.len()).any(|w| w == MARK)
 }
 
-/// A process whose clocks were bent by a controller that is gone. The kernel gives every process the same image: our own
-/// is the original.
+/// A process whose clocks were bent by a controller that is gone. The kernel gives every process
+/// the same image: our own is the original.
 ///
 /// # Errors
 /// When its memory cannot be read.

@@ -4,14 +4,16 @@ use super::bend::Bends;
 
 /// In front of our code in a vDSO: by it a bent process is known.
 pub(crate) const MARK: &[u8; 16] = b"fencepost-clock1";
-/// Bytes in front of the instructions: the mark, then `Bends`, so that one write changes both clocks.
+/// Bytes in front of the instructions: the mark, then `Bends`, so that one write changes both
+/// clocks.
 pub(crate) const HEAD: usize = MARK.len() + Bends::SIZE;
 
 /// Our code for one processor, and the way into it. All offsets are bytes.
 pub(crate) struct Processor {
     /// Position-independent; they find `Bends` right in front of them.
     pub instructions: Vec<u8>,
-    /// The functions that tell time, `clock_gettime` first: the symbol, and where in `instructions` ours begins.
+    /// The functions that tell time, `clock_gettime` first: the symbol, and where in
+    /// `instructions` ours begins.
     pub functions: Vec<(&'static str, usize)>,
     /// The instruction that makes a system call.
     pub syscall: &'static [u8],
@@ -29,7 +31,8 @@ impl Processor {
         [&MARK[..], &bends.bytes(), &self.instructions].concat()
     }
 
-    /// Where to write what, so that the function at `from` in an image goes on at `to`. `None`: it cannot be done.
+    /// Where to write what, so that the function at `from` in an image goes on at `to`. `None`: it
+    /// cannot be done.
     pub(crate) fn detour(&self, image: &[u8], from: usize, to: usize) -> Option<(usize, Vec<u8>)> {
         let at = from + (self.kept)(image.get(from..)?);
         let jump = (self.jump)(to as i64 - at as i64)?;

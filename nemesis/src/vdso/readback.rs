@@ -1,8 +1,10 @@
-//! Reading a clock *as a process reads it*: the process itself is made to call its vDSO, under ptrace.
+//! Reading a clock *as a process reads it*: the process itself is made to call its vDSO, under
+//! ptrace.
 //!
-//! Tracing is done by a short-lived child of ours: were we the tracer ourselves, our own `waitpid` on
-//! a node or worker that we started would report its stops as if it had exited. The child of
-//! a process with threads may call only async-signal-safe functions: plain system calls here, no allocation.
+//! Tracing is done by a short-lived child of ours: were we the tracer ourselves, our own `waitpid`
+//! on a node or worker that we started would report its stops as if it had exited. The child of
+//! a process with threads may call only async-signal-safe functions: plain system calls here, no
+//! allocation.
 
 use std::fs::File;
 use std::io::Read;
@@ -28,8 +30,8 @@ const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "l
 
 /// Both clocks of a process, in nanoseconds: (wall, monotonic).
 ///
-/// Its first thread is stopped for about a millisecond and runs `clock_gettime` of its own vDSO on a
-/// page that is mapped for it and unmapped again. Blocks for up to a few seconds.
+/// Its first thread is stopped for about a millisecond and runs `clock_gettime` of its own vDSO on
+/// a page that is mapped for it and unmapped again. Blocks for up to a few seconds.
 ///
 /// # Errors
 /// When the process is gone or stopped, has just executed another program, or we may not trace it.
@@ -107,10 +109,11 @@ mod trace {
 /// Runs in the child: no allocation, no panic, bounded in time.
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 mod trace {
+    use libc::{c_int, c_long, c_void};
+
     use super::{Answer, MONOTONIC, REALTIME};
     use crate::vdso::aarch64::SVC;
     use crate::vdso::registers::{Registers, Vectors};
-    use libc::{c_int, c_long, c_void};
 
     const MAX_STEPS: u32 = 20_000;
     const MAX_WAITS: u32 = 20_000;
@@ -141,7 +144,8 @@ mod trace {
         unsafe { *libc::__errno_location() }
     }
 
-    /// Waits at most a few seconds for the next stop; its signal, or 0 for the stop that we asked for.
+    /// Waits at most a few seconds for the next stop; its signal, or 0 for the stop that we asked
+    /// for.
     fn stopped(pid: c_int) -> Result<c_int, c_int> {
         for i in 0..MAX_WAITS {
             let mut status = 0;
@@ -242,7 +246,8 @@ mod trace {
             Ok(t)
         }
 
-        /// Waits for a stop. A signal may be reported first: it is kept, and the thread goes on by the request `resume`.
+        /// Waits for a stop. A signal may be reported first: it is kept, and the thread goes on by
+        /// the request `resume`.
         fn until(&mut self, stop: c_int, resume: u32) -> Result<(), c_int> {
             loop {
                 match stopped(self.pid)? {
@@ -254,8 +259,9 @@ mod trace {
             }
         }
 
-        /// On AArch64 an interrupted sleep becomes `restart_syscall` only as the thread leaves this stop where it was;
-        /// otherwise it begins anew, at its full length. So the thread enters its call once more, and is stopped again.
+        /// On AArch64 an interrupted sleep becomes `restart_syscall` only as the thread leaves this
+        /// stop where it was; otherwise it begins anew, at its full length. So the thread
+        /// enters its call once more, and is stopped again.
         fn settle_restart(&mut self) -> Result<(), c_int> {
             let (pid, none) = (self.pid, std::ptr::null_mut());
             if !self.has(Registers::of(pid)?.pc(), &SVC) {
@@ -286,7 +292,8 @@ mod trace {
             }
         }
 
-        /// Runs single steps from `regs` until `done` says so of the next instruction's address; the result then.
+        /// Runs single steps from `regs` until `done` says so of the next instruction's address;
+        /// the result then.
         fn run(&mut self, regs: Registers, done: impl Fn(u64) -> bool) -> Result<u64, c_int> {
             regs.put(self.pid)?;
             for _ in 0..MAX_STEPS {
@@ -416,7 +423,8 @@ mod tests {
         if !std::arch::is_aarch64_feature_detected!("sve") {
             return eprintln!("skipped: this processor has no SVE");
         }
-        // SAFETY: spins for as long as a predicate register keeps its value, and touches nothing else.
+        // SAFETY: spins for as long as a predicate register keeps its value, and touches nothing
+        // else.
         let spin = || unsafe {
             std::arch::asm!(".arch_extension sve", "ptrue p0.b", "2: ptest p0, p0.b", "b.ne 2b", out("p0") _);
         };

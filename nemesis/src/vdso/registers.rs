@@ -1,11 +1,13 @@
-//! The registers of a thread that is stopped under ptrace, and how each processor makes a call with them.
+//! The registers of a thread that is stopped under ptrace, and how each processor makes a call with
+//! them.
 //!
 //! Runs in a forked child: no allocation, no panic. Errors are errno.
 
 use libc::{c_int, user_regs_struct};
 use nix::errno::Errno;
 
-/// Reads or writes the first `len` bytes of a set of registers (ptrace(2)); how many it has of them.
+/// Reads or writes the first `len` bytes of a set of registers (ptrace(2)); how many it has of
+/// them.
 fn transfer<T>(
     request: u32,
     pid: c_int,
@@ -85,7 +87,8 @@ impl Registers {
         self.at(pc)
     }
 
-    /// At the start of the function at `pc`, which will return to address 0. `stack`: a multiple of 16, in zeroed memory.
+    /// At the start of the function at `pc`, which will return to address 0. `stack`: a multiple of
+    /// 16, in zeroed memory.
     pub(crate) fn call(mut self, pc: u64, args: [u64; 2], stack: u64) -> Registers {
         self.0.rsp = stack - 8;
         [self.0.rdi, self.0.rsi] = args;
@@ -124,8 +127,8 @@ impl Registers {
     }
 }
 
-/// The scalable vector registers of AArch64. Every system call discards them, also one of ours in the middle of a `memcpy`
-/// (Linux, Documentation/arch/arm64/sve.rst).
+/// The scalable vector registers of AArch64. Every system call discards them, also one of ours in
+/// the middle of a `memcpy` (Linux, Documentation/arch/arm64/sve.rst).
 pub(crate) struct Vectors {
     /// Enough for the longest vectors, of 2,048 bits.
     bytes: [u8; 9 * 1024],

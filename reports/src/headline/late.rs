@@ -1,4 +1,5 @@
-//! A write that came from a client whose lease had passed to another: who, why, and what the store made of it.
+//! A write that came from a client whose lease had passed to another: who, why, and what the store
+//! made of it.
 
 use fencepost_checker::fold::{Fault, Grant, Stamp};
 use fencepost_history::FaultKind;

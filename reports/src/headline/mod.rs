@@ -1,6 +1,8 @@
-//! What a run says of the lock, for a reader who has to decide: what broke, when, why, and what would have prevented it.
+//! What a run says of the lock, for a reader who has to decide: what broke, when, why, and what
+//! would have prevented it.
 //!
-//! Whether the scenario expected it is told elsewhere: an expected violation is a violation of the lock all the same.
+//! Whether the scenario expected it is told elsewhere: an expected violation is a violation of the
+//! lock all the same.
 
 mod late;
 pub mod remedy;
@@ -11,14 +13,14 @@ use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::FaultKind;
 
+pub use self::late::{Late, suffered};
+use self::remedy::Remedy;
 use crate::load::Run;
 use crate::load::cause::Cause;
 use crate::load::verdict::Check;
 use crate::scan::close::{Act, held_until};
 use crate::scan::receipts::Told;
 use crate::words::{Tone, about, clip, count, list, of as so_many, plainly, seconds};
-pub use late::{Late, suffered};
-use remedy::Remedy;
 
 /// The first lines of a report.
 #[derive(Clone, Debug, PartialEq)]
@@ -389,7 +391,8 @@ fn held(run: &Run) -> Headline {
     Headline::new(Tone::Good, what, how)
 }
 
-/// Workers were stopped or cut off, and nobody lost a lease by it: the lock was not put to the test that this looks like.
+/// Workers were stopped or cut off, and nobody lost a lease by it: the lock was not put to the test
+/// that this looks like.
 fn spared_holders(run: &Run) -> bool {
     let hits = |f: &&Told| {
         let holds_up = matches!(f.fault.kind, Some(FaultKind::Pause | FaultKind::Cut));

@@ -1,8 +1,7 @@
 //! What would have prevented a finding, and the scenario that shows it.
 
 use fencepost_checker::checks::{self};
-use fencepost_history::FaultKind;
-use fencepost_history::HostKind;
+use fencepost_history::{FaultKind, HostKind};
 
 use crate::load::Run;
 use crate::load::about::quote;
@@ -109,7 +108,8 @@ pub(crate) const POINT: Remedy = advised(
 );
 
 impl Remedy {
-    /// The command that shows it: on the same service and host, where the scenario does not choose its own.
+    /// The command that shows it: on the same service and host, where the scenario does not choose
+    /// its own.
     pub fn command(&self, run: &Run) -> Option<String> {
         let proof = self.proof?;
         let mut command = format!("fencepost run {proof}");

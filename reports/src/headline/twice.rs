@@ -6,8 +6,8 @@ use crate::load::Run;
 use crate::words::{clip, seconds};
 
 pub(crate) struct Twice {
-    /// Who was granted the story's lock while it surely was another's, since when that had it, and whether a store could
-    /// still tell the two apart.
+    /// Who was granted the story's lock while it surely was another's, since when that had it, and
+    /// whether a store could still tell the two apart.
     pub how: String,
     /// Somebody else had released it.
     pub stray: bool,

@@ -90,8 +90,9 @@ pub(crate) fn quote(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn described(json: Value) -> Run {
         let mut run = Run::default();

@@ -1,4 +1,5 @@
-//! How a lock came to stay taken: who took it last, or gave it back, before it was refused for ever.
+//! How a lock came to stay taken: who took it last, or gave it back, before it was refused for
+//! ever.
 
 use fencepost_checker::fold::{F, Fault, Stamp};
 use fencepost_checker::verdict::Step;

@@ -1,4 +1,5 @@
-//! Lines of the servers' and workers' logs from the time of the story, found by the time of day that they carry.
+//! Lines of the servers' and workers' logs from the time of the story, found by the time of day
+//! that they carry.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -21,8 +22,9 @@ pub struct Log {
     pub more: u64,
 }
 
-/// The logs of `folder` between `from` and `to`, nanoseconds since the run began at `started` (RFC 3339, to the second, so that a
-/// line may belong to a second before or after). Lines without a time are left out.
+/// The logs of `folder` between `from` and `to`, nanoseconds since the run began at `started` (RFC
+/// 3339, to the second, so that a line may belong to a second before or after). Lines without a
+/// time are left out.
 pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
     let Some(began) = time_of_day(started) else {
         return Vec::new();

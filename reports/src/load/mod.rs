@@ -15,23 +15,23 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use fencepost_checker::Report;
-use fencepost_checker::checks::pictured;
-use fencepost_checker::checks::{self};
+use fencepost_checker::checks::{
+    pictured, {self},
+};
 use fencepost_checker::judge::history_of;
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::{Event, Process, RunFile, Status, names};
 
-use crate::ReportError;
+use self::logs::Log;
+pub use self::pass::Pass;
+pub(crate) use self::run::{Focus, Run};
+use self::story::Story;
+use self::verdict::Answers;
 use crate::figures::Figures;
-use crate::focus;
 use crate::headline::remedy::PROVED;
 use crate::scan::Asked;
 use crate::words::clip;
-use logs::Log;
-pub use pass::Pass;
-pub(crate) use run::{Focus, Run};
-use story::Story;
-use verdict::Answers;
+use crate::{ReportError, focus};
 
 /// Evidence events shown per check, events shown in all, and events shown
 /// around the story.
@@ -40,7 +40,8 @@ pub(crate) const MAX_SHOWN: usize = 400;
 pub(crate) const MAX_CONTEXT: usize = 200;
 
 impl Run {
-    /// Reads what `pass` has not gathered of the folder, and the history again as far as a story needs; holds no file whole.
+    /// Reads what `pass` has not gathered of the folder, and the history again as far as a story
+    /// needs; holds no file whole.
     pub fn load(folder: &Path, pass: Pass) -> Result<Run, ReportError> {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
@@ -237,7 +238,8 @@ impl Run {
     }
 }
 
-/// The latest neighbour of each scenario that proves a remedy. Run folders are named by their scenario, and its run's id.
+/// The latest neighbour of each scenario that proves a remedy. Run folders are named by their
+/// scenario, and its run's id.
 fn beside(folder: &Path) -> BTreeMap<&'static str, String> {
     let mut found = BTreeMap::new();
     let parent = folder.canonicalize().ok();

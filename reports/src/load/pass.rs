@@ -1,4 +1,5 @@
-//! The pass over `store.jsonl` and the history: the judge's own where it has just judged, else one of the report's.
+//! The pass over `store.jsonl` and the history: the judge's own where it has just judged, else one
+//! of the report's.
 
 use std::path::Path;
 
@@ -49,7 +50,8 @@ impl Pass {
         Ok((verdict, Pass(pass)))
     }
 
-    /// Gives `run` its store and its scan, and reads what is missing for that. Returns what was odd about the history.
+    /// Gives `run` its store and its scan, and reads what is missing for that. Returns what was odd
+    /// about the history.
     pub(super) fn complete(
         self,
         run: &mut Run,

@@ -28,7 +28,8 @@ pub struct Run {
     pub figures: Figures,
     /// Events of the focused lock around the story that are no evidence.
     pub context: BTreeMap<u64, Event>,
-    /// What no order of acquires and releases explains, where the check `linearizable` is violated.
+    /// What no order of acquires and releases explains, where the check `linearizable` is
+    /// violated.
     pub contradiction: Option<Box<Report>>,
     /// What servers and workers wrote during the story.
     pub logs: Vec<Log>,

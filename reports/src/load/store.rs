@@ -1,4 +1,5 @@
-//! What the store's own serial log adds to the history: which writes came after a higher fence, and what it did with them.
+//! What the store's own serial log adds to the history: which writes came after a higher fence, and
+//! what it did with them.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,11 +1,12 @@
 //! The story that the report tells, put together from those of the checks.
 
+use fencepost_checker::checks::{self};
+use fencepost_checker::verdict::{Step, Verdict};
+
 use super::events::line_of;
 use super::verdict::{Answers, Check};
 use crate::scan::Scan;
 use crate::words::clip;
-use fencepost_checker::checks::{self};
-use fencepost_checker::verdict::{Step, Verdict};
 
 /// Steps that are told; a check's own story has about six.
 const MAX_STEPS: usize = 10;
@@ -90,7 +91,8 @@ fn shares(check: &Check, story: &[Step]) -> bool {
     check.result.verdict == Verdict::Violated && common.count() >= enough
 }
 
-/// The release that freed the lock of this story under its holder, by somebody whose lock it was not.
+/// The release that freed the lock of this story under its holder, by somebody whose lock it was
+/// not.
 pub(crate) fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
     let story = &told.result.story;
     let indexes = story.iter().map(|s| s.index);
@@ -104,8 +106,9 @@ pub(crate) fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use serde_json::{Value, json};
+
+    use super::*;
 
     fn check(story: &[(u64, i64, &str)], evidence: &[u64]) -> Value {
         let story: Vec<Value> = story

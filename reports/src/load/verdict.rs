@@ -80,8 +80,9 @@ pub(crate) fn expected_word(expected: Expected) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::{Value, json};
+
+    use super::*;
 
     fn check(verdict: &str, expected: &str) -> Value {
         json!({"verdict": verdict, "expected": expected, "reason": "r", "evidence": [1]})

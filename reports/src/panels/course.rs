@@ -1,4 +1,5 @@
-//! What the lock and its servers went through, over time: fences, queues, leaders, clocks, overlaps, recoveries.
+//! What the lock and its servers went through, over time: fences, queues, leaders, clocks,
+//! overlaps, recoveries.
 
 use fencepost_history::{FaultKind, Mode, Value};
 
@@ -9,7 +10,12 @@ use crate::load::Run;
 use crate::plot::{Curves, Points, Scale};
 use crate::words::{clip, count, span};
 
-pub(crate) const PANEL: Panel = Panel { id: "course", title: "Over time", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "course",
+    title: "Over time",
+    open: false,
+    body,
+};
 
 const MAX_POINTS: i64 = 160;
 /// Servers that get a row.
@@ -21,12 +27,22 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     all.add("Fencing tokens", note, &fences, Scale::Near)?;
     let (queue, most) = waiting(run);
     if most > 0 {
-        all.add("Clients that wait for a lock", format!("at most {most} at once"), &queue, Scale::Count)?;
+        all.add(
+            "Clients that wait for a lock",
+            format!("at most {most} at once"),
+            &queue,
+            Scale::Count,
+        )?;
     }
     let (overlaps, note) = overlaps(run);
     all.add("Two clients at once", note, &overlaps, Scale::Latency)?;
     let (back, note) = recoveries(run);
-    all.add("Until a lock was granted again", note, &back, Scale::Latency)?;
+    all.add(
+        "Until a lock was granted again",
+        note,
+        &back,
+        Scale::Latency,
+    )?;
     let (clocks, note) = clocks(run);
     all.add("Clocks", note, &clocks, Scale::Near)?;
     if let Some((rows, note)) = leaders(run) {
@@ -37,9 +53,16 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 
 /// Fences of the story's lock as they were handed out; one that does not rise stands out.
 fn fences(run: &Run) -> (Curves, String) {
-    let key = run.focus.as_ref().and_then(|f| run.scan.fold.find_key(&f.lock));
+    let key = run
+        .focus
+        .as_ref()
+        .and_then(|f| run.scan.fold.find_key(&f.lock));
     let mut highest = 0;
-    let mut curves = Curves { steps: true, names: ["fence", "", "", "did not rise:"], ..Curves::default() };
+    let mut curves = Curves {
+        steps: true,
+        names: ["fence", "", "", "did not rise:"],
+        ..Curves::default()
+    };
     for (time, fence) in key.iter().flat_map(|key| run.scan.whole.fences(*key)) {
         if fence <= highest {
             curves.marks.push((s(time), fence as f64));
@@ -65,7 +88,12 @@ fn fences(run: &Run) -> (Curves, String) {
 
 /// Acquires that have no answer yet, the most in each stretch.
 fn waiting(run: &Run) -> (Curves, u64) {
-    let mut turns: Vec<(i64, i64)> = run.scan.whole.waits(run.scan.last).flat_map(|(a, b)| [(a, 1), (b, -1)]).collect();
+    let mut turns: Vec<(i64, i64)> = run
+        .scan
+        .whole
+        .waits(run.scan.last)
+        .flat_map(|(a, b)| [(a, 1), (b, -1)])
+        .collect();
     turns.sort_unstable();
     let width = (run.scan.last / MAX_POINTS).max(1);
     let (mut now, mut most, mut at) = (0, 0, 0);
@@ -80,7 +108,15 @@ fn waiting(run: &Run) -> (Curves, u64) {
         most = most.max(here);
         line.push((s(from), here as f64));
     }
-    (Curves { line, names: ["waiting:", "", "", ""], steps: true, ..Curves::default() }, most as u64)
+    (
+        Curves {
+            line,
+            names: ["waiting:", "", "", ""],
+            steps: true,
+            ..Curves::default()
+        },
+        most as u64,
+    )
 }
 
 /// Of points too many to tell apart the highest in each stretch.
@@ -91,9 +127,13 @@ fn highest(mut points: Points) -> Points {
     points.chunks(nth).filter_map(top).collect()
 }
 
-/// For how long a client went on with a lock that another had been granted, by when that was. Red: both held it by right.
+/// For how long a client went on with a lock that another had been granted, by when that was. Red:
+/// both held it by right.
 fn overlaps(run: &Run) -> (Curves, String) {
-    let mut curves = Curves { names: ["", "", "overlap", "both by right:"], ..Curves::default() };
+    let mut curves = Curves {
+        names: ["", "", "overlap", "both by right:"],
+        ..Curves::default()
+    };
     if run.facts.mode != Mode::Exclusive {
         return (curves, String::new());
     }
@@ -117,9 +157,13 @@ fn overlaps(run: &Run) -> (Curves, String) {
     (curves, note)
 }
 
-/// At the end of each fault: how long until the next grant; and the longest time without any that overlaps it.
+/// At the end of each fault: how long until the next grant; and the longest time without any that
+/// overlaps it.
 fn recoveries(run: &Run) -> (Curves, String) {
-    let mut curves = Curves { names: ["", "", "next grant after", "longest without a grant:"], ..Curves::default() };
+    let mut curves = Curves {
+        names: ["", "", "next grant after", "longest without a grant:"],
+        ..Curves::default()
+    };
     let ms = |ns: i64| (ns as f64 / 1e6).max(1e-3);
     let each = run.scan.faults.iter().zip(&run.scan.outages.of);
     for (fault, outage) in each {
@@ -136,8 +180,16 @@ fn recoveries(run: &Run) -> (Curves, String) {
 
 /// Offsets of wall clocks, as the bent process itself read them when the fault took hold.
 fn clocks(run: &Run) -> (Curves, String) {
-    let mut curves = Curves { names: ["offset in seconds:", "", "", ""], steps: true, ..Curves::default() };
-    let bent = run.scan.faults.iter().filter(|f| f.fault.kind == Some(FaultKind::Clock));
+    let mut curves = Curves {
+        names: ["offset in seconds:", "", "", ""],
+        steps: true,
+        ..Curves::default()
+    };
+    let bent = run
+        .scan
+        .faults
+        .iter()
+        .filter(|f| f.fault.kind == Some(FaultKind::Clock));
     let mut whom = Vec::new();
     for fault in bent {
         let offset = fault.installed.as_ref().and_then(|i| offset(&i.receipt));
@@ -152,7 +204,10 @@ fn clocks(run: &Run) -> (Curves, String) {
     }
     whom.dedup();
     let whom: Vec<&str> = whom.iter().map(String::as_str).collect();
-    let note = format!("ahead of the true time, in seconds: {}", clip(&crate::words::list(&whom), 120));
+    let note = format!(
+        "ahead of the true time, in seconds: {}",
+        clip(&crate::words::list(&whom), 120)
+    );
     (curves, note)
 }
 
@@ -174,7 +229,9 @@ type Row = (String, Vec<Bar>);
 fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
     let last = run.scan.last;
     let seen = &run.scan.leaders;
-    let turns = seen.iter().zip(seen.iter().skip(1).map(|(at, _)| at.time).chain([last]));
+    let turns = seen
+        .iter()
+        .zip(seen.iter().skip(1).map(|(at, _)| at.time).chain([last]));
     let mut led: Vec<(u32, i64, i64)> = Vec::new();
     for ((from, node), to) in turns {
         led.extend(node.map(|n| (n, from.time, to)));
@@ -183,13 +240,28 @@ fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
     let nodes = most.max(run.facts.nodes.unwrap_or(0) as u32).min(MAX_NODES);
     let row = |n: u32| {
         let name = format!("node:{n}");
-        let mut bars = vec![Bar { from: seen[0].0.time, to: last, class: "follows", title: format!("node {n}") }];
+        let mut bars = vec![Bar {
+            from: seen[0].0.time,
+            to: last,
+            class: "follows",
+            title: format!("node {n}"),
+        }];
         let mine = led.iter().filter(|(of, ..)| *of == n);
-        bars.extend(mine.map(|(_, from, to)| Bar { from: *from, to: *to, class: "leads", title: format!("node {n} leads") }));
+        bars.extend(mine.map(|(_, from, to)| Bar {
+            from: *from,
+            to: *to,
+            class: "leads",
+            title: format!("node {n} leads"),
+        }));
         let hit = run.scan.faults.iter().filter(|f| f.affects.contains(&name));
         bars.extend(hit.filter_map(|f| {
             let (from, to) = f.span(last)?;
-            Some(Bar { from, to, class: "faulted", title: f.title() })
+            Some(Bar {
+                from,
+                to,
+                class: "faulted",
+                title: f.title(),
+            })
         }));
         (format!("node {n}"), bars)
     };

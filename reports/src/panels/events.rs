@@ -9,7 +9,12 @@ use crate::load::Run;
 use crate::load::events::plain;
 use crate::words::{clip, count, seconds};
 
-pub(crate) const PANEL: Panel = Panel { id: "events", title: "Events", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "events",
+    title: "Events",
+    open: false,
+    body,
+};
 
 const MAX_TEXT: usize = 700;
 

@@ -1,6 +1,7 @@
 //! The faults and their receipts: what was done, and what proves that it took hold.
 
 use askama::Template;
+use fencepost_history::Value;
 use fencepost_history::body::FaultStatus;
 
 use super::Panel;
@@ -9,7 +10,6 @@ use crate::load::Run;
 use crate::load::events::plain;
 use crate::scan::receipts::{Stage, Told};
 use crate::words::{clip, seconds, span};
-use fencepost_history::Value;
 
 pub(crate) const PANEL: Panel = Panel {
     id: "faults",

@@ -1,5 +1,5 @@
-//! Why no order explains the evidence: the circle of events that must each precede the next, and for answers that contradict
-//! each other how far they can be explained.
+//! Why no order explains the evidence: the circle of events that must each precede the next, and
+//! for answers that contradict each other how far they can be explained.
 
 use askama::Template;
 use fencepost_checker::Outcome;
@@ -10,8 +10,12 @@ use crate::bars::drawn;
 use crate::load::Run;
 use crate::order::{circle, draw, names};
 
-
-pub(crate) const PANEL: Panel = Panel { id: "order", title: "Why it cannot be right", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "order",
+    title: "Why it cannot be right",
+    open: false,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -37,17 +41,32 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     };
     let names = names(run);
     let model = run.contradiction.as_deref();
-    let picture = model.and_then(|r| Some(drawn(r.picture.as_deref()?, r, &|p| names.get(&p).cloned())));
+    let picture =
+        model.and_then(|r| Some(drawn(r.picture.as_deref()?, r, &|p| names.get(&p).cloned())));
     if circle.is_empty() && picture.is_none() {
         return Ok(None);
     }
     let prefix = match model.map(|r| &r.outcome) {
         Some(Outcome::Violated(e)) => {
-            let far = e.prefix.map(|at| format!("Up to event {at} some order explains every acquire and release of this lock. "));
-            let stuck = e.cannot_follow.as_ref().map(|what| format!("Then nothing can follow: {what}."));
+            let far = e.prefix.map(|at| {
+                format!(
+                    "Up to event {at} some order explains every acquire and release of this lock. "
+                )
+            });
+            let stuck = e
+                .cannot_follow
+                .as_ref()
+                .map(|what| format!("Then nothing can follow: {what}."));
             format!("{}{}", far.unwrap_or_default(), stuck.unwrap_or_default())
         }
         _ => String::new(),
     };
-    Ok(Some(Body { circle, prefix, picture: picture.unwrap_or_default() }.render()?))
+    Ok(Some(
+        Body {
+            circle,
+            prefix,
+            picture: picture.unwrap_or_default(),
+        }
+        .render()?,
+    ))
 }

@@ -9,7 +9,12 @@ use crate::scan::latency::percentile_ms;
 use crate::scan::parts::Part;
 use crate::words::{clip, count, list, ms, rate, span};
 
-pub(crate) const PANEL: Panel = Panel { id: "parts", title: "Around the faults", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "parts",
+    title: "Around the faults",
+    open: false,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -35,7 +40,11 @@ struct Row {
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let parts = run.scan.parts.all();
-    let rows: Vec<Row> = parts.iter().filter(|p| p.length > 0 || p.asked > 0).map(|p| row(p, run)).collect();
+    let rows: Vec<Row> = parts
+        .iter()
+        .filter(|p| p.length > 0 || p.asked > 0)
+        .map(|p| row(p, run))
+        .collect();
     if rows.is_empty() {
         return Ok(None);
     }
@@ -44,7 +53,12 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 }
 
 fn row(part: &Part, run: &Run) -> Row {
-    let names: Vec<String> = part.faults.iter().filter_map(|i| run.scan.faults.get(*i)).map(|f| f.title()).collect();
+    let names: Vec<String> = part
+        .faults
+        .iter()
+        .filter_map(|i| run.scan.faults.get(*i))
+        .map(|f| f.title())
+        .collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let when = match (names.is_empty(), part.after, run.scan.faults.is_empty()) {
         (false, ..) => format!("During {}", clip(&list(&names), 120)),
@@ -63,6 +77,14 @@ fn row(part: &Part, run: &Run) -> Row {
     let p = |q| percentile_ms(&part.latency, q).map_or("–".into(), ms);
     Row {
         when,
-        cells: vec![span(part.length), count(part.asked), share(part.granted), share(part.refused), per_s, p(50.0), p(99.0)],
+        cells: vec![
+            span(part.length),
+            count(part.asked),
+            share(part.granted),
+            share(part.refused),
+            per_s,
+            p(50.0),
+            p(99.0),
+        ],
     }
 }

@@ -4,14 +4,19 @@ use askama::Template;
 
 use super::Panel;
 use crate::ReportError;
+use crate::figure::{Figures, s};
 use crate::figures::Operation;
 use crate::load::Run;
-use crate::figure::{Figures, s};
 use crate::plot::{Curves, Points, Scale};
 use crate::scan::latency::{Bucket, Series, percentile_ms};
 use crate::words::{count, ms, rate, span};
 
-pub(crate) const PANEL: Panel = Panel { id: "performance", title: "Latency", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "performance",
+    title: "Latency",
+    open: false,
+    body,
+};
 
 const MAX_ERRORS: usize = 12;
 const MAX_POINTS: i64 = 80;
@@ -63,16 +68,33 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         };
         let points = merged(run, series, 0);
         let line = |p: f64| -> Points {
-            points.iter().filter_map(|(x, _, b)| Some((*x, percentile_ms(&b.latency, p)?.max(1e-3)))).collect()
+            points
+                .iter()
+                .filter_map(|(x, _, b)| Some((*x, percentile_ms(&b.latency, p)?.max(1e-3))))
+                .collect()
         };
-        let curves = Curves { line: line(50.0), dashed: line(99.0), names: ["p50", "p99", "", ""], ..Curves::default() };
-        let note = format!("p50 {} (line), p99 {} (dashed)", known(op.p50_ms), known(op.p99_ms));
+        let curves = Curves {
+            line: line(50.0),
+            dashed: line(99.0),
+            names: ["p50", "p99", "", ""],
+            ..Curves::default()
+        };
+        let note = format!(
+            "p50 {} (line), p99 {} (dashed)",
+            known(op.p50_ms),
+            known(op.p99_ms)
+        );
         plots.add(&format!("Latency of {f}"), note, &curves, Scale::Latency)?;
     }
     let body = Body {
         shortfall: run.figures.shortfall().unwrap_or_default(),
         plots: plots.html()?.unwrap_or_default(),
-        rows: run.figures.ordered().into_iter().map(|(f, op)| row(f, op)).collect(),
+        rows: run
+            .figures
+            .ordered()
+            .into_iter()
+            .map(|(f, op)| row(f, op))
+            .collect(),
         intended: run.scan.intended,
         errors: errors(run),
         bucket: span(all.width),
@@ -80,8 +102,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// Buckets put together, so that there are at most [`MAX_POINTS`] and each is at least `least` ns wide: its middle in seconds,
-/// its width in nanoseconds, its sum.
+/// Buckets put together, so that there are at most [`MAX_POINTS`] and each is at least `least` ns
+/// wide: its middle in seconds, its width in nanoseconds, its sum.
 fn merged(run: &Run, series: &Series, least: i64) -> Vec<(f64, i64, Bucket)> {
     let width = run.scan.latencies.width;
     let by_points = run.scan.last / width / MAX_POINTS + 1;
@@ -111,16 +133,33 @@ fn rates(run: &Run, acquires: &Series) -> (Curves, String) {
         }
     }
     let parts = run.scan.parts.all();
-    let (a, g) = parts.iter().fold((0, 0), |(a, g), p| (a + p.asked, g + p.granted));
+    let (a, g) = parts
+        .iter()
+        .fold((0, 0), |(a, g), p| (a + p.asked, g + p.granted));
     let length = s((to - from).max(1));
-    let note = format!("{} granted (line) of {} asked (dashed)", rate(g as f64 / length), rate(a as f64 / length));
-    (Curves { line: granted, dashed: asked, names: ["granted", "asked", "", ""], ..Curves::default() }, note)
+    let note = format!(
+        "{} granted (line) of {} asked (dashed)",
+        rate(g as f64 / length),
+        rate(a as f64 / length)
+    );
+    (
+        Curves {
+            line: granted,
+            dashed: asked,
+            names: ["granted", "asked", "", ""],
+            ..Curves::default()
+        },
+        note,
+    )
 }
 
 fn row(f: &str, op: &Operation) -> Row {
     let counts = [op.ok, op.failed, op.unknown].map(count);
     let times = [op.p50_ms, op.p90_ms, op.p99_ms, op.p999_ms, op.max_ms].map(known);
-    Row { f: f.to_string(), cells: counts.into_iter().chain(times).collect() }
+    Row {
+        f: f.to_string(),
+        cells: counts.into_iter().chain(times).collect(),
+    }
 }
 
 fn known(value: Option<f64>) -> String {
@@ -131,5 +170,7 @@ fn errors(run: &Run) -> Vec<String> {
     let mut all: Vec<_> = run.scan.errors.iter().collect();
     all.sort_by_key(|((f, error), n)| (std::cmp::Reverse(**n), f, error));
     let lines = all.into_iter().take(MAX_ERRORS);
-    lines.map(|((f, error), n)| format!("{} × {f}: {error}", count(*n))).collect()
+    lines
+        .map(|((f, error), n)| format!("{} × {f}: {error}", count(*n)))
+        .collect()
 }

@@ -39,6 +39,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     }
     all.sort_by_key(|(time, _)| *time);
     let rows = all.into_iter().map(|(time, what)| (seconds(time), what));
-    let body = Body { rows: rows.collect() };
+    let body = Body {
+        rows: rows.collect(),
+    };
     Ok(Some(body.render()?))
 }

@@ -6,7 +6,12 @@ use super::Panel;
 use crate::ReportError;
 use crate::load::Run;
 
-pub(crate) const PANEL: Panel = Panel { id: "repeat", title: "Again", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "repeat",
+    title: "Again",
+    open: false,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -28,7 +33,10 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let mut facts: Vec<_> = run.properties().map(|(name, value)| (name.into(), value)).collect();
+    let mut facts: Vec<_> = run
+        .properties()
+        .map(|(name, value)| (name.into(), value))
+        .collect();
     let machines = run.facts.machines.iter().enumerate();
     facts.extend(machines.map(|(n, machine)| (format!("engine:{n}"), machine.to_string())));
     facts.extend(run.facts.versions.clone());

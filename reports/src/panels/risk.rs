@@ -1,7 +1,8 @@
-//! How much the answers weigh: rates of violations with their intervals, and what a check that holds could have shown.
+//! How much the answers weigh: rates of violations with their intervals, and what a check that
+//! holds could have shown.
 
-use fencepost_checker::checks::{self};
 use askama::Template;
+use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Verdict;
 
 use super::Panel;
@@ -11,7 +12,12 @@ use crate::load::verdict::Check;
 use crate::risk::{at_most, share};
 use crate::words::{count, seconds};
 
-pub(crate) const PANEL: Panel = Panel { id: "risk", title: "How sure", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "risk",
+    title: "How sure",
+    open: false,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -35,16 +41,31 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let checks = || run.verdicts.iter().flat_map(|v| &v.checks).filter(|c| c.name != checks::COVERAGE && c.name != checks::DOUBLE_HOLDER);
+    let checks = || {
+        run.verdicts
+            .iter()
+            .flat_map(|v| &v.checks)
+            .filter(|c| c.name != checks::COVERAGE && c.name != checks::DOUBLE_HOLDER)
+    };
     let grants = run.scan.grants();
-    let seen: Vec<_> = checks().filter(|c| c.result.verdict == Verdict::Violated).map(|c| violated(c, grants)).collect();
+    let seen: Vec<_> = checks()
+        .filter(|c| c.result.verdict == Verdict::Violated)
+        .map(|c| violated(c, grants))
+        .collect();
     let held = checks().filter(|c| c.result.verdict == Verdict::Holds && c.result.exercised > 0);
     let held: Vec<_> = held.map(holds).collect();
     if seen.is_empty() && held.is_empty() {
         return Ok(None);
     }
-    let takeovers = checks().find(|c| c.name == checks::LEASE_OVERRUN).map_or(0, |c| c.result.exercised);
-    let body = Body { seen, held, grants: count(grants), takeovers: count(takeovers) };
+    let takeovers = checks()
+        .find(|c| c.name == checks::LEASE_OVERRUN)
+        .map_or(0, |c| c.result.exercised);
+    let body = Body {
+        seen,
+        held,
+        grants: count(grants),
+        takeovers: count(takeovers),
+    };
     Ok(Some(body.render()?))
 }
 
@@ -60,11 +81,21 @@ fn violated(check: &Check, grants: u64) -> Vec<String> {
     let (point, interval) = match r.count <= of && of > 0 {
         true => {
             let (low, high) = share(r.count, of);
-            (percent(r.count as f64 / of as f64), format!("{} to {}", percent(low), percent(high)))
+            (
+                percent(r.count as f64 / of as f64),
+                format!("{} to {}", percent(low), percent(high)),
+            )
         }
         false => ("–".into(), "–".into()),
     };
-    vec![check.name.clone(), count(r.count), format!("{} {unit}", count(of)), point, interval, first]
+    vec![
+        check.name.clone(),
+        count(r.count),
+        format!("{} {unit}", count(of)),
+        point,
+        interval,
+        first,
+    ]
 }
 
 fn holds(check: &Check) -> Vec<String> {

@@ -7,7 +7,12 @@ use super::Panel;
 use crate::ReportError;
 use crate::load::Run;
 
-pub(crate) const PANEL: Panel = Panel { id: "scenario", title: "Scenario", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "scenario",
+    title: "Scenario",
+    open: false,
+    body,
+};
 
 const MAX_TEXT: usize = 60_000;
 
@@ -28,9 +33,9 @@ struct Body {
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let scenario = &run.scenario;
-if scenario.is_null() {
-return Ok(None);
-}
+    if scenario.is_null() {
+        return Ok(None);
+    }
     let whole = toml::to_string_pretty(&known(scenario)).unwrap_or_else(|_| scenario.to_string());
     let text: String = whole.chars().take(MAX_TEXT).collect();
     let about = ["about", "description", "title"];
@@ -48,7 +53,9 @@ fn known(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
             let known = members.iter().filter(|(_, v)| !v.is_null());
-            known.map(|(name, v)| (name.clone(), self::known(v))).collect()
+            known
+                .map(|(name, v)| (name.clone(), self::known(v)))
+                .collect()
         }
         Value::Array(items) => items.iter().filter(|v| !v.is_null()).map(known).collect(),
         other => other.clone(),

@@ -8,7 +8,12 @@ use crate::load::Run;
 use crate::sequence::{self, Row};
 use crate::words::{clip, count, seconds};
 
-pub(crate) const PANEL: Panel = Panel { id: "story", title: "What happened", open: true, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "story",
+    title: "What happened",
+    open: true,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -51,11 +56,17 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let linked = |index| run.shows(index);
     let number = |row: &Row| {
         // The end of a lease has a time, and no event of its own.
-        let same = |s: &fencepost_checker::verdict::Step| s.time == row.at.time && (s.index == row.at.index || row.is_note());
+        let same = |s: &fencepost_checker::verdict::Step| {
+            s.time == row.at.time && (s.index == row.at.index || row.is_note())
+        };
         story.steps.iter().position(same).map(|n| n + 1)
     };
     let drawn = sequence::rows(run);
-    let draw = |narrow| drawn.as_ref().map_or(String::new(), |it| sequence::draw(it, narrow, &number, &linked));
+    let draw = |narrow| {
+        drawn.as_ref().map_or(String::new(), |it| {
+            sequence::draw(it, narrow, &number, &linked)
+        })
+    };
     let left_out = drawn.as_ref().map_or(0, |it| it.left_out);
     let checks: Vec<&str> = story.checks.iter().map(String::as_str).collect();
     let steps = story.steps.iter().enumerate().map(|(n, step)| Step {
@@ -71,7 +82,11 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         wide: draw(false),
         narrow: draw(true),
         left_out,
-        said: if left_out == 1 { "1 call".into() } else { format!("{} calls", count(left_out)) },
+        said: if left_out == 1 {
+            "1 call".into()
+        } else {
+            format!("{} calls", count(left_out))
+        },
         steps: steps.collect(),
         lock: clip(run.focus.as_ref().map_or("", |f| &f.lock), 120),
         checks: crate::words::list(&checks),

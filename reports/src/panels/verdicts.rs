@@ -1,13 +1,13 @@
 //! The verdict table: what each check answered, what was expected, and why.
 
 use askama::Template;
+use fencepost_checker::verdict::Verdict;
 
 use super::Panel;
 use crate::ReportError;
 use crate::load::verdict::{Check, expected_word};
 use crate::load::{MAX_EVIDENCE, Run};
 use crate::words::{Tone, clip, count, seconds};
-use fencepost_checker::verdict::Verdict;
 
 pub(crate) const PANEL: Panel = Panel {
     id: "verdicts",

@@ -1,5 +1,5 @@
-//! The whole run at a glance, and any stretch of it on any lock. The strip stands without the page's script; the window below
-//! it is the script's (assets/whole.js).
+//! The whole run at a glance, and any stretch of it on any lock. The strip stands without the
+//! page's script; the window below it is the script's (assets/whole.js).
 
 use askama::Template;
 
@@ -10,7 +10,12 @@ use crate::scan::receipts::Told;
 use crate::svg::esc;
 use crate::words::{clip, count, rate, seconds};
 
-pub(crate) const PANEL: Panel = Panel { id: "run", title: "The whole run", open: true, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "run",
+    title: "The whole run",
+    open: true,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -52,7 +57,10 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let (strip, most) = strip(run);
     let scan = &run.scan;
     let kept = scan.whole.kept().map(|kept| {
-        let spans: Vec<String> = kept.iter().map(|(a, b)| format!("{} to {}", seconds((*a).max(0)), seconds(*b))).collect();
+        let spans: Vec<String> = kept
+            .iter()
+            .map(|(a, b)| format!("{} to {}", seconds((*a).max(0)), seconds(*b)))
+            .collect();
         format!(
             "Single operations are in this page from {}; {} more are in history.jsonl.",
             clip(&spans.join(", "), 200),
@@ -73,14 +81,19 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// The strip, and the most grants a second. Shapes are stretched to the page's width; texts stand beside them, by share of it.
+/// The strip, and the most grants a second. Shapes are stretched to the page's width; texts stand
+/// beside them, by share of it.
 fn strip(run: &Run) -> (String, f64) {
     let scan = &run.scan;
     let last = scan.last.max(1);
     let x = |t: i64| t.clamp(0, last) as f64 / last as f64 * 100.0;
     let (mut shapes, mut texts) = (String::new(), String::new());
     let mut faults: Vec<(&Told, i64, i64)> = Vec::new();
-    faults.extend(scan.faults.iter().filter_map(|f| f.span(last).map(|(a, b)| (f, a, b))));
+    faults.extend(
+        scan.faults
+            .iter()
+            .filter_map(|f| f.span(last).map(|(a, b)| (f, a, b))),
+    );
     for (n, (fault, from, to)) in faults.iter().enumerate() {
         let title = esc(&fault.title());
         shapes += &format!(
@@ -91,10 +104,16 @@ fn strip(run: &Run) -> (String, f64) {
             seconds(*from),
             seconds(*to)
         );
-        let next = faults[n + 1..].iter().map(|f| x(f.1)).find(|next| *next > x(*from));
+        let next = faults[n + 1..]
+            .iter()
+            .map(|f| x(f.1))
+            .find(|next| *next > x(*from));
         let room = next.unwrap_or(100.0) - x(*from);
         if room > 4.0 {
-            texts += &format!("<span class=\"name\" style=\"left:{:.2}%;width:{room:.2}%\">{title}</span>", x(*from));
+            texts += &format!(
+                "<span class=\"name\" style=\"left:{:.2}%;width:{room:.2}%\">{title}</span>",
+                x(*from)
+            );
         }
     }
     let all = &scan.latencies;
@@ -112,13 +131,20 @@ fn strip(run: &Run) -> (String, f64) {
     for check in run.verdicts.iter().flat_map(|v| v.violated()) {
         if let Some(step) = check.result.story.last() {
             let (name, at) = (esc(&check.name), seconds(step.time));
-            texts += &format!("<span class=\"harm\" style=\"left:{:.2}%\" title=\"{name} violated at {at}\">▼</span>", x(step.time));
+            texts += &format!(
+                "<span class=\"harm\" style=\"left:{:.2}%\" title=\"{name} violated at {at}\">▼</span>",
+                x(step.time)
+            );
         }
     }
     let step = tick(last);
     for at in (0..=last / step).map(|n| n * step) {
         let digits = if step < 1_000_000_000 { 1 } else { 0 };
-        texts += &format!("<span class=\"tick\" style=\"left:{:.2}%\">{:.digits$} s</span>", x(at), at as f64 / 1e9);
+        texts += &format!(
+            "<span class=\"tick\" style=\"left:{:.2}%\">{:.digits$} s</span>",
+            x(at),
+            at as f64 / 1e9
+        );
     }
     let strip = format!(
         "<div class=\"strip\" data-last=\"{last}\" role=\"img\" aria-label=\"Grants over the whole run, with its faults and violations\">\
@@ -131,5 +157,8 @@ fn strip(run: &Run) -> (String, f64) {
 fn tick(length: i64) -> i64 {
     let powers = (0..).map(|n| 1_000_000_i64.saturating_mul(10_i64.saturating_pow(n)));
     let steps = powers.flat_map(|p| [1, 2, 5].map(|f| p.saturating_mul(f)));
-    steps.into_iter().find(|s| length / s <= 10).unwrap_or(i64::MAX)
+    steps
+        .into_iter()
+        .find(|s| length / s <= 10)
+        .unwrap_or(i64::MAX)
 }

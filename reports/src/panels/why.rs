@@ -1,4 +1,5 @@
-//! Why: the faults in force during the story, with what proves them, and what servers and workers wrote then.
+//! Why: the faults in force during the story, with what proves them, and what servers and workers
+//! wrote then.
 
 use askama::Template;
 
@@ -8,7 +9,12 @@ use crate::load::Run;
 use crate::load::logs::Log;
 use crate::words::{seconds, span};
 
-pub(crate) const PANEL: Panel = Panel { id: "why", title: "At that time", open: false, body };
+pub(crate) const PANEL: Panel = Panel {
+    id: "why",
+    title: "At that time",
+    open: false,
+    body,
+};
 
 #[derive(Template)]
 #[template(
@@ -32,8 +38,23 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         return Ok(None);
     };
     let last = run.scan.last;
-    let faults = run.scan.faults.iter().filter_map(|f| f.span(last).map(|(a, b)| (f, a, b)));
+    let faults = run
+        .scan
+        .faults
+        .iter()
+        .filter_map(|f| f.span(last).map(|(a, b)| (f, a, b)));
     let then = faults.filter(|(_, a, b)| *a <= to && *b >= from);
-    let faults = then.take(20).map(|(f, a, b)| (f.title(), format!("from {} to {}, {}", seconds(a), seconds(b), span(b - a))));
-    Ok(Some(Body { faults: faults.collect(), logs: &run.logs }.render()?))
+    let faults = then.take(20).map(|(f, a, b)| {
+        (
+            f.title(),
+            format!("from {} to {}, {}", seconds(a), seconds(b), span(b - a)),
+        )
+    });
+    Ok(Some(
+        Body {
+            faults: faults.collect(),
+            logs: &run.logs,
+        }
+        .render()?,
+    ))
 }

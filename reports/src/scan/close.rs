@@ -1,11 +1,10 @@
-//! The lock of the story from close by: each of its operations and grants between the first and the last event that the
-//! checks point at.
+//! The lock of the story from close by: each of its operations and grants between the first and the
+//! last event that the checks point at.
 
 use std::collections::{BTreeSet, HashMap};
 
 use fencepost_checker::fold::{End, F, Fold, Grant, GrantId, KeyId, Op, Seen, Stamp, What};
-use fencepost_history::Refusal;
-use fencepost_history::{Event, EventType};
+use fencepost_history::{Event, EventType, Refusal};
 
 use crate::words::clip;
 
@@ -21,8 +20,9 @@ pub enum Answer {
     Unknown,
 }
 
-/// Until when a client held by right, as a reader sees it: its lease ran out, or it gave the lock back. A loss that its worker
-/// reports is no end of its own: the checks count that from the last request before, to be careful.
+/// Until when a client held by right, as a reader sees it: its lease ran out, or it gave the lock
+/// back. A loss that its worker reports is no end of its own: the checks count that from the last
+/// request before, to be careful.
 pub(crate) fn held_until(g: &Grant) -> Option<i64> {
     let ended = g.end.filter(|(how, _)| *how != End::Lost);
     let ended = ended.map(|(_, at)| at.time);
@@ -92,7 +92,8 @@ pub struct Close {
 }
 
 impl Close {
-    /// About the events with these indexes; with `cause`, also about what last took or freed their lock before.
+    /// About the events with these indexes; with `cause`, also about what last took or freed their
+    /// lock before.
     pub fn new(wanted: BTreeSet<u64>, cause: bool) -> Close {
         Close {
             wanted,
@@ -220,7 +221,8 @@ impl Close {
         self.acts.sort_by_key(|a| a.op.invoke.index);
     }
 
-    /// The answer to a call that was invoked at this event, where nothing held it up: both are one step of a story.
+    /// The answer to a call that was invoked at this event, where nothing held it up: both are one
+    /// step of a story.
     pub(crate) fn answer_of(&self, index: u64) -> Option<u64> {
         let mut acts = self.acts.iter();
         let act = acts.find(|a| a.op.invoke.index == index && !a.held_up())?;

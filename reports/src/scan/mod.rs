@@ -1,5 +1,5 @@
-//! The one pass over a history, through the checker's fold: counts, latencies, parts of the load, receipts, the story's
-//! lock from close by, and the whole run for the page's script.
+//! The one pass over a history, through the checker's fold: counts, latencies, parts of the load,
+//! receipts, the story's lock from close by, and the whole run for the page's script.
 
 pub(crate) mod close;
 pub(crate) mod latency;
@@ -15,14 +15,14 @@ use fencepost_checker::fold::{F, Fold, KeyId, Op, Seen, Stamp, What};
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Event, EventType, Process, RunFile, Value};
 
+use self::close::Close;
+use self::latency::Latencies;
+use self::outage::Outages;
+use self::parts::Parts;
+use self::receipts::{Receipts, Told};
+use self::whole::Whole;
 use crate::load::store::Store;
 use crate::words::clip;
-use close::Close;
-use latency::Latencies;
-use outage::Outages;
-use parts::Parts;
-use receipts::{Receipts, Told};
-use whole::Whole;
 
 /// Different errors, exits and phases that are counted by name.
 const MAX_ERRORS: usize = 40;

@@ -1,5 +1,5 @@
-//! How long each fault kept everybody from a lock: the longest time from one grant to the next that overlaps it, and the time
-//! from its healing to the next grant.
+//! How long each fault kept everybody from a lock: the longest time from one grant to the next that
+//! overlaps it, and the time from its healing to the next grant.
 
 use fencepost_checker::fold::Fault;
 
@@ -52,9 +52,10 @@ impl Outages {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use fencepost_checker::fold::Fold;
     use fencepost_history::RunFile;
+
+    use super::*;
 
     #[test]
     fn an_outage_is_the_longest_gap_that_a_fault_touches() {

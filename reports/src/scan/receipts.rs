@@ -1,4 +1,5 @@
-//! What proves that a fault took hold, and that it was healed: beside the fold, which knows when it was in force.
+//! What proves that a fault took hold, and that it was healed: beside the fold, which knows when it
+//! was in force.
 
 use std::sync::Arc;
 
@@ -66,7 +67,8 @@ impl Told {
         clip(&format!("{} of {}{unsure}", self.name(), self.whom()), 80)
     }
 
-    /// How far it set a clock, by what the processes read afterwards: nanoseconds, below 0 where back. `None` below a second.
+    /// How far it set a clock, by what the processes read afterwards: nanoseconds, below 0 where
+    /// back. `None` below a second.
     pub(crate) fn jumped(&self) -> Option<i64> {
         let nodes = members(&self.installed.as_ref()?.receipt);
         let processes = nodes.iter().flat_map(|(_, node)| members(node));
@@ -76,7 +78,8 @@ impl Told {
         (furthest.abs() >= 1e3).then_some((furthest * 1e6) as i64)
     }
 
-    /// From when to when it was in force, nanoseconds; `last` stands for a healing that nobody proved.
+    /// From when to when it was in force, nanoseconds; `last` stands for a healing that nobody
+    /// proved.
     pub fn span(&self, last: i64) -> Option<(i64, i64)> {
         let (from, to) = self.fault.span()?;
         Some((from.time, to.map_or(last, |t| t.time).max(from.time)))

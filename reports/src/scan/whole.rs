@@ -1,7 +1,8 @@
-//! The whole run for the page's script: every operation and every hold on every lock, in columns of numbers.
+//! The whole run for the page's script: every operation and every hold on every lock, in columns of
+//! numbers.
 //!
-//! Of a run that is too long for one page the operations nearest to the evidence stay, in whole stretches of time; the
-//! page says which. What is counted is counted elsewhere and is not cut.
+//! Of a run that is too long for one page the operations nearest to the evidence stay, in whole
+//! stretches of time; the page says which. What is counted is counted elsewhere and is not cut.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -9,7 +10,8 @@ use std::io::Write;
 use base64::Engine;
 use fencepost_checker::fold::{F, Fold, Grant, Op, Seen, Stamp, What, Who};
 use fencepost_history::{EventType, printable};
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use serde_json::json;
 
 use super::close::{Answer, held_until};
@@ -72,7 +74,8 @@ pub struct Whole {
 }
 
 impl Whole {
-    /// Where there is no room for all, details stay around these moments; without any, around the beginning.
+    /// Where there is no room for all, details stay around these moments; without any, around the
+    /// beginning.
     pub(crate) fn keep_around(&mut self, mut moments: Vec<i64>) {
         moments.sort_unstable();
         self.around = moments;
@@ -257,7 +260,8 @@ impl Whole {
 
     /// Columns of little-endian 32-bit numbers behind a description in JSON, compressed, as text.
     ///
-    /// Times count in the unit that the description names, each column is told by the one before it where it only rises.
+    /// Times count in the unit that the description names, each column is told by the one before it
+    /// where it only rises.
     pub fn pack(&self, fold: &Fold, last: i64) -> String {
         let unit = (last / i64::from(u32::MAX - 1) + 1).max(1_000);
         let names: Vec<String> = (0..fold.keys())

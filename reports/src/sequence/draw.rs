@@ -1,5 +1,5 @@
-//! The figure as SVG. It carries its own style, with the colours of light paper where no page gives others, so that it can
-//! be saved and shown anywhere.
+//! The figure as SVG. It carries its own style, with the colours of light paper where no page gives
+//! others, so that it can be saved and shown anywhere.
 
 use std::fmt::Write;
 
@@ -36,8 +36,8 @@ struct Pen<'a> {
     out: String,
 }
 
-/// The figure, `width` units wide; a `narrow` one leaves the times to the list of steps. `step` is the number under which the
-/// story tells a row, `linked` whether an event is shown on the page.
+/// The figure, `width` units wide; a `narrow` one leaves the times to the list of steps. `step` is
+/// the number under which the story tells a row, `linked` whether an event is shown on the page.
 pub(crate) fn draw(
     it: &Sequence,
     narrow: bool,
@@ -233,7 +233,8 @@ impl Pen<'_> {
         self.out.push_str(if linked { "</a>" } else { "</g>" });
     }
 
-    /// From one place to another, with a head at its end, and at its beginning too where the answer shares the row: where it is.
+    /// From one place to another, with a head at its end, and at its beginning too where the answer
+    /// shares the row: where it is.
     fn arrow(&mut self, (from, to): (Place, Place), y: f64, both: bool, tone: Tone) -> f64 {
         let (a, b) = (self.x(from), self.x(to));
         let way = if b > a { 1.0 } else { -1.0 };

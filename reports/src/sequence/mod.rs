@@ -1,10 +1,11 @@
-//! The sequence of a story between its clients, the lock service and the store: one row an event, spaced by events and not
-//! by time, so that the decisive milliseconds have as much room as the seconds before them.
+//! The sequence of a story between its clients, the lock service and the store: one row an event,
+//! spaced by events and not by time, so that the decisive milliseconds have as much room as the
+//! seconds before them.
 
 mod draw;
 mod figure;
 mod rows;
 
-pub(crate) use draw::draw;
-pub(crate) use figure::Row;
-pub(crate) use rows::rows;
+pub(crate) use self::draw::draw;
+pub(crate) use self::figure::Row;
+pub(crate) use self::rows::rows;

@@ -1,8 +1,7 @@
 //! From the operations and grants of the story's lock to the rows of the figure.
 
 use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
-use fencepost_history::FaultKind;
-use fencepost_history::Refusal;
+use fencepost_history::{FaultKind, Refusal};
 
 use super::figure::{Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::load::Run;
@@ -80,7 +79,8 @@ fn touches(row: &Row, place: Place) -> bool {
     }
 }
 
-/// Processes of the story and their names: those that evidence points at, in the order in which they come.
+/// Processes of the story and their names: those that evidence points at, in the order in which
+/// they come.
 fn clients(run: &Run) -> Vec<(u64, String)> {
     let close = &run.scan.close;
     let mut clients: Vec<(u64, Who)> = Vec::new();
@@ -122,7 +122,8 @@ impl Excerpt<'_> {
         // A grant from before the story is not kept.
         let grant = self.run.scan.close.grant(act.op.grant);
         let now = act.op.grant.is_none() || grant.is_some_and(|g| self.shown(g));
-        // What the story points at belongs to it, whenever it began: a release of another's lock, say.
+        // What the story points at belongs to it, whenever it began: a release of another's lock,
+        // say.
         let ours = act.op.f == F::Acquire || now || self.run.scan.close.tells(act);
         ours && act.op.invoke.index <= self.last && act.end() >= self.first
     }

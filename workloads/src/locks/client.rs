@@ -193,8 +193,8 @@ pub struct LockKind {
 /// Makes a client with a mistake.
 pub type Open = fn(&LockContext) -> Result<BoxedLock, ConfError>;
 
-/// A seeded mistake, from a public report: all in which a lock client, or whoever holds a lock, differs from a
-/// correct one.
+/// A seeded mistake, from a public report: all in which a lock client, or whoever holds a lock,
+/// differs from a correct one.
 pub struct Mistake {
     /// What `system.params.bug` calls it.
     pub name: &'static str,

@@ -223,8 +223,9 @@ fn delete_if(key: &str, condition: pb::Compare) -> pb::TxnRequest {
 }
 
 impl Etcd {
-    /// The mistake `repeated-unlock` (etcd#22082): whatever key has the name now is deleted, and once more, later, where the
-    /// answer was lost: by then the client may have locked again under the same lease and name.
+    /// The mistake `repeated-unlock` (etcd#22082): whatever key has the name now is deleted, and
+    /// once more, later, where the answer was lost: by then the client may have locked again
+    /// under the same lease and name.
     async fn release_by_name(&self, key: &str) -> Result<bool, CallError> {
         let txn = delete_if(key, exists(key));
         let answer = self.link.txn(txn.clone()).await;

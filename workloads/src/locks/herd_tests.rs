@@ -1,4 +1,5 @@
-//! What wakes the waiters of each lock that has a queue, counted where it arrives: one of them a hand-over.
+//! What wakes the waiters of each lock that has a queue, counted where it arrives: one of them a
+//! hand-over.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;

@@ -17,7 +17,7 @@ mod session;
 mod waiting;
 mod zookeeper;
 
-use client::{BoxedLock, ConfError, LockContext, LockKind};
+use self::client::{BoxedLock, ConfError, LockContext, LockKind};
 
 /// Every lock client by name.
 pub const LOCKS: &[LockKind] = &[
@@ -34,7 +34,8 @@ pub const LOCKS: &[LockKind] = &[
 /// Parameters of the worker that carries a client, whichever that is (docs/worker-protocol.md).
 const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
-/// Every parameter that goes to the clients of this name: the worker's, their own, those of their mistakes.
+/// Every parameter that goes to the clients of this name: the worker's, their own, those of their
+/// mistakes.
 pub fn params_of(name: &str) -> impl Iterator<Item = &'static str> {
     let own = find(name).map_or(&[][..], |kind| kind.params);
     let all = OF_THE_WORKER.iter().chain(own);

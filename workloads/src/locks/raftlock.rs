@@ -6,7 +6,8 @@
 //! left of the session's TTL when the acquire begins, since the service counts
 //! from the last keepalive and not from the grant.
 //!
-//! A session that may hold what nobody releases any more is left to expire: kept alive, it would hold that for good.
+//! A session that may hold what nobody releases any more is left to expire: kept alive, it would
+//! hold that for good.
 
 use std::collections::HashMap;
 use std::sync::Arc;

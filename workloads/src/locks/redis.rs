@@ -124,7 +124,8 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Runs a script that answers a fence, or false where the lock is busy. ARGV: owner, TTL, `extra`.
+    /// Runs a script that answers a fence, or false where the lock is busy. ARGV: owner, TTL,
+    /// `extra`.
     pub(crate) async fn granted(
         &self,
         script: &str,

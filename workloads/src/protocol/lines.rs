@@ -4,7 +4,9 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ProtocolError, object, put};
-use super::{event::WorkerEvent, reply::Reply, request::OpName, request::Request};
+use super::event::WorkerEvent;
+use super::reply::Reply;
+use super::request::{OpName, Request};
 
 /// One line to a worker.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,8 +53,8 @@ pub enum FromWorker {
 }
 
 impl FromWorker {
-    /// Reads one line, without or with its newline. What an answer may carry depends on the request:
-    /// `op_of` names the op of the one with this id, if it waits for its answer.
+    /// Reads one line, without or with its newline. What an answer may carry depends on the
+    /// request: `op_of` names the op of the one with this id, if it waits for its answer.
     ///
     /// # Errors
     /// Anything that is not a reply or event of the protocol.

@@ -9,16 +9,16 @@ mod reply;
 mod request;
 mod scalar;
 
-pub use error::{MAX_LINE, ProtocolError};
-pub use event::WorkerEvent;
-pub use lines::{FromWorker, ToWorker};
-pub use promises::Promises;
-pub use reply::{Answer, Claim, Granted, Hello, Reply};
-pub use request::{
+pub use self::error::{MAX_LINE, ProtocolError};
+pub use self::event::WorkerEvent;
+pub use self::lines::{FromWorker, ToWorker};
+pub use self::promises::Promises;
+pub use self::reply::{Answer, Claim, Granted, Hello, Reply};
+pub use self::request::{
     Acquire, Add, Endpoint, Hold, Init, Mode, Op, OpName, Params, Renew, Request, StoreConf,
     SystemConf, Write,
 };
-pub use scalar::{Fence, Item};
+pub use self::scalar::{Fence, Item};
 
 /// Version of the protocol that this crate speaks.
 pub const VERSION: u32 = 1;

@@ -38,7 +38,8 @@ pub struct Granted {
     pub fence: Option<Fence>,
     /// Lease as granted, in ms; `None` without a lease.
     pub ttl_ms: Option<u64>,
-    /// Id of the last request that the worker had read before it sent the try that was granted; `None`: not said.
+    /// Id of the last request that the worker had read before it sent the try that was granted;
+    /// `None`: not said.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
 }

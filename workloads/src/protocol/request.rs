@@ -194,7 +194,8 @@ impl Op {
     }
 }
 
-/// What an operation has and may be null (`fence`, `ttl_ms`, `prev`) is written as null, not left out.
+/// What an operation has and may be null (`fence`, `ttl_ms`, `prev`) is written as null, not left
+/// out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Request {
     pub id: u64,

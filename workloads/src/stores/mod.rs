@@ -13,8 +13,8 @@ pub mod store;
 mod text;
 pub mod witness;
 
+use self::store::StoreKind;
 use crate::locks::client::ConfError;
-use store::StoreKind;
 
 /// Every store by name.
 pub const STORES: &[StoreKind] = &[

@@ -88,8 +88,8 @@ impl EtcdLink {
         Err(CallError::definite(format!("connect: {why}")))
     }
 
-    /// Bounds one call and argues its error. After an unknown one, or where the server is gone, the next
-    /// call goes to another.
+    /// Bounds one call and argues its error. After an unknown one, or where the server is gone, the
+    /// next call goes to another.
     ///
     /// # Errors
     /// Definite where etcd says that it refused the request.
@@ -260,8 +260,9 @@ pub(crate) fn op(request: pb::request_op::Request) -> pb::RequestOp {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use tokio::net::TcpListener;
+
+    use super::*;
 
     #[tokio::test]
     async fn a_server_that_is_gone_is_left() {

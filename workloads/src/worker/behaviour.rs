@@ -17,7 +17,8 @@ pub(crate) struct Behaviour {
     pub margin: Margin,
     /// `grace_ms`: how long past its deadline a grant is in jeopardy before it is lost. Default 0.
     pub grace: Duration,
-    /// Whether the own deadline ends a grant. Off in `dead-watchdog`, `hung-renewal`, `told-losses`.
+    /// Whether the own deadline ends a grant. Off in `dead-watchdog`, `hung-renewal`,
+    /// `told-losses`.
     pub own_deadline: bool,
     /// The watchdog ends silently after so many renewals (`dead-watchdog`).
     pub renewals: Option<u32>,
@@ -25,7 +26,8 @@ pub(crate) struct Behaviour {
     pub works_on: bool,
     /// The watchdog hangs for ever in a renewal without an answer (`hung-renewal`).
     pub hangs: bool,
-    /// The answer to a renewal that was applied is lost, and the lease given up at once (`gives-up`).
+    /// The answer to a renewal that was applied is lost, and the lease given up at once
+    /// (`gives-up`).
     pub gives_up: bool,
 }
 

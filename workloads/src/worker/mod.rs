@@ -14,9 +14,9 @@ mod watchdog;
 
 use std::process::ExitCode;
 
+use self::lines::{Input, Out};
+use self::session::Session;
 use crate::protocol::{MAX_LINE, ProtocolError, Request, ToWorker};
-use lines::{Input, Out};
-use session::Session;
 
 /// Arguments of `fencepost worker`.
 #[derive(Clone, Debug)]

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fencepost_history::Refusal;
+
 use super::state::{Client, State};
 use super::watchdog;
 use crate::locks::client::{CallError, Grant, Want};
@@ -10,7 +12,6 @@ use crate::protocol::{
     Acquire, Add, Answer, BEFORE_STORE_WRITE, Granted, Hold, Mode, Op, Renew, Write,
 };
 use crate::stores::store::{Access, Change};
-use fencepost_history::Refusal;
 
 /// How long a worker with the mistake `early-release` works on after its release.
 const WORKS_ON: Duration = Duration::from_millis(50);
@@ -129,7 +130,8 @@ async fn release(state: &State, client: &Client, h: Hold) -> Result<Answer, Call
         .map(|held| Answer::Released { held: Some(held) })
 }
 
-/// Nothing is read either under a grant that is known to be over: a fenced store would take it for an act of the holder.
+/// Nothing is read either under a grant that is known to be over: a fenced store would take it for
+/// an act of the holder.
 async fn read(state: &State, client: &Client, h: &Hold) -> Result<Answer, CallError> {
     if !state.may_write(&h.owner).await {
         return Err(CallError::definite(Refusal::Deadline.name()));

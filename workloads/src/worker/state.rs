@@ -126,7 +126,8 @@ impl State {
             .is_some_and(|h| grants.in_jeopardy(h, Instant::now()))
     }
 
-    /// Whether a write may go out under this grant, by the client's own check. Waits while it is in jeopardy.
+    /// Whether a write may go out under this grant, by the client's own check. Waits while it is in
+    /// jeopardy.
     pub(crate) async fn may_write(&self, owner: &str) -> bool {
         if !self.behaviour.deadline_check {
             return true;

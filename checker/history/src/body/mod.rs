@@ -1,7 +1,8 @@
 //! What an event of a lock's history carries, as types: docs/history-format.md in code.
 //!
-//! [`Body::decode`] reads an event and [`Body::encode`] makes its value; the words live here and nowhere else. What is
-//! absent, or is not what it should be, is read as not said. Histories of other objects keep their [`Value`](crate::Value)s.
+//! [`Body::decode`] reads an event and [`Body::encode`] makes its value; the words live here and
+//! nowhere else. What is absent, or is not what it should be, is read as not said. Histories of
+//! other objects keep their [`Value`](crate::Value)s.
 
 mod decode;
 mod encode;
@@ -9,4 +10,4 @@ mod encode;
 mod tests;
 mod types;
 
-pub use types::*;
+pub use self::types::*;

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::Value;
 use crate::fault::{FaultKind, Serves, UnknownKind};
 use crate::run::Mode;
 use crate::stamp::Stamp;
-use crate::words;
+use crate::{Value, words};
 
 words! {
     /// The `f` of an event.
@@ -119,8 +118,8 @@ pub struct Call {
     pub ttl_ms: Option<f64>,
     /// How long it may wait for the lock.
     pub wait_ms: f64,
-    /// When an acquire of an open-loop load was meant to be asked, nanoseconds since the run began; it may have had to wait
-    /// for a free client.
+    /// When an acquire of an open-loop load was meant to be asked, nanoseconds since the run
+    /// began; it may have had to wait for a free client.
     pub due: Option<i64>,
     /// Of the semaphore.
     pub permits: Option<u64>,
@@ -193,7 +192,8 @@ pub enum Body {
     Renewed {
         ttl_ms: Option<f64>,
     },
-    /// A release was answered ok. `None`: the lock does not say whether it was held, and that proves nothing.
+    /// A release was answered ok. `None`: the lock does not say whether it was held, and that
+    /// proves nothing.
     Released {
         held: Option<bool>,
     },

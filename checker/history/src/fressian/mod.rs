@@ -1,7 +1,9 @@
-//! Fressian, the binary encoding of Clojure's values in Jepsen's store file, as much of it as Jepsen writes.
+//! Fressian, the binary encoding of Clojure's values in Jepsen's store file, as much of it as
+//! Jepsen writes.
 //!
-//! Values come out as [`crate::edn`] reads them from their printed form: keywords and symbols as text, records and what
-//! else has a tag of Jepsen's own as what is inside. A code or tag that is not known is refused where it stands.
+//! Values come out as [`crate::edn`] reads them from their printed form: keywords and symbols as
+//! text, records and what else has a tag of Jepsen's own as what is inside. A code or tag that is
+//! not known is refused where it stands.
 //!
 //! Sources: the codes of Fressian (github.com/Datomic/fressian), the tags of data.fressian
 //! (github.com/clojure/data.fressian) and of Jepsen (jepsen.store.fressian, jepsen.store.format).
@@ -13,8 +15,7 @@ mod text;
 
 use std::sync::Arc;
 
-pub(crate) use bytes::{Bad, Bytes, Parsed, Seekable};
-
+pub(crate) use self::bytes::{Bad, Bytes, Parsed, Seekable};
 use crate::Value;
 use crate::intern::Interner;
 

@@ -1,6 +1,7 @@
 //! Text as Java has it: each half of a surrogate pair is encoded by itself.
 
-/// The text; `None` where the bytes encode none. A half without its other one is U+FFFD, as in escapes.
+/// The text; `None` where the bytes encode none. A half without its other one is U+FFFD, as in
+/// escapes.
 pub(super) fn decoded(bytes: Vec<u8>) -> Option<String> {
     let bytes = match String::from_utf8(bytes) {
         Ok(text) => return Some(text),

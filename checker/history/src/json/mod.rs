@@ -4,7 +4,7 @@ mod event;
 mod parse;
 mod write;
 
-pub(crate) use event::EventParser;
-pub(crate) use parse::utf16;
-pub use parse::{ValueParser, parse_value};
-pub use write::{write_event, write_value};
+pub(crate) use self::event::EventParser;
+pub(crate) use self::parse::utf16;
+pub use self::parse::{ValueParser, parse_value};
+pub use self::write::{write_event, write_value};

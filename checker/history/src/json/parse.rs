@@ -48,8 +48,8 @@ impl ValueParser {
     }
 }
 
-/// One character from a `\u` escape and the one behind it, and whether it took both. A surrogate without its other
-/// half is U+FFFD.
+/// One character from a `\u` escape and the one behind it, and whether it took both. A surrogate
+/// without its other half is U+FFFD.
 pub(crate) fn utf16(first: u32, second: Option<u32>) -> (char, bool) {
     let low = second.filter(|l| (0xdc00..0xe000).contains(l));
     match low {

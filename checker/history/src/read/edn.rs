@@ -88,7 +88,8 @@ impl EdnEvents {
             let whole = matches!(next, Ok(NextMap::Map(..)));
             if whole || self.done || !self.edn.at_end() {
                 return match next {
-                    // One event can be torn off at the end. What swallowed others was cut elsewhere.
+                    // One event can be torn off at the end. What swallowed others was cut
+                    // elsewhere.
                     Ok(NextMap::Torn(line)) if several(self.edn.since(mark), &self.shape) => {
                         let what = "an event begins here and does not end";
                         Err(Stop::Read(ReadError::malformed(line, what)))

@@ -139,8 +139,9 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
     })
 }
 
-/// Sorts events without index by time, if that keeps the order of each process's own: a file of several logs, or one with
-/// the newest first. Else some clock was set back, and the order of the file says more.
+/// Sorts events without index by time, if that keeps the order of each process's own: a file of
+/// several logs, or one with the newest first. Else some clock was set back, and the order of the
+/// file says more.
 fn by_time(records: &mut [Record]) -> bool {
     let answered = |r: &Record| r.event.kind != EventType::Invoke;
     if records.first().is_some_and(answered)

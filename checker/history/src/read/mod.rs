@@ -13,8 +13,8 @@ mod store;
 mod stream;
 mod text;
 
-pub use format::Reading;
-pub use history::{History, read_bytes, read_file, read_path};
-pub use order::Record;
-pub use shape::Shape;
-pub use stream::Reader;
+pub use self::format::Reading;
+pub use self::history::{History, read_bytes, read_file, read_path};
+pub use self::order::Record;
+pub use self::shape::Shape;
+pub use self::stream::Reader;

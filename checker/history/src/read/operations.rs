@@ -1,10 +1,11 @@
-//! Lists of whole operations: Porcupine's (`ClientId`, `Input`, `Call`, `Output`, `Return`), as its users and etcd's
-//! robustness tests write them as JSON, and whatever [`Shape`] names so.
+//! Lists of whole operations: Porcupine's (`ClientId`, `Input`, `Call`, `Output`, `Return`), as its
+//! users and etcd's robustness tests write them as JSON, and whatever [`Shape`] names so.
 //!
-//! Sources: porcupine's `Operation` (model.go); etcd's tests/robustness/report and tests/robustness/model.
+//! Sources: porcupine's `Operation` (model.go); etcd's tests/robustness/report and
+//! tests/robustness/model.
 //!
-//! Each becomes an invocation and a completion. Of a conditional transaction of etcd with one operation it is known
-//! from its answer which branch ran; that it had to run is not checked.
+//! Each becomes an invocation and a completion. Of a conditional transaction of etcd with one
+//! operation it is known from its answer which branch ran; that it had to run is not checked.
 
 use std::sync::Arc;
 
@@ -212,7 +213,8 @@ fn events(all: Vec<Operation>, warnings: &mut Warnings) -> Vec<(RawEvent, u64)> 
     let mut out: Vec<(i64, bool, usize, RawEvent, u64)> = Vec::with_capacity(2 * all.len());
     for (n, o) in all.into_iter().enumerate() {
         let lanes = clients.entry(o.client.canonical()).or_default();
-        // A process is sequential, and retired by an unknown outcome; a client of another tool need not be.
+        // A process is sequential, and retired by an unknown outcome; a client of another tool need
+        // not be.
         let free = lanes
             .iter_mut()
             .find(|(_, busy)| busy.is_some_and(|until| until <= o.call));
@@ -357,7 +359,8 @@ fn plain(o: &mut Operation, input: &Value, answer: &Value, flat: bool) -> Result
     Ok(())
 }
 
-/// What is asked of an object, or answered: its value, and beside it or in its place what says whose lock it is.
+/// What is asked of an object, or answered: its value, and beside it or in its place what says
+/// whose lock it is.
 fn valued(map: &Value, outer: &[&str], strange: &mut Vec<Arc<str>>) -> Value {
     const OF_LOCKS: &[&str] = &["owner", "fence", "mode", "weight"];
     let value = first(map, &["value", "Value"]).cloned();

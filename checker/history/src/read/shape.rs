@@ -91,7 +91,8 @@ impl Shape {
         out
     }
 
-    /// A name that no event has: what it was to say would be lost in silence. (Not every history has errors.)
+    /// A name that no event has: what it was to say would be lost in silence. (Not every history
+    /// has errors.)
     pub(crate) fn absent(&self, found: &Found) -> Option<String> {
         let (ours, theirs) = self.0.iter().zip(&found.0).find_map(|(pair, found)| {
             let lost = !found && pair.0 != "error";

@@ -199,7 +199,8 @@ impl Read for Broken {
     }
 }
 
-/// What is wrong with the rest of a stream: a damaged one may unpack to text for a while, and only its end says so.
+/// What is wrong with the rest of a stream: a damaged one may unpack to text for a while, and only
+/// its end says so.
 pub(super) fn damage(source: &mut Source) -> Option<String> {
     const FAR: u64 = 256 << 20;
     let read = io::copy(&mut source.take(FAR), &mut io::sink());
@@ -231,7 +232,8 @@ pub(crate) fn syntax_of(head: &[u8]) -> Syntax {
             let lines = || memchr::memchr2(b'\r', b'\n', rest).map(|at| &rest[at..]);
             let returns =
                 || lines().is_some_and(|l| l[0] == b'\r' && l.get(1).is_some_and(|b| *b != b'\n'));
-            // Printed for people, an object takes several lines; of old Macs' lines none ends in a newline.
+            // Printed for people, an object takes several lines; of old Macs' lines none ends in a
+            // newline.
             match blank.contains(&b'\n') || returns() {
                 true => Syntax::Edn,
                 false => of_map(inside),

@@ -10,8 +10,9 @@
 //! 5 vector:   length 8 | (number of its first element 8 | id 4)…
 //! ```
 //!
-//! The root is a map whose `history` names a block: a list of events (version 0), or a vector of streams (version 1).
-//! Of each block the sum is taken before anything of it is read, so that it is read twice and held never.
+//! The root is a map whose `history` names a block: a list of events (version 0), or a vector of
+//! streams (version 1). Of each block the sum is taken before anything of it is read, so that it is
+//! read twice and held never.
 //!
 //! Source: jepsen.store.format and jepsen.store.fressian (github.com/jepsen-io/jepsen).
 

@@ -23,8 +23,8 @@ const FORMATS: &[Format] = &[
 
 /// Streams the events of a history of any supported format, gzip and zstd included.
 ///
-/// Yields events in the order of the file. Where that is not the order of `index`, or without one of time, the
-/// stream ends in [`ReadError::OutOfOrder`]; [`super::read_path`] sorts.
+/// Yields events in the order of the file. Where that is not the order of `index`, or without one
+/// of time, the stream ends in [`ReadError::OutOfOrder`]; [`super::read_path`] sorts.
 pub struct Reader {
     path: String,
     events: Box<dyn Events>,

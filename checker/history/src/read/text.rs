@@ -4,7 +4,8 @@
 //! INFO  jepsen.util - 3<TAB>:invoke<TAB>:write<TAB>4
 //! ```
 //!
-//! process, type, function, value and perhaps an error, separated by tabs; or by blanks, as pasted logs are.
+//! process, type, function, value and perhaps an error, separated by tabs; or by blanks, as pasted
+//! logs are.
 
 use std::sync::Arc;
 
@@ -119,7 +120,8 @@ impl TextParser {
                 continue;
             }
             let (value, error) = self.values(rest);
-            // As text it would say nothing of what is inside, and operations of clients rest on that.
+            // As text it would say nothing of what is inside, and operations of clients rest on
+            // that.
             let broken = |v: &str| v.starts_with(['{', '[', '(', '"']) || v.starts_with("#{");
             if matches!((&process, &value), (Process::Client(_), Bare::Text(t)) if broken(t)) {
                 return Seen::Bad("a value that does not end, or that is not EDN");
@@ -151,7 +153,8 @@ impl TextParser {
         Some(Process::Named(self.interner.get(name)))
     }
 
-    /// Value and error, in columns of tabs, or as forms one after the other, or in columns of blanks.
+    /// Value and error, in columns of tabs, or as forms one after the other, or in columns of
+    /// blanks.
     fn values(&mut self, rest: &str) -> (Bare, Option<Arc<str>>) {
         let rest = rest.trim();
         let mut columns: Vec<&str> = rest.split('\t').map(str::trim).collect();
@@ -181,8 +184,8 @@ impl TextParser {
     }
 }
 
-/// Whether a line begins as an event: behind the logger's name with a process or nothing, or with a process and a
-/// keyword.
+/// Whether a line begins as an event: behind the logger's name with a process or nothing, or with a
+/// process and a keyword.
 fn begun(line: &str) -> bool {
     let process =
         |word: &str| word.parse::<u64>().is_ok() || word.strip_prefix(':').is_some_and(is_name);
@@ -275,7 +278,8 @@ mod tests {
         }
         let torn = "INFO  jepsen.util - 3\t:invoke\t";
         assert!(matches!(p.parse(torn.as_bytes()), Seen::Bad(_)));
-        // Of a client's value nothing would be left but its text; a nemesis may print what it likes.
+        // Of a client's value nothing would be left but its text; a nemesis may print what it
+        // likes.
         assert!(matches!(p.parse(b":ok\t:write\t3"), Seen::Bad(_)));
         let broken = "3\t:invoke\t:release\t{:owner 0, :fence -\"1\"}";
         assert!(matches!(p.parse(broken.as_bytes()), Seen::Bad(_)));

@@ -52,8 +52,8 @@ pub(crate) struct Outcome {
     pub failures: u64,
     /// What the first of them said.
     pub why: Option<String>,
-    /// Microseconds from asking to having it, of all that were had after the warming up: also those that the turn was too
-    /// short for, or a slow service would seem to have no latency.
+    /// Microseconds from asking to having it, of all that were had after the warming up: also
+    /// those that the turn was too short for, or a slow service would seem to have no latency.
     acquire: Histogram<u64>,
     length: Duration,
 }

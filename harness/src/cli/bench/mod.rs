@@ -1,4 +1,5 @@
-//! `fencepost bench`: lock services beside each other, under the same load by the clients that the runs use.
+//! `fencepost bench`: lock services beside each other, under the same load by the clients that the
+//! runs use.
 
 mod load;
 mod service;
@@ -12,13 +13,13 @@ use comfy_table::{ContentArrangement, Table};
 use fencepost_checker::exit;
 use serde_json::{Value, json};
 
+use self::load::{Outcome, Plan, Work, drive};
+use self::service::{Service, ServiceError};
 use super::process::{block_on, fail};
 use super::run;
 use crate::host::{self, HostKind};
 use crate::out::raw;
 use crate::system::Params;
-use load::{Outcome, Plan, Work, drive};
-use service::{Service, ServiceError};
 
 /// Measure lock services beside each other: clients in closed loops, the services in turns
 #[derive(clap::Args)]
@@ -26,7 +27,8 @@ pub(crate) struct Args {
     /// Lock services (`fencepost list systems`); the others are compared with the first
     #[arg(required = true, value_name = "SYSTEM")]
     systems: Vec<String>,
-    /// Clients, each with connections of its own; several numbers, separated by commas, one after the other
+    /// Clients, each with connections of its own; several numbers, separated by commas, one after
+    /// the other
     #[arg(long, value_delimiter = ',', default_value = "64", value_parser = clap::value_parser!(u32).range(1..=4096))]
     clients: Vec<u32>,
     /// Which locks they want: both, one after the other, when not given
@@ -174,7 +176,8 @@ async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, Serv
     Ok(cases)
 }
 
-/// A list has a figure for each turn. `first_is` says how many times the cycles of this service the first one did.
+/// A list has a figure for each turn. `first_is` says how many times the cycles of this service the
+/// first one did.
 fn figures(service: &Service, mine: &[Outcome], first: &[Outcome]) -> Value {
     let each = |of: fn(&Outcome) -> f64| -> Vec<f64> { mine.iter().map(of).map(round).collect() };
     let ratio = |(first, mine): (&Outcome, &Outcome)| {

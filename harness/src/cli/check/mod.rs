@@ -20,17 +20,18 @@ use fencepost_history::{History, ReadError, Reading, Shape, Value, Writer};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 
-use super::{process::fail, show};
+use self::answer::Answer;
+use self::origin::Origin;
+use super::process::fail;
+use super::show;
 use crate::out::raw;
 use crate::scenario::longest;
-use answer::Answer;
-use origin::Origin;
 
 /// Judge a run folder again, or check one history file against a model
 ///
-/// A run folder is judged by all its checks, and verdict.json is written. A file (JSON lines or an array,
-/// Jepsen EDN, text or test.jepsen, also gzip or zstd; `-` is standard input) or a Jepsen store folder is checked for
-/// linearizability against --model; `fencepost list models` names them.
+/// A run folder is judged by all its checks, and verdict.json is written. A file (JSON lines or an
+/// array, Jepsen EDN, text or test.jepsen, also gzip or zstd; `-` is standard input) or a Jepsen
+/// store folder is checked for linearizability against --model; `fencepost list models` names them.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// A run folder, a history file, or - for standard input
@@ -60,8 +61,8 @@ pub(crate) struct Args {
     /// Values are [key value], as Jepsen's independent keys are, or maps of key and value
     #[arg(long)]
     independent: bool,
-    /// Member of a lock's values that names the owner, or `process`; found by itself where it is owner,
-    /// client or client_id
+    /// Member of a lock's values that names the owner, or `process`; found by itself where it is
+    /// owner, client or client_id
     #[arg(long, value_name = "MEMBER")]
     owner: Option<OwnerBy>,
     /// Member of values that is the fence, such as token, or `value` where the whole value is
@@ -70,8 +71,8 @@ pub(crate) struct Args {
     /// A fence that means that there is none, such as Hazelcast's 0
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     no_fence: Option<i128>,
-    /// Other names for the members of events, such as process=client,time=ts,f=op; or of whole operations, with
-    /// call=start,return=end,output=result; and words for types, ok=success
+    /// Other names for the members of events, such as process=client,time=ts,f=op; or of whole
+    /// operations, with call=start,return=end,output=result; and words for types, ok=success
     #[arg(long, value_name = "OURS=THEIRS,…")]
     fields: Option<Shape>,
     /// Write a page with a picture of the violation to this file

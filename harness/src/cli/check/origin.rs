@@ -94,7 +94,8 @@ fn together(parts: &[PathBuf]) -> io::Result<File> {
     Ok(file)
 }
 
-/// The history in a store folder of Jepsen or Maelstrom; a folder with a part for each client is one itself.
+/// The history in a store folder of Jepsen or Maelstrom; a folder with a part for each client is
+/// one itself.
 pub(super) fn in_store(dir: &Path) -> Result<PathBuf, String> {
     const NAMES: [&str; 9] = [
         "history.edn",

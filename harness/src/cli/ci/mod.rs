@@ -12,17 +12,18 @@ use std::time::{Duration, Instant};
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
 
+use self::file::Gate;
 use super::process::{block_on, fail};
 use super::{run, show};
 use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, noise, table};
 use crate::out::raw;
 use crate::scenario::longest;
-use file::Gate;
 
 /// Make every run that a gate file asks for, and say in one answer whether the change may pass
 ///
-/// The folder of results has ci.json, junit.xml (one suite a run), summary.md, and the folder of every run. The exit code
-/// is that of the first finding: 1 a violation, 9 a limit was passed; then what kept runs from finding any (docs/ci.md).
+/// The folder of results has ci.json, junit.xml (one suite a run), summary.md, and the folder of
+/// every run. The exit code is that of the first finding: 1 a violation, 9 a limit was passed; then
+/// what kept runs from finding any (docs/ci.md).
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Which runs have to be made (docs/ci.md)
@@ -34,7 +35,8 @@ pub(crate) struct Args {
     /// Folder of the results; runs/ci when not given, where earlier ones are moved aside
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Go on with the results in the folder where they were interrupted, and make again what the harness failed
+    /// Go on with the results in the folder where they were interrupted, and make again what the
+    /// harness failed
     #[arg(long)]
     resume: bool,
     /// Command line of your own worker, instead of the file's; may be given several times
@@ -49,8 +51,8 @@ pub(crate) struct Args {
     /// Begin no run after so long, such as 10m, instead of the file's budget
     #[arg(long, value_name = "TIME")]
     budget: Option<Span>,
-    /// Fail when latency, recovery, throughput or loss is worse than in this ci.json by more than 10 % and more than noise;
-    /// of several files, worse than in each
+    /// Fail when latency, recovery, throughput or loss is worse than in this ci.json by more than
+    /// 10 % and more than noise; of several files, worse than in each
     #[arg(long = "baseline", value_name = "FILE")]
     baselines: Vec<PathBuf>,
     /// What is printed: for people, ci.json, or for people with annotations of GitHub Actions

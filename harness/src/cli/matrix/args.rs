@@ -11,10 +11,12 @@ pub(crate) struct Args {
     /// Services, separated by commas; all when not given (with --scenarios: each scenario's own)
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,
-    /// Columns, separated by commas: none, pause, cut, kill, packets, down, leader, partition; all when not given
+    /// Columns, separated by commas: none, pause, cut, kill, packets, down, leader, partition; all
+    /// when not given
     #[arg(long, value_delimiter = ',', conflicts_with = "scenarios")]
     pub faults: Vec<String>,
-    /// Scenarios instead of columns, separated by commas; `all`, or `hold` for those that expect no violation
+    /// Scenarios instead of columns, separated by commas; `all`, or `hold` for those that expect
+    /// no violation
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
     /// Where the servers run
@@ -29,7 +31,8 @@ pub(crate) struct Args {
     /// Begin all over with the next seeds until so long has passed, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     pub go_on: Option<Span>,
-    /// From the second round on, aim the faults at states of the lock that they have met least, and say which they met
+    /// From the second round on, aim the faults at states of the lock that they have met least,
+    /// and say which they met
     #[arg(long, requires = "go_on")]
     pub explore: bool,
     /// Command line of your own worker, which speaks docs/worker-protocol.md
@@ -41,8 +44,8 @@ pub(crate) struct Args {
     /// Parameter of the system, as name=value; may be given several times
     #[arg(long = "param", value_name = "NAME=VALUE")]
     pub params: Vec<String>,
-    /// Folder of the runs, matrix.json, matrix.html, junit.xml and summary.md; runs/matrix when not given, where earlier
-    /// ones are moved aside
+    /// Folder of the runs, matrix.json, matrix.html, junit.xml and summary.md; runs/matrix when
+    /// not given, where earlier ones are moved aside
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
     /// Print matrix.json and nothing else

@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
 
-pub(crate) use args::Args;
-
+pub(crate) use self::args::Args;
 use super::explored::{Explored, instead};
 use super::process::{block_on, fail};
 use super::show;
@@ -47,7 +46,8 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
     Results::create(args.out.as_ref().unwrap_or(&usual), NAME, "matrix", planned)
 }
 
-/// All runs once, and again with the next seeds until the time is over. Gives what they tried, where that was asked for.
+/// All runs once, and again with the next seeds until the time is over. Gives what they tried,
+/// where that was asked for.
 async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> {
     let tell = |row: &Row| {
         if !args.json {

@@ -1,22 +1,20 @@
 //! A node's container, before its program runs.
 
-use std::{collections::HashMap, net::Ipv4Addr, path::Path};
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
 
-use bollard::{
-    Docker,
-    models::{
-        ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, NetworkingConfig,
-        RestartPolicy, RestartPolicyNameEnum,
-    },
-    query_parameters::{
-        CreateContainerOptionsBuilder, InspectContainerOptions, StartContainerOptions,
-    },
+use bollard::Docker;
+use bollard::models::{
+    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, NetworkingConfig,
+    RestartPolicy, RestartPolicyNameEnum,
+};
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, InspectContainerOptions, StartContainerOptions,
 };
 
-use super::{
-    engine::{DATA, LABEL, docker_error, volume},
-    idle,
-};
+use super::engine::{DATA, LABEL, docker_error, volume};
+use super::idle;
 use crate::host::{HostError, NodeSpec, UnitId};
 use crate::images::{OURSELVES, fnv};
 

@@ -14,7 +14,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 /// Where a node's data is inside its container.
 pub(crate) const DATA: &str = "/data";
 
-/// Connects to the engine that `DOCKER_HOST` or the usual socket names, and settles the API version.
+/// Connects to the engine that `DOCKER_HOST` or the usual socket names, and settles the API
+/// version.
 ///
 /// # Errors
 /// When it does not answer.
@@ -46,7 +47,8 @@ pub fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
     }
 }
 
-/// How the names of a run's volumes begin. An engine that dies while it makes one keeps it without container or label.
+/// How the names of a run's volumes begin. An engine that dies while it makes one keeps it without
+/// container or label.
 pub(crate) fn volumes_of(run_id: &str) -> String {
     format!("fencepost-{run_id}.")
 }

@@ -1,25 +1,23 @@
 //! A node's program inside its container.
 
-use std::{fs::File, io::Write, path::PathBuf, time::Duration};
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use bollard::{
-    Docker,
-    container::LogOutput,
-    exec::{CreateExecOptions, StartExecResults},
-    models::ExecInspectResponse,
-};
+use bollard::Docker;
+use bollard::container::LogOutput;
+use bollard::exec::{CreateExecOptions, StartExecResults};
+use bollard::models::ExecInspectResponse;
 use futures_util::{Stream, StreamExt};
 use nix::sys::signal::Signal;
 
 use super::engine::docker_error;
-use crate::host::{
-    HostError, NodeSpec, Ran, RunAs, UnitId,
-    machine::KILL_WITHIN,
-    proc,
-    ran::{OUTPUT, late},
-    spawn::{self, RUN_VAR},
-    unprivileged::NOBODY,
-};
+use crate::host::machine::KILL_WITHIN;
+use crate::host::ran::{OUTPUT, late};
+use crate::host::spawn::{self, RUN_VAR};
+use crate::host::unprivileged::NOBODY;
+use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId, proc};
 
 pub(in crate::host) struct Exec<'a> {
     pub engine: &'a Docker,
@@ -53,7 +51,8 @@ impl Exec<'_> {
         }
     }
 
-    /// Starts the node's program. Answers its pid as this machine sees it, and what the engine calls this.
+    /// Starts the node's program. Answers its pid as this machine sees it, and what the engine
+    /// calls this.
     pub(crate) async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
         let exec = self.create(&self.spec.program, &self.spec.args).await?;
         let output = self.attach(&exec).await?;

@@ -1,11 +1,9 @@
-//! The first process of a container, which only waits. Images of a single program have no `sleep`: so it is brought
-//! along, as the smallest program that there is.
+//! The first process of a container, which only waits. Images of a single program have no `sleep`:
+//! so it is brought along, as the smallest program that there is.
 
-use std::{
-    fs, io,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// `again: pause(); goto again` in machine code.
 #[cfg(target_arch = "x86_64")]

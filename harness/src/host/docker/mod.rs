@@ -1,34 +1,31 @@
 //! Nodes as containers, one each, on a network of the run's own.
 //!
 //! A container's first process does nothing: the node's program is executed beside it. So the
-//! program can be killed and started again while the container keeps its network namespace, its address
-//! and the partition that is in force there. Workers are programs of this machine, plugged into the
-//! network's bridge.
+//! program can be killed and started again while the container keeps its network namespace, its
+//! address and the partition that is in force there. Workers are programs of this machine, plugged
+//! into the network's bridge.
 //!
-//! A node that is to come back from another image gets a second container, with the network and the data of its first.
+//! A node that is to come back from another image gets a second container, with the network and the
+//! data of its first.
 
-use std::{
-    collections::HashMap,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::Docker as Engine;
 use tokio::sync::Mutex;
 
+use super::command::Where;
+use super::disk::Disk;
+use super::machine::{KILL_WITHIN, Machine, blocking};
+use super::namespace::{self, NetNs};
+use super::register::Registration;
+use super::unprivileged::NOBODY;
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, OwnImage, Process,
-    ProcessSpec, Ran, RunAs, Site, Unit, UnitId,
-    command::Where,
-    data,
-    disk::Disk,
-    machine::{KILL_WITHIN, Machine, blocking},
-    namespace::{self, NetNs},
-    register::Registration,
-    spawn,
-    unprivileged::NOBODY,
+    ProcessSpec, Ran, RunAs, Site, Unit, UnitId, data, spawn,
 };
 use crate::images::{self, Image, Recipe};
 
@@ -40,14 +37,13 @@ mod network;
 mod plug;
 mod seats;
 
-pub use engine::{LABEL, docker_error, engine, volume};
-pub use network::{Removed, remove_interfaces, remove_run, remove_settled};
-
-pub(super) use engine::DATA;
-pub(super) use exec::{Exec, in_words};
-pub(super) use network::{bridge_name, create_overlay, gone};
-pub(super) use plug::plug_controller;
-pub(super) use seats::Seats;
+pub(super) use self::engine::DATA;
+pub use self::engine::{LABEL, docker_error, engine, volume};
+pub(super) use self::exec::{Exec, in_words};
+pub use self::network::{Removed, remove_interfaces, remove_run, remove_settled};
+pub(super) use self::network::{bridge_name, create_overlay, gone};
+pub(super) use self::plug::plug_controller;
+pub(super) use self::seats::Seats;
 
 pub struct Docker {
     engine: Engine,
@@ -129,7 +125,8 @@ impl Docker {
         })
     }
 
-    /// On an overlay a worker runs in the network namespace of a container that only waits. Starts that, once.
+    /// On an overlay a worker runs in the network namespace of a container that only waits. Starts
+    /// that, once.
     pub(super) async fn make_room(&self, id: UnitId) -> Result<(), HostError> {
         let (Some(inside), None) = (&self.inside, self.machine.unit(id)) else {
             return Ok(());

@@ -1,24 +1,21 @@
 //! The run's network: a subnet that nobody uses, a bridge whose name we choose.
 
-use std::{
-    collections::HashMap,
-    net::Ipv4Addr,
-    time::{Duration, Instant},
-};
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
 
-use bollard::{
-    Docker,
-    models::{Ipam, IpamConfig, NetworkCreateRequest},
-    query_parameters::{
-        ListContainersOptionsBuilder, ListNetworksOptions, ListNetworksOptionsBuilder,
-        ListVolumesOptions, RemoveContainerOptionsBuilder, RemoveVolumeOptions,
-    },
+use bollard::Docker;
+use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListNetworksOptions, ListNetworksOptionsBuilder,
+    ListVolumesOptions, RemoveContainerOptionsBuilder, RemoveVolumeOptions,
 };
 use futures_util::future::join_all;
 use rand::seq::SliceRandom;
 
 use super::engine::{LABEL, docker_error, volumes_of};
-use crate::host::{HostError, machine::blocking, net};
+use crate::host::machine::blocking;
+use crate::host::{HostError, net};
 use crate::images::fnv;
 
 pub(super) const PREFIX: u8 = 22;
@@ -79,7 +76,8 @@ async fn in_free_subnet(
     let overlay = kind.attachable == Some(true);
     let mut free: Vec<Ipv4Addr> = candidates(&taken).collect();
     if overlay {
-        // A swarm refuses no overlap, it lets the network fail later: runs that begin together had better choose differently.
+        // A swarm refuses no overlap, it lets the network fail later: runs that begin together had
+        // better choose differently.
         free.shuffle(&mut rand::rng());
     }
     for base in free {
@@ -220,7 +218,8 @@ async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), HostError> 
     Ok(())
 }
 
-/// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although nobody waits for it.
+/// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although
+/// nobody waits for it.
 pub async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
     /// Once an engine has shown nothing of a run for so long, nothing more comes.
     const SETTLED: Duration = Duration::from_secs(2);

@@ -2,16 +2,14 @@
 
 use bollard::Docker;
 
-use super::{container, idle, network::PREFIX};
-use crate::host::{
-    HostError, NodeSpec, UnitId,
-    machine::{Machine, blocking},
-    namespace::NetNs,
-    net,
-};
+use super::network::PREFIX;
+use super::{container, idle};
+use crate::host::machine::{Machine, blocking};
+use crate::host::namespace::NetNs;
+use crate::host::{HostError, NodeSpec, UnitId, net};
 
-/// Gives this machine the witness's address on an overlay: a container that only waits is attached, under `label` in the
-/// place of a run's id, and its interface taken.
+/// Gives this machine the witness's address on an overlay: a container that only waits is attached,
+/// under `label` in the place of a run's id, and its interface taken.
 pub(crate) async fn plug_controller(
     engine: &Docker,
     machine: &Machine,

@@ -1,22 +1,21 @@
-//! The engine gives whoever starts the lowest address that is free. So that a container of somebody else's comes back to
-//! its own, containers that only wait sit on those below it meanwhile.
+//! The engine gives whoever starts the lowest address that is free. So that a container of somebody
+//! else's comes back to its own, containers that only wait sit on those below it meanwhile.
 
-use std::{collections::HashMap, net::Ipv4Addr, path::Path};
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
 
-use bollard::{
-    Docker as Engine,
-    models::{ContainerCreateBody, ContainerInspectResponse, HostConfig},
-    query_parameters::{
-        CreateContainerOptions, InspectContainerOptions, RemoveContainerOptionsBuilder,
-        StartContainerOptions,
-    },
+use bollard::Docker as Engine;
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, HostConfig};
+use bollard::query_parameters::{
+    CreateContainerOptions, InspectContainerOptions, RemoveContainerOptionsBuilder,
+    StartContainerOptions,
 };
 
-use super::{
-    engine::{LABEL, docker_error},
-    idle,
-};
-use crate::host::{error::HostError, running::address};
+use super::engine::{LABEL, docker_error};
+use super::idle;
+use crate::host::error::HostError;
+use crate::host::running::address;
 
 /// A network with more free addresses than this below a container's own has lost others meanwhile.
 const MOST: usize = 16;
@@ -30,7 +29,8 @@ pub(in crate::host) struct Seats<'a> {
 }
 
 impl Seats<'_> {
-    /// Takes what is free below `addr`. Whoever calls it removes the run's containers once its own has started.
+    /// Takes what is free below `addr`. Whoever calls it removes the run's containers once its own
+    /// has started.
     ///
     /// # Errors
     /// When the engine refuses a container.

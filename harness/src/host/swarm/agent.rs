@@ -1,51 +1,42 @@
 //! The agent: the Docker host of one engine, and the faults beside it, for a controller elsewhere.
 
-use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Read, Seek, SeekFrom},
-    net::Ipv4Addr,
-    os::unix::process::ExitStatusExt,
-    path::{Path, PathBuf},
-    process::ExitStatus,
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::net::Ipv4Addr;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bollard::query_parameters::InspectContainerOptions;
-use fencepost_nemesis::{
-    Env, Proc, ProcId, Reason,
-    env::DataDir,
-    far::{Station, Wire},
-};
+use fencepost_nemesis::env::DataDir;
+use fencepost_nemesis::far::{Station, Wire};
+use fencepost_nemesis::{Env, Proc, ProcId, Reason};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    net::{TcpListener, TcpStream},
-    sync::{Notify, watch},
-    time::{sleep, timeout},
-};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 
-use super::{
-    call::{self, Brief, Call, SILENCE},
-    pipes,
-    task::SCRATCH,
-    tls::Tls,
-};
-use crate::host::{
-    Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId, data,
-    docker::{self, DATA, Docker, Inside, docker_error},
-};
+use super::call::{self, Brief, Call, SILENCE};
+use super::pipes;
+use super::task::SCRATCH;
+use super::tls::Tls;
+use crate::host::docker::{self, DATA, Docker, Inside, docker_error};
+use crate::host::{Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId, data};
 
 /// Bytes of one log in one answer.
 const PIECE: u64 = 256 << 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Serves as `engine:INDEX` until its controller, its task or its engine is gone. The run's certificate comes on standard
-/// input, up to a zero byte.
+/// Serves as `engine:INDEX` until its controller, its task or its engine is gone. The run's
+/// certificate comes on standard input, up to a zero byte.
 ///
 /// # Errors
 /// When it cannot begin.

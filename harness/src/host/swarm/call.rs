@@ -1,17 +1,14 @@
 //! What controller and agents agree on.
 
-use std::{
-    collections::BTreeMap,
-    net::{Ipv4Addr, SocketAddr},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use fencepost_nemesis::far::Ask;
 use serde::{Deserialize, Serialize};
 
-use crate::host::{
-    DataFate, FileSpec, HostKind, NetMode, NodeSpec, ProcessSpec, Site, UnitId, docker::DATA,
-};
+use crate::host::docker::DATA;
+use crate::host::{DataFate, FileSpec, HostKind, NetMode, NodeSpec, ProcessSpec, Site, UnitId};
 
 /// An agent that does not answer for so long is lost. It waits twice as long for its controller.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
@@ -40,7 +37,8 @@ impl Brief {
         format!("{}-agent", self.name())
     }
 
-    /// In the place of the run's id on the container whose interface the controller has: it outlasts the agent beside it.
+    /// In the place of the run's id on the container whose interface the controller has: it
+    /// outlasts the agent beside it.
     pub(super) fn controller(&self) -> String {
         format!("{}-controller", self.run_id)
     }

@@ -1,22 +1,19 @@
-//! Removing a run from a swarm. Its network is its record: it is made first, says which engines the run had, and goes only
-//! when each of them is clean. So any manager can finish the work, at any later time.
+//! Removing a run from a swarm. Its network is its record: it is made first, says which engines the
+//! run had, and goes only when each of them is clean. So any manager can finish the work, at any
+//! later time.
 
-use std::{
-    collections::HashMap,
-    time::{Duration, Instant, UNIX_EPOCH},
-};
+use std::collections::HashMap;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use bollard::{Docker, models::TaskState, query_parameters::ListNetworksOptions};
+use bollard::Docker;
+use bollard::models::TaskState;
+use bollard::query_parameters::ListNetworksOptions;
 use tokio::time::sleep;
 
-use super::{
-    call::Brief,
-    service::{self, ASK_AGAIN, Task},
-};
-use crate::host::{
-    HostError,
-    docker::{self, docker_error, gone},
-};
+use super::call::Brief;
+use super::service::{self, ASK_AGAIN, Task};
+use crate::host::HostError;
+use crate::host::docker::{self, docker_error, gone};
 
 const BRIEF: &str = "fencepost.swarm";
 /// Seconds since 1970.
@@ -47,7 +44,8 @@ async fn records(docker: &Docker) -> Result<Vec<(Brief, u64)>, HostError> {
     Ok(all.into_iter().filter_map(|n| read(n.labels?)).collect())
 }
 
-/// The ids of the runs on this engine's swarm, and whether each is under way: agents end when their controller is gone.
+/// The ids of the runs on this engine's swarm, and whether each is under way: agents end when their
+/// controller is gone.
 ///
 /// # Errors
 /// When there is a run and this engine is no manager.
@@ -76,7 +74,8 @@ pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
     Ok(brief.engines.len())
 }
 
-/// The same by the controller. The tasks of the agents that it has `dismissed` clean up by themselves.
+/// The same by the controller. The tasks of the agents that it has `dismissed` clean up by
+/// themselves.
 pub(crate) async fn after_run(
     docker: &Docker,
     brief: &Brief,
@@ -118,7 +117,8 @@ async fn clear(docker: &Docker, brief: &Brief, unsure: Vec<String>) -> Result<()
 }
 
 async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(), HostError> {
-    // The engine takes the beginning of a service's name for the whole: it must not begin with the agents'.
+    // The engine takes the beginning of a service's name for the whole: it must not begin with the
+    // agents'.
     let name = format!("fencepost-sweep-{}", brief.run_id);
     service::remove(docker, &name).await?;
     service::create(docker, &name, brief, &["sweep"], &[]).await?;
@@ -145,7 +145,8 @@ async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(),
     })
 }
 
-/// The tasks of a service, once it has ended on those of these engines that are up, or patience has.
+/// The tasks of a service, once it has ended on those of these engines that are up, or patience
+/// has.
 async fn ended(docker: &Docker, name: &str, engines: &[String]) -> Result<Vec<Task>, HostError> {
     let until = Instant::now() + PATIENCE;
     loop {

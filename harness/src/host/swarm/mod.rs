@@ -1,28 +1,33 @@
-//! Nodes and workers on the engines of a Docker Swarm, on an overlay network of the run's own (docs/many-machines.md).
+//! Nodes and workers on the engines of a Docker Swarm, on an overlay network of the run's own
+//! (docs/many-machines.md).
 //!
-//! Each engine has an [`agent`], which is a Docker host like any other: this host only passes calls on to the right one.
-//! Controller and witness stay on this machine.
+//! Each engine has an [`agent`], which is a Docker host like any other: this host only passes calls
+//! on to the right one. Controller and witness stay on this machine.
 
-use std::{collections::BTreeMap, path::PathBuf, process::ExitStatus, sync::Arc, time::Duration};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_history::run::MachineFacts;
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
-use tokio::{
-    sync::{OnceCell, watch},
-    time::timeout,
-};
+use tokio::sync::{OnceCell, watch};
+use tokio::time::timeout;
 
+use self::call::Call;
+use self::peer::Peer;
+use self::service::Member;
+use super::command::Where;
+use super::machine::Machine;
+use super::register::Registration;
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, Lost, NodeSpec, OwnImage, Process,
-    ProcessSpec, Ran, Site, Unit, UnitId, command::Where, docker, machine::Machine,
-    register::Registration,
+    ProcessSpec, Ran, Site, Unit, UnitId, docker,
 };
 use crate::images::{self, Image};
-use call::Call;
-use peer::Peer;
-use service::Member;
 
 pub mod agent;
 mod call;
@@ -34,8 +39,8 @@ mod start;
 pub(crate) mod task;
 mod tls;
 
-pub use call::Brief;
-pub use clear::{heal, runs};
+pub use self::call::Brief;
+pub use self::clear::{heal, runs};
 
 /// Names the agents' image, where it is not the one that `fencepost images build agent` makes.
 const IMAGE_VAR: &str = "FENCEPOST_AGENT_IMAGE";
@@ -45,7 +50,8 @@ pub(super) struct Swarm {
     machine: Machine,
     brief: Brief,
     members: Vec<Member>,
-    /// Started at their first use, so that a start that fails or is interrupted is cleaned up by `stop`.
+    /// Started at their first use, so that a start that fails or is interrupted is cleaned up by
+    /// `stop`.
     peers: OnceCell<Vec<Arc<Peer>>>,
     nodes: Mutex<BTreeMap<usize, (Arc<Unit>, NodeSpec)>>,
     /// Of workers.

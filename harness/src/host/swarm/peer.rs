@@ -1,27 +1,22 @@
 //! One agent, as the controller knows it: whether it is there, what runs on it, and their logs.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io::Write,
-    os::unix::process::ExitStatusExt,
-    path::{Path, PathBuf},
-    process::ExitStatus,
-    sync::{Arc, OnceLock},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use fencepost_nemesis::{
-    Reason,
-    far::{Agent, Wire},
-};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use fencepost_nemesis::Reason;
+use fencepost_nemesis::far::{Agent, Wire};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::call::{Call, SILENCE};
 use crate::host::{HostError, Unit};
@@ -101,7 +96,8 @@ impl Peer {
         !more.is_empty()
     }
 
-    /// The unit has this pid until the agent says that it has ended. Of a lost agent's units nobody says so.
+    /// The unit has this pid until the agent says that it has ended. Of a lost agent's units nobody
+    /// says so.
     pub(crate) fn watch(
         self: &Arc<Self>,
         unit: &Arc<Unit>,

@@ -1,12 +1,12 @@
 //! A worker's standard input and output, over a connection.
 
-use std::{io, os::fd::OwnedFd};
+use std::io;
+use std::os::fd::OwnedFd;
 
-use fencepost_nemesis::{Reason, far::Wire};
-use tokio::{
-    io::{AsyncWriteExt, copy, sink, split},
-    process::{ChildStdin, ChildStdout},
-};
+use fencepost_nemesis::Reason;
+use fencepost_nemesis::far::Wire;
+use tokio::io::{AsyncWriteExt, copy, sink, split};
+use tokio::process::{ChildStdin, ChildStdout};
 
 /// Both ends of a new pipe, as if a child were between them.
 pub(crate) fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
@@ -30,7 +30,8 @@ pub(crate) async fn carry(
     };
     let back = async move {
         match copy(&mut comes, &mut to).await {
-            // Closed with something unread, the connection would be reset, and a dead worker's last lines lost.
+            // Closed with something unread, the connection would be reset, and a dead worker's last
+            // lines lost.
             Err(e) if e.kind() == io::ErrorKind::BrokenPipe => copy(&mut comes, &mut sink()).await,
             ended => ended,
         }

@@ -1,21 +1,21 @@
 //! What a swarm's manager is asked: its engines, and a task of ours on each of them.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
+use std::time::Duration;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use bollard::{
-    Docker,
-    models::{Node, NodeSpecAvailabilityEnum, NodeState, SecretSpec, ServiceSpec, TaskState},
-    query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder},
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bollard::Docker;
+use bollard::models::{
+    Node, NodeSpecAvailabilityEnum, NodeState, SecretSpec, ServiceSpec, TaskState,
 };
+use bollard::query_parameters::{ListTasksOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 
 use super::call::{Brief, SILENCE};
-use crate::host::{
-    HostError,
-    docker::{LABEL, docker_error, gone},
-};
+use crate::host::HostError;
+use crate::host::docker::{LABEL, docker_error, gone};
 
 /// The engine's own, on every machine.
 pub(crate) const SOCKET: &str = "/var/run/docker.sock";

@@ -1,23 +1,20 @@
 //! From a network to an agent that answers on every engine.
 
-use std::{
-    fs,
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use fencepost_nemesis::far::{Agent, Engine};
 use futures_util::future::try_join_all;
 
-use super::{
-    call::{Brief, Call, agent_addr},
-    peer::Peer,
-    service::{self, ASK_AGAIN},
-    tls::{self, Tls},
-};
-use crate::host::{FileSpec, HostError, docker, machine::Machine};
+use super::call::{Brief, Call, agent_addr};
+use super::peer::Peer;
+use super::service::{self, ASK_AGAIN};
+use super::tls::{self, Tls};
+use crate::host::machine::Machine;
+use crate::host::{FileSpec, HostError, docker};
 
 /// An engine may have to pull the image first.
 const START_WITHIN: Duration = Duration::from_secs(300);

@@ -1,32 +1,25 @@
 //! What the swarm runs on each engine. A service cannot see the machine's pids: so its task starts
-//! the agent in a container that does, waits for its end, and removes whatever the run has on this engine.
+//! the agent in a container that does, waits for its end, and removes whatever the run has on this
+//! engine.
 
 use std::net::Ipv4Addr;
 
-use bollard::{
-    Docker,
-    models::ContainerCreateBody,
-    query_parameters::{
-        AttachContainerOptionsBuilder, CreateContainerOptionsBuilder, KillContainerOptions,
-        StartContainerOptions,
-    },
+use bollard::Docker;
+use bollard::models::ContainerCreateBody;
+use bollard::query_parameters::{
+    AttachContainerOptionsBuilder, CreateContainerOptionsBuilder, KillContainerOptions,
+    StartContainerOptions,
 };
 use futures_util::StreamExt;
 use serde_json::json;
-use tokio::{
-    io::AsyncWriteExt,
-    signal::unix::{SignalKind, signal},
-};
+use tokio::io::AsyncWriteExt;
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::{
-    call::{Brief, agent_addr},
-    clear,
-    service::{SECRET, SOCKET, from_json},
-};
-use crate::host::{
-    HostError,
-    docker::{self, LABEL, docker_error},
-};
+use super::call::{Brief, agent_addr};
+use super::clear;
+use super::service::{SECRET, SOCKET, from_json};
+use crate::host::HostError;
+use crate::host::docker::{self, LABEL, docker_error};
 
 /// A volume of the agent's container, for all that it writes.
 pub(super) const SCRATCH: &str = "/scratch";
@@ -117,7 +110,8 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
         .start_container(&name, None::<StartContainerOptions>)
         .await
         .map_err(failed)?;
-    // By its input the key is on no disk and in no `docker inspect`; and at the end of that, the agent ends.
+    // By its input the key is on no disk and in no `docker inspect`; and at the end of that, the
+    // agent ends.
     let mut pem = std::fs::read(SECRET).map_err(HostError::io(SECRET))?;
     pem.push(0);
     agent

@@ -1,8 +1,8 @@
-//! What the core is told and what it answers with: the one file that the rest of a run needs to know of it.
+//! What the core is told and what it answers with: the one file that the rest of a run needs to
+//! know of it.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Span;
@@ -82,7 +82,8 @@ pub(crate) struct StoryClients {
 }
 
 impl Settings {
-    /// Longest time that any one operation may take before its worker counts as hung, in nanoseconds.
+    /// Longest time that any one operation may take before its worker counts as hung, in
+    /// nanoseconds.
     pub(crate) fn patience(&self) -> i64 {
         let waits = self.kinds.iter().map(|k| k.wait);
         let waits = waits.chain(self.story.iter().map(|s| s.wait));
@@ -92,7 +93,8 @@ impl Settings {
         (wait + work + self.grace + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64
     }
 
-    /// Time in which some acquire is granted where locks work at all, in nanoseconds: one that waits does not fail.
+    /// Time in which some acquire is granted where locks work at all, in nanoseconds: one that
+    /// waits does not fail.
     pub(crate) fn first_grant(&self) -> i64 {
         (self.timeout + Duration::from_secs(1)).as_nanos() as i64
     }

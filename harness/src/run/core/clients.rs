@@ -94,7 +94,8 @@ impl Clients {
         self.slots.iter().all(rests)
     }
 
-    /// A worker is there and carries so many clients: returns those that can work now. The others stay parked.
+    /// A worker is there and carries so many clients: returns those that can work now. The others
+    /// stay parked.
     pub(crate) fn unpark(&mut self, worker: usize, carries: u32) -> Vec<usize> {
         let parked = |s: &Slot| s.worker == worker && s.client < carries && s.step == Step::Parked;
         let there: Vec<usize> = (0..self.slots.len())
@@ -200,7 +201,8 @@ impl Clients {
         hit.unwrap_or(last)
     }
 
-    /// What a client of the load does before its next cycle: release once more what it has released.
+    /// What a client of the load does before its next cycle: release once more what it has
+    /// released.
     pub(crate) fn again(&mut self, slot: usize, now: i64) -> Option<Op> {
         let s = &mut self.slots[slot];
         let op = if s.again { s.again() } else { None }?;
@@ -221,7 +223,8 @@ impl Clients {
             return Some(op);
         }
         let work = story.work.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;
-        // Points and stale writes are a register's; a story without any load's writes has none either.
+        // Points and stale writes are a register's; a story without any load's writes has none
+        // either.
         let job = match (cfg.workload, cfg.mode) {
             (Workload::Lock, _) => Job::Nothing,
             (_, Mode::Shared) => Job::Look,
@@ -251,7 +254,8 @@ impl Clients {
         if !story.again {
             return Some(pause);
         }
-        // The release once more comes somewhere in the pause, which stays as long as it was on average.
+        // The release once more comes somewhere in the pause, which stays as long as it was on
+        // average.
         Some((pause as f64 * self.rng.random::<f64>()) as i64)
     }
 
@@ -264,7 +268,8 @@ impl Clients {
         Some(s.worked(self.next_value))
     }
 
-    /// An operation is asked at this time: what it writes is used up. Its latency counts from here, or from when it was due.
+    /// An operation is asked at this time: what it writes is used up. Its latency counts from here,
+    /// or from when it was due.
     pub(crate) fn asks(&mut self, slot: usize, op: &Op, at: i64) {
         if matches!(op, Op::Write(_) | Op::Add(_)) {
             self.next_value += 1;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
-use fencepost_history::Refusal;
-use fencepost_history::names;
+use fencepost_history::{Refusal, names};
 use fencepost_workloads::protocol::{Answer, OpName};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
@@ -121,8 +120,8 @@ impl Figures {
         })
     }
 
-    /// The error that was heard most often, and how often. Those that the protocol gives a meaning do not count where
-    /// there is another.
+    /// The error that was heard most often, and how often. Those that the protocol gives a meaning
+    /// do not count where there is another.
     pub(crate) fn most_frequent_error(&self) -> Option<(&str, u64)> {
         let meant = |text: &str| MEANT.iter().any(|m| text.starts_with(m));
         let most = |(text, n): &(&Arc<str>, &u64)| (!meant(text), **n);

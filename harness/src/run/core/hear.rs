@@ -183,7 +183,8 @@ impl State {
         self.clients.park(worker);
     }
 
-    /// Gives up everything that is still unanswered, and asks every worker to free what it holds and to exit.
+    /// Gives up everything that is still unanswered, and asks every worker to free what it holds
+    /// and to exit.
     pub(crate) fn close_workers(&mut self, why: &str) {
         for worker in 0..self.workers.len() {
             for (slot, op) in self.workers.abandon(worker) {

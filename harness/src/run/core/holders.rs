@@ -1,8 +1,10 @@
-//! Who holds and who waits for each lock, as acknowledged so far. Read by faults that hit the holder or a waiter.
+//! Who holds and who waits for each lock, as acknowledged so far. Read by faults that hit the
+//! holder or a waiter.
 
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 #[derive(Debug)]
 pub(crate) struct Holders {

@@ -1,4 +1,5 @@
-//! The workload `jobs`: each lock is a job, which is offered again and again until it is known to be done. Pure.
+//! The workload `jobs`: each lock is a job, which is offered again and again until it is known to
+//! be done. Pure.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// Half as many are on offer as there are clients: so there is somebody to ask for a job that another works on.
+    /// Half as many are on offer as there are clients: so there is somebody to ask for a job that
+    /// another works on.
     pub(crate) fn new(clients: usize) -> Jobs {
         Jobs {
             open: Vec::new(),

@@ -175,7 +175,8 @@ impl State {
         }
     }
 
-    /// A worker is there: its clients can work. Those of one that was started again go on under new process ids.
+    /// A worker is there: its clients can work. Those of one that was started again go on under new
+    /// process ids.
     pub(crate) fn revive(&mut self, worker: usize, carries: u32) {
         for slot in self.clients.unpark(worker, carries) {
             if self.phases.now() >= Phase::Load {

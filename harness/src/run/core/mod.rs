@@ -3,9 +3,9 @@
 //! Everything that is recorded passes through it, so index and stamp need no lock; everything
 //! that is sent leaves after the batch of events before it was handed to the OS.
 //!
-//! [`state`] lists the parts, each with its own state: [`arrivals`] and [`clients`] are the load, [`workers`] the
-//! sessions, [`recording`] the history, [`schedule`] the faults, [`phases`] what comes when. Between them go, from below:
-//! [`faults`], [`load`], [`hear`], and the loop here.
+//! [`state`] lists the parts, each with its own state: [`arrivals`] and [`clients`] are the load,
+//! [`workers`] the sessions, [`recording`] the history, [`schedule`] the faults, [`phases`] what
+//! comes when. Between them go, from below: [`faults`], [`load`], [`hear`], and the loop here.
 
 mod api;
 mod arrivals;
@@ -28,26 +28,24 @@ mod timers;
 mod workers;
 
 use std::io;
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use fencepost_history::{Event, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use tokio::sync::mpsc as tokio_mpsc;
 
-pub(crate) use api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
-pub(crate) use clients::clients_of_each;
-pub(crate) use figures::{Figures, Progress};
-pub(crate) use holders::Holders;
-
+pub(crate) use self::api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
+pub(crate) use self::clients::clients_of_each;
+pub(crate) use self::figures::{Figures, Progress};
+pub(crate) use self::holders::Holders;
+use self::phases::{Phase, Turn};
+use self::poll::Wakes;
+use self::schedule::Schedule;
+use self::state::State;
+use self::timers::Timer;
 use super::events;
 use crate::record::Recorder;
-use phases::{Phase, Turn};
-use poll::Wakes;
-use schedule::Schedule;
-use state::State;
-use timers::Timer;
 
 /// How often the core looks for workers that hang, and at its own phases.
 const WATCH: i64 = 100_000_000;
@@ -167,7 +165,8 @@ impl Core {
                 state.record(events::phase(body::Phase::Interrupted));
             }
             Command::Interrupt => {}
-            // Nothing more can be learned of this check; a run that is ending already goes on with that.
+            // Nothing more can be learned of this check; a run that is ending already goes on with
+            // that.
             Command::Violated(check) => {
                 if state.phases.now() < Phase::Drain && !state.early.any() {
                     state.early.stopped_by = Some(check);

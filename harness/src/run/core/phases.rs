@@ -38,7 +38,8 @@ pub(crate) trait Standing {
     fn hurried(&self) -> bool;
     /// An install or a heal is under way.
     fn acting(&self) -> bool;
-    /// Some fault that changes one server after another has begun, and others may have waited for it.
+    /// Some fault that changes one server after another has begun, and others may have waited for
+    /// it.
     fn rolling(&self) -> bool;
     /// Some fault that began has yet to come to its own end.
     fn awaits_end(&self) -> bool;
@@ -150,15 +151,16 @@ impl Phases {
         over.then_some(turn)
     }
 
-    /// The load lasts as long as the scenario says, and a little longer where a fault still waits for
-    /// the event that begins it, or has not come to its own end: a slow machine must not decide what a scenario shows.
+    /// The load lasts as long as the scenario says, and a little longer where a fault still waits
+    /// for the event that begins it, or has not come to its own end: a slow machine must not
+    /// decide what a scenario shows.
     fn load_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let over = so_far - self.duration;
         over >= 0 && (over > OVERTIME || !run.awaits_end()) && (over > LATE || !run.awaits_event())
     }
 
-    /// The calm part is longer where a worker that asks is not served: until that has taken longer than it may, so
-    /// that a short one hides no outage.
+    /// The calm part is longer where a worker that asks is not served: until that has taken longer
+    /// than it may, so that a short one hides no outage.
     fn calm_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let enough = self.recovery.saturating_add(self.patience);
         so_far >= self.calm && (!run.unserved() || so_far > enough)

@@ -94,8 +94,9 @@ impl Wakes {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use std::time::Instant;
+
+    use super::*;
 
     #[test]
     fn a_wake_ends_the_wait_once() {

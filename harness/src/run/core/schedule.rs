@@ -1,4 +1,5 @@
-//! The schedule of faults: what happened goes in, what to do comes out, for the nemesis and for its file.
+//! The schedule of faults: what happened goes in, what to do comes out, for the nemesis and for its
+//! file.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -67,7 +68,8 @@ impl Schedule {
         }
     }
 
-    /// Asks for a stop at a point where one is wanted. `now` is the time since the load began, here and below.
+    /// Asks for a stop at a point where one is wanted. `now` is the time since the load began, here
+    /// and below.
     pub(crate) fn stop_at_point(&self, worker: u32, lock: &str, op: &mut Op, now: Duration) {
         let stop_at = match op {
             Op::Write(w) => &mut w.stop_at,

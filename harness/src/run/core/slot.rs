@@ -233,7 +233,8 @@ impl Slot {
                 self.step = Step::Reading;
                 Next::Ask(Op::Read(hold))
             }
-            // Who reads together may come in any order: a store that compares their fences would refuse some.
+            // Who reads together may come in any order: a store that compares their fences would
+            // refuse some.
             Job::Look => {
                 self.step = Step::Reading;
                 Next::Ask(Op::Read(Hold {

@@ -1,5 +1,6 @@
-use super::*;
 use fencepost_workloads::protocol::{Fence, Granted};
+
+use super::*;
 
 fn slot(job: Job, work: i64) -> Slot {
     Slot {

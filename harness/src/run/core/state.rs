@@ -1,4 +1,5 @@
-//! What the core owns. Each part keeps its own state and passes values; here is what all of them need.
+//! What the core owns. Each part keeps its own state and passes values; here is what all of them
+//! need.
 
 use std::sync::Arc;
 
@@ -149,7 +150,8 @@ impl Standing for State {
         self.schedule.awaits_event()
     }
 
-    /// So many acquires have failed, and none was granted or found the lock busy, that faults would show nothing.
+    /// So many acquires have failed, and none was granted or found the lock busy, that faults would
+    /// show nothing.
     fn never_granted(&self) -> bool {
         let (served, failed) = self.figures.acquires();
         !self.schedule.begun() && served == 0 && failed >= ENOUGH

@@ -8,10 +8,9 @@ use std::time::Instant;
 use fencepost_history::body::{self, FaultStatus};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::{
-    Answer, Fence, Granted, Hello, Init, Mode, Promises, Reply, StoreConf, SystemConf, ToWorker,
-    WorkerEvent,
+    Answer, BEFORE_STORE_WRITE, Fence, Granted, Hello, Init, Mode, Op, Promises, Reply, StoreConf,
+    SystemConf, ToWorker, VERSION, WorkerEvent,
 };
-use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Op, VERSION};
 
 use super::*;
 use crate::run::promised::Promised;

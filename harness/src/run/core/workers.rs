@@ -33,7 +33,8 @@ struct Known {
     wanted: u32,
     /// Its output closed; its exit is not known yet.
     closed: Option<i64>,
-    /// Since every fault was healed: some acquire was asked of it, some was answered by the service, and some granted.
+    /// Since every fault was healed: some acquire was asked of it, some was answered by the
+    /// service, and some granted.
     asked: bool,
     served: bool,
     granted: bool,
@@ -185,7 +186,8 @@ impl Workers {
         self.known[worker].ready
     }
 
-    /// Asks it to free what it holds and to exit; what it was asked before does not matter any more.
+    /// Asks it to free what it holds and to exit; what it was asked before does not matter any
+    /// more.
     pub(crate) fn close(&mut self, worker: usize, stamp: Stamp) {
         if let Some(session) = &mut self.sessions[worker] {
             session.abandon();

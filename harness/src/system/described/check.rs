@@ -2,10 +2,8 @@
 
 use fencepost_workloads::locks;
 
-use super::{
-    definition::{Definition, Nodes},
-    fill::{self, PLACEHOLDERS, TARGET},
-};
+use super::definition::{Definition, Nodes};
+use super::fill::{self, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
 /// Reads a file of its own.

@@ -1,11 +1,12 @@
 //! Commands of a table: what they are, where they run, and what is kept of them.
 
-use std::{fmt, io::Write, sync::Arc, time::Duration};
+use std::fmt;
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
 
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{self, MapAccess, SeqAccess, Visitor, value},
-};
+use serde::de::{self, MapAccess, SeqAccess, Visitor, value};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::host::{Host, Ran};
 
@@ -96,7 +97,8 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// When a node serves: everything that is said must be so; its port accepts connections where nothing is.
+/// When a node serves: everything that is said must be so; its port accepts connections where
+/// nothing is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ready {

@@ -1,24 +1,20 @@
-//! A lock service as a table describes it: `[system]` of a scenario, or a file of its own (docs/adding-a-system.md).
+//! A lock service as a table describes it: `[system]` of a scenario, or a file of its own
+//! (docs/adding-a-system.md).
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
 
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{self, SeqAccess, Unexpected, Visitor, value::SeqAccessDeserializer},
-};
+use serde::de::value::SeqAccessDeserializer;
+use serde::de::{self, SeqAccess, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::command::{Command, Place, Ready};
-use crate::{
-    host::{Containers, Running},
-    system::Params,
-};
+use crate::host::{Containers, Running};
+use crate::system::Params;
 
 /// Everything has a default but `program`, `client` or `worker`, and `promises.lease`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,7 +23,8 @@ pub struct Definition {
     /// The file's name where none is given.
     pub name: String,
     pub about: String,
-    /// A system of ours: its servers, client, promises and what it can do for faults, but for what is said here.
+    /// A system of ours: its servers, client, promises and what it can do for faults, but for what
+    /// is said here.
     pub like: String,
     /// The lock client of `fencepost worker` that speaks to it.
     pub client: String,

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use super::definition::Definition;
-use crate::{
-    host::Site,
-    system::{Params, System},
-};
+use crate::host::Site;
+use crate::system::{Params, System};
 
 /// Known in every text.
 pub(crate) const PLACEHOLDERS: &[&str] = &[

@@ -1,22 +1,17 @@
 //! Commands that do what faults need of a service.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_nemesis::{
-    ProcId,
-    env::{Deed, Elsewhere, LeaderHint, Promote, ServerClock, TransferLeader},
-};
+use fencepost_nemesis::ProcId;
+use fencepost_nemesis::env::{Deed, Elsewhere, LeaderHint, Promote, ServerClock, TransferLeader};
 
-use super::{
-    command::{Command, Runner},
-    fill::{Filler, Known},
-    ready,
-};
-use crate::{
-    host::{Host, Running, Undo},
-    system::Service,
-};
+use super::command::{Command, Runner};
+use super::fill::{Filler, Known};
+use super::ready;
+use crate::host::{Host, Running, Undo};
+use crate::system::Service;
 
 /// Adds what the table's hooks can do; they take the place of what whom it is like can do.
 pub(super) fn add(system: &Known, host: &Arc<dyn Host>, service: &mut Service) {

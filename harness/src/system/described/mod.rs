@@ -1,5 +1,5 @@
-//! A lock service of which no line is written here: a table says how its servers are started, what it promises and
-//! which commands do what faults need.
+//! A lock service of which no line is written here: a table says how its servers are started, what
+//! it promises and which commands do what faults need.
 
 pub(super) mod check;
 mod command;
@@ -10,6 +10,7 @@ mod promises;
 mod ready;
 mod system;
 
-pub use definition::Definition;
 pub use fencepost_workloads::protocol::Promises;
-pub(super) use system::open;
+
+pub use self::definition::Definition;
+pub(super) use self::system::open;

@@ -1,4 +1,5 @@
-//! What a service promises of which nothing is said: the checks rest on it, so it is taken for the worse.
+//! What a service promises of which nothing is said: the checks rest on it, so it is taken for the
+//! worse.
 
 use crate::system::Facts;
 

@@ -1,17 +1,17 @@
 //! Whether a node serves.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use super::{
-    command::{Command, Runner},
-    fill::Known,
-};
-use crate::{
-    host::{Host, Running},
-    system::http,
-};
+use super::command::{Command, Runner};
+use super::fill::Known;
+use crate::host::{Host, Running};
+use crate::system::http;
 
 /// One attempt may take so long.
 pub(super) const ASK: Duration = Duration::from_secs(2);

@@ -1,22 +1,20 @@
 //! The system that a table describes.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_workloads::locks;
 
-use super::{
-    command::Runner,
-    definition::{Definition, Nodes, User},
-    fill::Known,
-    hooks, promises, ready,
-};
-use crate::{
-    host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site},
-    system::{
-        ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params, files,
-        until_ready,
-    },
+use super::command::Runner;
+use super::definition::{Definition, Nodes, User};
+use super::fill::Known;
+use super::{hooks, promises, ready};
+use crate::host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site};
+use crate::system::{
+    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params, files,
+    until_ready,
 };
 
 pub(crate) struct Described {

@@ -1,5 +1,5 @@
-//! Whether a worker keeps to docs/worker-protocol.md: each request of the protocol, as a run sends it, and what a run
-//! seldom shows.
+//! Whether a worker keeps to docs/worker-protocol.md: each request of the protocol, as a run sends
+//! it, and what a run seldom shows.
 
 mod life;
 mod modes;
@@ -9,11 +9,10 @@ mod terms;
 
 use fencepost_workloads::protocol::Hello;
 
-pub(crate) use talk::{Started, Wrong};
-pub(crate) use terms::{Found, Terms};
-
-use talk::Talk;
-use terms::{Start, greet};
+use self::talk::Talk;
+pub(crate) use self::talk::{Started, Wrong};
+pub(crate) use self::terms::{Found, Terms};
+use self::terms::{Start, greet};
 
 /// Starts workers one after another and looks at all that they must do; `tell` hears of each step.
 ///

@@ -35,7 +35,8 @@ pub(crate) const STEPS: &[(&str, Step)] = &[
 const ESCAPES: &str =
     "\"\\/\u{8}\u{c}\n\r\t\u{0}\u{1f}\u{7f}\u{85}é\u{2028}\u{feff}漢😀'$`{}%s\\u0041";
 
-/// Longer than the buffers of line readers usually are (64 KiB), and well below the 1 MiB of a line.
+/// Longer than the buffers of line readers usually are (64 KiB), and well below the 1 MiB of a
+/// line.
 const LONG: usize = 300_000;
 
 pub(crate) struct Bench<'a> {

@@ -1,5 +1,5 @@
-//! ShedLock#231: a worker whose clock is ahead takes a live lock. `skew_ms` is how far this client's
-//! clock is ahead.
+//! ShedLock#231: a worker whose clock is ahead takes a live lock. `skew_ms` is how far this
+//! client's clock is ahead.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! hazelcast PR#9842: when the backup of a lock is promoted after the lock's own entry is gone, it is
-//! never freed. The twin's backup ends with the lease.
+//! hazelcast PR#9842: when the backup of a lock is promoted after the lock's own entry is gone, it
+//! is never freed. The twin's backup ends with the lease.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 //!
 //! One file a mistake, named by it, and one line in [`MISTAKES`]; those that are a few words of a
 //! client or of the worker are there only. The client without it is the fixed twin that must not be
-//! flagged; where the mistake is of a way of locking that the correct client does not have, the twin
-//! is the same file with `twin = true`. `gap_ms` is a pause at the mistake's critical place, to meet
-//! it more often.
+//! flagged; where the mistake is of a way of locking that the correct client does not have, the
+//! twin is the same file with `twin = true`. `gap_ms` is a pause at the mistake's critical place,
+//! to meet it more often.
 
 mod clients_clocks;
 mod clock_as_owner;

@@ -92,7 +92,8 @@ async fn a3_a_release_in_two_steps_lets_a_third_one_in() {
         let (record, short) = (Record::leased(5_000), lock_of(&params, 150, 0));
         let held = record.acquire(0, &*a, &short).await.unwrap();
         sleep(50).await;
-        // The lease ends between the two steps, and the second one takes what is the next one's by then.
+        // The lease ends between the two steps, and the second one takes what is the next one's by
+        // then.
         let next = lock_of(&params, 5_000, 200);
         let (_, taken) = tokio::join!(record.release(0, &*a, &held), record.acquire(1, &*b, &next));
         taken.unwrap();
@@ -169,7 +170,8 @@ async fn a13_an_acquire_counted_twice_is_never_freed() {
         let b = client("redis", &server.addr, &params, 1);
         let (record, lock) = (Record::leased(TTL), lock_of(&params, TTL, 0));
         proxy.lose_next_answer();
-        // The bug sends it again; the plain client does not know what became of it, and sends nothing.
+        // The bug sends it again; the plain client does not know what became of it, and sends
+        // nothing.
         let asked = record.acquire(0, &*a, &lock).await;
         assert_eq!(asked.is_ok(), wanted, "{params} {asked:?}");
         if let Ok(held) = &asked {

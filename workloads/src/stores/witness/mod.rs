@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use raftlock_client::Api;
 
-pub use client::KIND;
-pub use server::{Witness, serve};
-pub use state::Rules;
+pub use self::client::KIND;
+pub use self::server::{Witness, serve};
+pub use self::state::Rules;
 
 /// Longest wait for the lock service's word on a fence.
 const CHECK: Duration = Duration::from_secs(1);
@@ -34,7 +34,8 @@ pub struct WitnessArgs {
     pub unfenced: bool,
     /// Check and raise the fence on writes only.
     pub no_raise_on_read: bool,
-    /// Servers of raftlock, as `host:port`, that say whether a fence is current. None: fences are compared.
+    /// Servers of raftlock, as `host:port`, that say whether a fence is current. None: fences are
+    /// compared.
     pub sequencer: Vec<String>,
 }
 

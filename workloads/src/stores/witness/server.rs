@@ -42,7 +42,8 @@ impl Witness {
         }
     }
 
-    /// It accepts a fence only while this service says that it is current (Burrows, The Chubby lock service, section 2.4).
+    /// It accepts a fence only while this service says that it is current (Burrows, The Chubby lock
+    /// service, section 2.4).
     pub fn asking(self, service: Api) -> Self {
         Witness {
             service: Some(service),
@@ -50,7 +51,8 @@ impl Witness {
         }
     }
 
-    /// Whether its fence is current, `None` where nobody is asked; or the refusal, where the service does not tell.
+    /// Whether its fence is current, `None` where nobody is asked; or the refusal, where the
+    /// service does not tell.
     async fn current(&self, ask: &Ask) -> Result<Option<bool>, String> {
         let (Some(service), Some(fence)) = (&self.service, ask.fence) else {
             return Ok(None);

@@ -65,7 +65,8 @@ impl State {
 
     /// Applies one request at the store's time `now` (ns) and appends its log
     /// line to `log`. Malformed requests change and log nothing.
-    /// `current`: what the lock service says of its fence, which then counts instead of the highest.
+    /// `current`: what the lock service says of its fence, which then counts instead of the
+    /// highest.
     pub(crate) fn apply(
         &mut self,
         ask: &Ask,
