@@ -2,8 +2,7 @@
 //! turns, with the same seeds.
 //!
 //!     cargo build --release -p fencepost --bins --examples
-//!     target/release/examples/hunts "bug=release-in-steps gap_ms=20" "bug=separate-expire
-//! gap_ms=20"
+//!     target/release/examples/hunts "bug=release-in-steps gap_ms=20" …
 //!
 //! Each word is a lock client: parameters of `harness/examples/hunts/by-turns.toml`.
 

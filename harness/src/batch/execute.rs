@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::{Pass, render_after};
+use fencepost_reports::{Came, Not, Pass, render_after};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Command;
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::folder;
 use super::plan::Planned;
-use super::row::{Came, Not, Row};
+use super::row::Row;
 
 /// A run that was told to end, and has not after so long, is killed.
 const ENDING: Duration = Duration::from_secs(120);

@@ -97,10 +97,10 @@ fn student(degrees: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use fencepost_checker::verdict::Outcome;
+    use fencepost_reports::Came;
 
     use super::super::figures::Updates;
     use super::super::plan::Planned;
-    use super::super::row::Came;
     use super::*;
 
     #[test]

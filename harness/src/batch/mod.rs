@@ -19,4 +19,4 @@ pub mod table;
 pub use self::plan::{Planned, named};
 pub use self::pool::{Pool, carry_out};
 pub use self::results::{Results, clear};
-pub use self::row::{Came, Row, exit_code};
+pub use self::row::{Row, exit_code};

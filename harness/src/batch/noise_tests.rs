@@ -1,6 +1,6 @@
 use fencepost_checker::verdict::Outcome;
+use fencepost_reports::Came;
 
-use super::super::row::Came;
 use super::*;
 
 fn near(a: f64, b: f64) -> bool {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fencepost_checker::verdict::Outcome;
+use fencepost_reports::Came;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::signal::unix::{SignalKind, signal};
@@ -11,7 +12,7 @@ use tokio::sync::watch;
 use super::execute;
 use super::plan::Planned;
 use super::results::{Results, put_aside};
-use super::row::{Came, Row};
+use super::row::Row;
 
 /// A run that takes so much longer than its load hangs.
 const SLACK: Duration = Duration::from_secs(600);

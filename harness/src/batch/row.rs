@@ -6,7 +6,7 @@ use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::run::Facts;
-pub(crate) use fencepost_reports::{Came, Not};
+use fencepost_reports::{Came, Not};
 use serde::{Deserialize, Serialize};
 
 use super::figures::Figures;

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::exit;
+use fencepost_reports::Came;
 use fencepost_reports::summary::md;
 use fencepost_reports::words::clip;
 
 use super::lost;
 use super::noise::Compared;
-use super::row::{Came, Row, exit_code};
+use super::row::{Row, exit_code};
 use super::table::{HEADER, groups};
 
 /// Bytes of each part; there are five.
@@ -167,9 +168,9 @@ pub fn shell(words: &[String]) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_checker::verdict::Outcome;
+    use fencepost_reports::Came;
 
     use super::super::plan::Planned;
-    use super::super::row::Came;
     use super::*;
 
     /// GitHub: "supports content up to a size of 1024k".

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
+use fencepost_reports::Came;
 
 use super::figures::Figures;
-use super::row::{Came, Row};
+use super::row::Row;
 
 /// Columns of [`Group::cells`].
 pub(crate) const HEADER: [&str; 8] = [
@@ -150,9 +151,9 @@ pub fn plain<'a>(
 #[cfg(test)]
 mod tests {
     use fencepost_checker::verdict::{Outcome, Verdict};
+    use fencepost_reports::Came;
 
     use super::super::plan::Planned;
-    use super::super::row::Came;
     use super::*;
 
     fn row(seed: u64, outcome: Outcome, p99: f64) -> Row {

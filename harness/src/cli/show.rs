@@ -7,10 +7,10 @@ use comfy_table::{ContentArrangement, LineStyle, Table};
 use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
-use fencepost_reports::Lines;
+use fencepost_reports::{Came, Lines};
 use serde_json::json;
 
-use crate::batch::{Came, Results, lost, summary, table};
+use crate::batch::{Results, lost, summary, table};
 use crate::out::raw;
 use crate::run::Report;
 use crate::run::core::Figures;

@@ -5,10 +5,11 @@ use std::path::Path;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::{EventType, Process, Reader};
+use fencepost_reports::Came;
 use serde::Serialize;
 
 use super::plan::Line;
-use crate::batch::{self, Came, folder};
+use crate::batch::{self, folder};
 
 /// One line of the record.
 #[derive(Clone, Debug, Serialize)]

@@ -13,12 +13,12 @@ use tonic::{Code, Response, Status};
 
 use crate::locks::client::{CallError, ConfError};
 
-#[allow(clippy::all, missing_docs)]
+#[allow(clippy::all, missing_docs, unreachable_pub)]
 pub(crate) mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
 }
 
-#[allow(clippy::all, missing_docs)]
+#[allow(clippy::all, missing_docs, unreachable_pub)]
 pub(crate) mod v3lockpb {
     tonic::include_proto!("v3lockpb");
 }
