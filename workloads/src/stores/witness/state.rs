@@ -74,13 +74,13 @@ impl State {
         now: u64,
         log: &mut Vec<u8>,
     ) -> Told {
+        let mut told = Told {
+            id: ask.id,
+            ..Told::default()
+        };
         if let Some(lack) = lack(ask) {
-            let error = Some(format!("{:?} lacks \"{lack}\"", ask.op));
-            return Told {
-                id: ask.id,
-                error,
-                ..Told::default()
-            };
+            told.error = Some(format!("{:?} lacks \"{lack}\"", ask.op));
+            return told;
         }
         let slot = self.slots.entry(ask.key.clone()).or_default();
         if ask.op == Verb::Final {
@@ -101,11 +101,7 @@ impl State {
         if accepted && !exempt {
             slot.highest = slot.highest.max(ask.fence);
         }
-        let mut told = Told {
-            id: ask.id,
-            ok: accepted,
-            ..Told::default()
-        };
+        told.ok = accepted;
         if accepted {
             match ask.op {
                 Verb::Read => told.value = slot.value.clone(),
