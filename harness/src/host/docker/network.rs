@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use bollard::Docker;
+use bollard::errors::Error::{self, DockerResponseServerError};
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListNetworksOptions, ListNetworksOptionsBuilder,
@@ -22,6 +23,8 @@ pub(super) const PREFIX: u8 = 22;
 /// Where free subnets are looked for: 128 of 1,024 addresses, in a corner of 10/8 that few use.
 const FIRST: Ipv4Addr = Ipv4Addr::new(10, 214, 0, 0);
 const CANDIDATES: u32 = 128;
+/// How long a volume may stay in use: its container is still being made, or removed by another.
+const IN_USE: Duration = Duration::from_secs(30);
 
 pub(super) struct Made {
     pub name: String,
@@ -168,27 +171,17 @@ pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostEr
     let mut removed = Removed::default();
     let label = format!("{LABEL}={run_id}");
     let filters = HashMap::from([("label", vec![label.as_str()])]);
-    let all = ListContainersOptionsBuilder::default()
-        .all(true)
-        .filters(&filters)
-        .build();
-    let containers = docker.list_containers(Some(all)).await;
-    let containers = containers.map_err(|e| docker_error("containers", &e))?;
-    let ids: Vec<String> = containers.into_iter().filter_map(|c| c.id).collect();
-    let removals = ids.iter().map(|id| {
-        let force = RemoveContainerOptionsBuilder::default()
-            .force(true)
-            .v(true)
-            .build();
-        docker.remove_container(id, Some(force))
-    });
-    for result in join_all(removals).await {
-        result
-            .or_else(gone)
-            .map_err(|e| docker_error("removing a container", &e))?;
-        removed.containers += 1;
+    let until = Instant::now() + IN_USE;
+    loop {
+        let containers = remove_containers(docker, &filters).await?;
+        removed.containers = removed.containers.max(containers);
+        match remove_volumes(docker, run_id).await {
+            Err(DockerResponseServerError {
+                status_code: 409, ..
+            }) if Instant::now() < until => tokio::time::sleep(IN_USE / 100).await,
+            done => break done.map_err(|e| docker_error("the run's volumes", &e))?,
+        }
     }
-    remove_volumes(docker, run_id).await?;
     let mine = ListNetworksOptionsBuilder::default()
         .filters(&filters)
         .build();
@@ -205,14 +198,39 @@ pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostEr
     Ok(removed)
 }
 
-async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), HostError> {
-    let failed = |e| docker_error("the run's volumes", &e);
+async fn remove_containers(
+    docker: &Docker,
+    filters: &HashMap<&str, Vec<&str>>,
+) -> Result<usize, HostError> {
+    let all = ListContainersOptionsBuilder::default()
+        .all(true)
+        .filters(filters)
+        .build();
+    let containers = docker.list_containers(Some(all)).await;
+    let containers = containers.map_err(|e| docker_error("containers", &e))?;
+    let ids: Vec<String> = containers.into_iter().filter_map(|c| c.id).collect();
+    let removals = ids.iter().map(|id| {
+        let force = RemoveContainerOptionsBuilder::default()
+            .force(true)
+            .v(true)
+            .build();
+        docker.remove_container(id, Some(force))
+    });
+    for result in join_all(removals).await {
+        result
+            .or_else(gone)
+            .map_err(|e| docker_error("removing a container", &e))?;
+    }
+    Ok(ids.len())
+}
+
+async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), Error> {
     let all = docker.list_volumes(None::<ListVolumesOptions>).await;
     let prefix = volumes_of(run_id);
-    for volume in all.map_err(failed)?.volumes.into_iter().flatten() {
+    for volume in all?.volumes.into_iter().flatten() {
         if volume.name.starts_with(&prefix) {
             let went = docker.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
-            went.await.or_else(gone).map_err(failed)?;
+            went.await.or_else(gone)?;
         }
     }
     Ok(())
@@ -257,12 +275,12 @@ pub async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
 }
 
 /// Somebody else (a `heal`) was quicker.
-pub(crate) fn gone(e: bollard::errors::Error) -> Result<(), bollard::errors::Error> {
+pub(crate) fn gone(e: Error) -> Result<(), Error> {
     match e {
-        bollard::errors::Error::DockerResponseServerError {
+        DockerResponseServerError {
             status_code: 404 | 409,
             ref message,
-        } if message.contains("No such")
+        } if message.to_lowercase().contains("no such")
             || message.contains("not found")
             || message.contains("already in progress") =>
         {
