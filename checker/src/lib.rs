@@ -26,7 +26,7 @@ mod search;
 pub mod store;
 // Unit tests use a part of it.
 #[cfg(test)]
-#[allow(dead_code)]
+#[allow(dead_code, unreachable_pub)]
 #[path = "../testkit/src/lib.rs"]
 mod testkit;
 pub mod tried;

@@ -50,7 +50,7 @@ fn main() {
     }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let namespaces = *mode == namespace::Mode::Root || *mode == namespace::Mode::User;
+        let namespaces = *mode == namespace::Isolation::Root || *mode == namespace::Isolation::User;
         whole_life(namespaces, false).await;
         if namespaces && Path::new("/dev/fuse").exists() {
             whole_life(namespaces, true).await;

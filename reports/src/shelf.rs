@@ -173,7 +173,6 @@ mod tests {
     #[test]
     fn the_list_has_what_fits_every_word() {
         let all = [
-            self.outcome.map_or("", Outcome::name),
             run("redis-a", "Two clients held one lock"),
             run("etcd-b", "<script>"),
         ];

@@ -7,13 +7,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fencepost_history::body::FaultStatus;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::process::Stat;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
-use crate::{Env, FaultStatus, Members, Nemesis, Proc, ProcId, Reason, Receipt, Report};
+use crate::{Env, Members, Nemesis, Proc, ProcId, Reason, Receipt, Report};
 
 /// An agent's port is its index.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 pub(crate) mod proxy;
-pub mod record;
+pub(crate) mod record;
 pub(crate) mod trial;
 
 use std::process::{Child, Command, Stdio};
@@ -17,7 +17,7 @@ use crate::protocol::{Endpoint, Mode, Params, StoreConf, SystemConf};
 use crate::stores::store::{Access, StoreContext};
 
 /// A process that ends with its value.
-pub struct Server {
+pub(crate) struct Server {
     child: Child,
     pub addr: String,
     _dir: tempfile::TempDir,
@@ -31,7 +31,11 @@ impl Drop for Server {
 }
 
 /// Starts a program and waits until it accepts connections on `port`.
-pub fn start(program: &str, port: u16, args: impl FnOnce(&str) -> Vec<String>) -> Option<Server> {
+pub(crate) fn start(
+    program: &str,
+    port: u16,
+    args: impl FnOnce(&str) -> Vec<String>,
+) -> Option<Server> {
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(program);
     command.args(args(dir.path().to_str().unwrap()));
@@ -73,7 +77,7 @@ fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Option<Server
     Some(server)
 }
 
-pub fn redis() -> Option<Server> {
+pub(crate) fn redis() -> Option<Server> {
     let port = free_addr(0).port();
     start("redis-server", port, |_| {
         [
@@ -89,7 +93,7 @@ pub fn redis() -> Option<Server> {
     })
 }
 
-pub fn params(json: serde_json::Value) -> Params {
+pub(crate) fn params(json: serde_json::Value) -> Params {
     json.as_object().unwrap().clone()
 }
 
@@ -122,7 +126,7 @@ pub(crate) fn lock_context(
 }
 
 /// A lock client by name, without parameters.
-pub fn lock(name: &str, addrs: &[&str], client: u32) -> BoxedLock {
+pub(crate) fn lock(name: &str, addrs: &[&str], client: u32) -> BoxedLock {
     let cx = lock_context(name, addrs, serde_json::json!({}), client);
     crate::locks::open(name, cx).unwrap()
 }
@@ -141,7 +145,7 @@ pub(crate) fn store_context(kind: &str, addr: &str, fenced: bool) -> StoreContex
     }
 }
 
-pub fn want(key: &str, ttl_ms: u64, wait_ms: u64) -> Want {
+pub(crate) fn want(key: &str, ttl_ms: u64, wait_ms: u64) -> Want {
     Want {
         key: key.into(),
         mode: Mode::Exclusive,
@@ -160,7 +164,7 @@ pub(crate) fn access(key: &str, fence: u64) -> Access {
     }
 }
 
-pub fn etcd() -> Option<Server> {
+pub(crate) fn etcd() -> Option<Server> {
     let (port, peer) = (free_addr(0).port(), free_addr(0).port());
     start("etcd", port, |dir| {
         let (client, peer) = (
@@ -181,7 +185,7 @@ pub fn etcd() -> Option<Server> {
     })
 }
 
-pub fn zookeeper() -> Option<Server> {
+pub(crate) fn zookeeper() -> Option<Server> {
     let port = free_addr(0).port();
     let server = start("java", port, |dir| {
         let conf = format!("{dir}/zoo.cfg");
@@ -218,7 +222,7 @@ pub fn zookeeper() -> Option<Server> {
 }
 
 /// PostgreSQL runs as another user where we are root, since it refuses to be root.
-pub fn postgres() -> Option<Server> {
+pub(crate) fn postgres() -> Option<Server> {
     use std::os::unix::process::CommandExt;
     let bin = std::fs::read_dir("/usr/lib/postgresql")
         .ok()

@@ -14,13 +14,13 @@ const LOSE: u8 = 1;
 const CUT: u8 = 2;
 
 #[derive(Clone)]
-pub struct Proxy {
+pub(crate) struct Proxy {
     pub addr: String,
     mode: Arc<AtomicU8>,
 }
 
 impl Proxy {
-    pub async fn to(server: &str) -> Proxy {
+    pub(crate) async fn to(server: &str) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let mode = Arc::new(AtomicU8::new(PASS));
@@ -38,7 +38,7 @@ impl Proxy {
         self.mode.store(LOSE, Ordering::SeqCst);
     }
 
-    pub fn cut(&self) {
+    pub(crate) fn cut(&self) {
         self.mode.store(CUT, Ordering::SeqCst);
     }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 use crate::locks::client::{CallError, Grant, LockClient, Signal, Signals, Want};
 
-pub struct Record {
+pub(crate) struct Record {
     lineup: Mutex<Lineup>,
     next: Mutex<u64>,
     began: Instant,
@@ -22,7 +22,7 @@ pub struct Record {
 
 impl Record {
     /// A history under the facts of a `run.json`.
-    pub fn new(facts: &Json) -> Self {
+    pub(crate) fn new(facts: &Json) -> Self {
         let facts = RunFile::parse(&facts.to_string()).unwrap();
         Record {
             lineup: Mutex::new(Lineup::new(&facts)),
@@ -33,7 +33,7 @@ impl Record {
     }
 
     /// One service with leases of `ttl` milliseconds and fences.
-    pub fn leased(ttl: u64) -> Self {
+    pub(crate) fn leased(ttl: u64) -> Self {
         let system = json!({"lease": true, "fence": true, "granularity_ms": 1});
         Self::new(&json!({"system": system, "lease": {"ttl_ms": ttl}}))
     }
@@ -88,7 +88,7 @@ impl Record {
         self.push(next, who, kind, f, Some(key), (value, error));
     }
 
-    pub async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         worker: u32,
         lock: &dyn LockClient,
@@ -106,7 +106,7 @@ impl Record {
         answer
     }
 
-    pub async fn renew(
+    pub(crate) async fn renew(
         &self,
         worker: u32,
         lock: &dyn LockClient,
@@ -123,7 +123,7 @@ impl Record {
         answer
     }
 
-    pub async fn release(
+    pub(crate) async fn release(
         &self,
         worker: u32,
         lock: &dyn LockClient,
@@ -140,7 +140,7 @@ impl Record {
     }
 
     /// What a worker's client says of its place in the queue, as the worker passes it on.
-    pub fn signals(self: &Arc<Self>, worker: u32) -> Signals {
+    pub(crate) fn signals(self: &Arc<Self>, worker: u32) -> Signals {
         let record = Arc::downgrade(self);
         Signals::new(move |signal| {
             let f = match signal {
@@ -162,7 +162,7 @@ impl Record {
     }
 
     /// A worker died.
-    pub fn exit(&self, worker: u32) {
+    pub(crate) fn exit(&self, worker: u32) {
         let next = self.next.lock().unwrap();
         let who = Process::Named(format!("w{worker}").into());
         let value = json!({"reason": "killed", "expected": true});
@@ -170,12 +170,12 @@ impl Record {
     }
 
     /// What every check answers.
-    pub fn results(self) -> Results {
+    pub(crate) fn results(self) -> Results {
         self.lineup.into_inner().unwrap().finish()
     }
 
     /// Every entry that is violated.
-    pub fn violated(self) -> Vec<String> {
+    pub(crate) fn violated(self) -> Vec<String> {
         let violated = self
             .results()
             .into_iter()

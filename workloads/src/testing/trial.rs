@@ -33,7 +33,7 @@ async fn log(admin: &dyn StoreAdmin, key: &str) -> Vec<Value> {
 }
 
 /// Fences are exact at 64 bits, reads count, and the log tells all.
-pub async fn fenced(store: &dyn Store, admin: &dyn StoreAdmin) {
+pub(crate) async fn fenced(store: &dyn Store, admin: &dyn StoreAdmin) {
     // Equal as doubles, and different in their number of digits.
     write(store, "fenced", 9, "a").await.unwrap();
     write(store, "fenced", u64::MAX, "b").await.unwrap();
@@ -65,7 +65,7 @@ pub async fn fenced(store: &dyn Store, admin: &dyn StoreAdmin) {
 }
 
 /// A stale write gets through, and sets are replaced as a whole.
-pub async fn unfenced(store: &dyn Store, admin: &dyn StoreAdmin) {
+pub(crate) async fn unfenced(store: &dyn Store, admin: &dyn StoreAdmin) {
     write(store, "unfenced", 34, "b").await.unwrap();
     write(store, "unfenced", 33, "a").await.unwrap();
     for (fence, set) in [(1, vec!["x"]), (2, vec!["y", "z"])] {

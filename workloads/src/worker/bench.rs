@@ -16,12 +16,12 @@ use crate::stores::witness::{Rules, Witness};
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
 /// What runs the worker, to be ended with the bench.
-pub enum Running {
+pub(crate) enum Running {
     Task(tokio::task::JoinHandle<ExitCode>),
     Program(#[allow(dead_code)] tokio::process::Child),
 }
 
-pub struct Bench {
+pub(crate) struct Bench {
     to: Box<dyn AsyncWrite + Send + Unpin>,
     from: Lines<BufReader<Reader>>,
     seen: Vec<Value>,
@@ -32,7 +32,7 @@ pub struct Bench {
 
 impl Bench {
     /// Our own worker, in this process.
-    pub async fn new(system: Value, fenced: bool) -> Bench {
+    pub(crate) async fn new(system: Value, fenced: bool) -> Bench {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         let (input, output) = tokio::io::split(theirs);
         let args = WorkerArgs { system: None };
@@ -49,7 +49,7 @@ impl Bench {
     }
 
     /// A program; `None` where it cannot be started.
-    pub async fn program(words: &[&str], system: Value, fenced: bool) -> Option<Bench> {
+    pub(crate) async fn program(words: &[&str], system: Value, fenced: bool) -> Option<Bench> {
         let child = tokio::process::Command::new(words[0])
             .args(&words[1..])
             .stdin(Stdio::piped())
@@ -101,7 +101,7 @@ impl Bench {
         bench
     }
 
-    pub async fn send(&mut self, line: Value) {
+    pub(crate) async fn send(&mut self, line: Value) {
         if let Ok(op) = serde_json::from_value(line["op"].clone()) {
             self.asked.insert(line["id"].as_u64().unwrap(), op);
         }
@@ -112,7 +112,7 @@ impl Bench {
     }
 
     /// Reads on to the first line that `which` picks; the others are kept in `seen`.
-    pub async fn until(&mut self, which: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) async fn until(&mut self, which: impl Fn(&Value) -> bool) -> Value {
         let read = async {
             loop {
                 let line = self.from.next_line().await.unwrap().unwrap();
@@ -130,25 +130,25 @@ impl Bench {
             .unwrap()
     }
 
-    pub async fn event(&mut self, name: &str) -> Value {
+    pub(crate) async fn event(&mut self, name: &str) -> Value {
         if let Some(at) = self.seen.iter().position(|l| l["event"] == name) {
             return self.seen.remove(at);
         }
         self.until(|l| l["event"] == name).await
     }
 
-    pub async fn answer(&mut self, id: u64) -> Value {
+    pub(crate) async fn answer(&mut self, id: u64) -> Value {
         self.until(|l| l["id"] == id && l["type"].is_string()).await
     }
 
-    pub async fn ask(&mut self, line: Value) -> Value {
+    pub(crate) async fn ask(&mut self, line: Value) -> Value {
         let id = line["id"].as_u64().unwrap();
         self.send(line).await;
         self.answer(id).await
     }
 
     /// Acquires as client 0 and answers the fields that name the grant.
-    pub async fn grant(&mut self, id: u64, ttl_ms: u64) -> Value {
+    pub(crate) async fn grant(&mut self, id: u64, ttl_ms: u64) -> Value {
         let got = self
             .ask(json!({"id":id,"op":"acquire","client":0,"key":"L0","ttl_ms":ttl_ms,"wait_ms":0}))
             .await;
@@ -156,7 +156,7 @@ impl Bench {
         json!({"client":0,"key":"L0","owner":v["owner"],"fence":v["fence"]})
     }
 
-    pub async fn claims(&mut self, id: u64) -> usize {
+    pub(crate) async fn claims(&mut self, id: u64) -> usize {
         let got = self.ask(json!({"id":id,"op":"ping"})).await;
         got["value"]["claims"].as_array().unwrap().len()
     }

@@ -44,7 +44,7 @@ impl Input {
 
     /// Lines from anything.
     #[cfg(test)]
-    pub fn over(from: impl AsyncRead + Send + 'static) -> Input {
+    pub(crate) fn over(from: impl AsyncRead + Send + 'static) -> Input {
         Input::from(Box::pin(from))
     }
 

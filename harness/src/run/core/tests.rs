@@ -87,7 +87,7 @@ fn play(
     }
 }
 
-pub fn kind() -> Kind {
+pub(crate) fn kind() -> Kind {
     Kind {
         share: 1.0,
         mode: Mode::Exclusive,
