@@ -1,8 +1,8 @@
 //! Processes and an environment for this crate's tests.
 #![allow(clippy::unwrap_used)]
 
-pub mod disk;
-pub mod net;
+pub(crate) mod disk;
+pub(crate) mod net;
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -23,12 +23,12 @@ use crate::release::Release;
 use crate::vdso::readback;
 
 /// A child in a process group of its own; the whole group dies with it.
-pub struct Started {
+pub(crate) struct Started {
     pub child: Child,
 }
 
 impl Started {
-    pub fn new(command: &mut Command) -> Self {
+    pub(crate) fn new(command: &mut Command) -> Self {
         let child = command
             .process_group(0)
             .stdin(Stdio::null())
@@ -39,16 +39,16 @@ impl Started {
         Started { child }
     }
 
-    pub fn shell(script: &str) -> Self {
+    pub(crate) fn shell(script: &str) -> Self {
         Self::new(Command::new("sh").args(["-c", script]))
     }
 
-    pub fn pid(&self) -> i32 {
+    pub(crate) fn pid(&self) -> i32 {
         self.child.id().cast_signed()
     }
 
     /// Whether its clocks can be read, once it is what it was started as.
-    pub fn clocks(&self) -> Result<(), Reason> {
+    pub(crate) fn clocks(&self) -> Result<(), Reason> {
         let read = || readback::clocks(self.pid()).map(drop);
         for _ in 0..40 {
             if read().is_ok() {
@@ -59,7 +59,7 @@ impl Started {
         read()
     }
 
-    pub fn proc(&self, id: ProcId) -> Proc {
+    pub(crate) fn proc(&self, id: ProcId) -> Proc {
         let root = self.pid();
         Proc {
             id,
@@ -84,7 +84,7 @@ impl Drop for Started {
 
 /// An environment over processes that a test started.
 #[derive(Default)]
-pub struct TestEnv {
+pub(crate) struct TestEnv {
     pub procs: Mutex<BTreeMap<ProcId, Proc>>,
     pub leader: Option<ProcId>,
     pub holder: Option<ProcId>,
@@ -105,7 +105,7 @@ pub struct TestEnv {
 }
 
 impl TestEnv {
-    pub fn of(procs: impl IntoIterator<Item = Proc>) -> Self {
+    pub(crate) fn of(procs: impl IntoIterator<Item = Proc>) -> Self {
         let procs = procs.into_iter().map(|p| (p.id, p)).collect();
         TestEnv {
             procs: Mutex::new(procs),
@@ -135,7 +135,7 @@ impl TestEnv {
         started.iter().map(|(_, data, _)| data.clone()).collect()
     }
 
-    pub fn shared(self) -> Arc<Self> {
+    pub(crate) fn shared(self) -> Arc<Self> {
         Arc::new(self)
     }
 }
@@ -303,7 +303,7 @@ impl Releases for TestEnv {
 }
 
 /// An order with these words as target.
-pub fn order(fault: &str, target: &str, params: serde_json::Value) -> Order {
+pub(crate) fn order(fault: &str, target: &str, params: serde_json::Value) -> Order {
     Order {
         id: "f1".into(),
         fault: fault.into(),
@@ -317,7 +317,7 @@ pub fn order(fault: &str, target: &str, params: serde_json::Value) -> Order {
 }
 
 /// A runtime for one test.
-pub fn block_on<T>(work: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

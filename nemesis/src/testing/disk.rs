@@ -14,9 +14,9 @@ use crate::layer;
 use crate::layer::control::Control;
 use crate::process::{Proc, ProcId};
 
-pub const ID: ProcId = ProcId::Node(0);
+pub(crate) const ID: ProcId = ProcId::Node(0);
 
-pub struct Node {
+pub(crate) struct Node {
     pub proc: Proc,
     /// Its data as it sees it.
     dir: PathBuf,
@@ -30,7 +30,7 @@ pub struct Node {
 
 impl Node {
     /// In a mount namespace of its own, so that nothing is left of it; none where that is refused.
-    pub fn layered() -> Option<Self> {
+    pub(crate) fn layered() -> Option<Self> {
         let scratch = tempfile::tempdir().unwrap();
         let [below, at] = ["disk", "data"].map(|name| scratch.path().join(name));
         std::fs::create_dir(&below).unwrap();

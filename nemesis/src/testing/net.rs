@@ -8,7 +8,7 @@ use crate::net::{NetNs, nft};
 use crate::process::{Proc, ProcId, Stat};
 use crate::receipt::Reason;
 
-pub struct Rig {
+pub(crate) struct Rig {
     _switch: Started,
     pub homes: Vec<Started>,
     pub procs: Vec<Proc>,
@@ -17,7 +17,7 @@ pub struct Rig {
 impl Rig {
     /// Namespaces 10.9.0.1, .2, … for these; `None`, with the reason printed, where this machine or
     /// user cannot have them.
-    pub fn new(ids: &[ProcId]) -> Option<Rig> {
+    pub(crate) fn new(ids: &[ProcId]) -> Option<Rig> {
         match Self::build(ids) {
             Ok(rig) => Some(rig),
             Err(r) => {
@@ -70,7 +70,7 @@ impl Rig {
         Ok(rig)
     }
 
-    pub fn ns(&self, i: usize) -> NetNs {
+    pub(crate) fn ns(&self, i: usize) -> NetNs {
         NetNs::of(&self.procs[i]).unwrap()
     }
 }
