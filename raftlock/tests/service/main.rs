@@ -1,0 +1,32 @@
+//! The service from outside. One program, since each is long to build.
+#![allow(clippy::unwrap_used)]
+
+mod breaking;
+mod buckets;
+mod clock_set_back;
+mod cluster;
+mod commands;
+mod common;
+mod crash;
+mod disk;
+mod five;
+mod fuzz;
+mod hostile;
+mod leaderless;
+mod lock_command;
+mod members;
+mod moves;
+mod one_node;
+mod openapi;
+mod operating;
+mod paused;
+mod peer_certificates;
+mod reload;
+mod restore;
+mod secure;
+mod set_back;
+mod stream;
+mod strict;
+mod trust;
+mod watching;
+mod who;

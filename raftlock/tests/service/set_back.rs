@@ -1,0 +1,124 @@
+//! A replica whose directory is older than what it acknowledged meets one that never led.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::common::eventually;
+use crate::common::replicas::{Replicas, post};
+use raftlock_client::AcquireOptions;
+
+/// How long replicas may take to tell each other how far they are; they do so every second, later on a busy machine.
+const TOLD: Duration = Duration::from_secs(5);
+
+fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+/// The one that leads all groups. The lower of two leaders is asked to hand over: of followers that have the whole log the
+/// highest takes over, so that both end there; the higher would only hand over to and fro.
+async fn only_leader(replicas: &Replicas) -> usize {
+    eventually("one leads all", async || {
+        let status = replicas.status(0).await;
+        let (locks, map) = (&status["groups"][0]["leader"], &status["map"]["leader"]);
+        let (locks, map) = (locks.as_u64()? as usize - 1, map.as_u64()? as usize - 1);
+        if locks != map {
+            let path = format!("{}/v1/admin/transfer-leader", replicas.url(locks.min(map)));
+            post(path).send().await.unwrap();
+        }
+        (locks == map).then_some(locks)
+    })
+    .await
+}
+
+/// The disk of a follower is set back by all that happened while it ran on: some hundreds of grants, and more than the ten seconds after
+/// which peers have it on their disks how far it was.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
+    let mut replicas = Replicas::start(67).await;
+    let (api, session) = (replicas.api(), replicas.session().await);
+    let leader = only_leader(&replicas).await;
+    let (victim, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let data = replicas.data(victim);
+    let saved = data.with_extension("saved");
+    replicas.signal(victim, "KILL");
+    replicas.nodes[victim] = None;
+    copy(&data, &saved);
+    replicas.nodes[victim] = Some(replicas.node(victim));
+    replicas.is_ready(victim, true).await;
+    let began = std::time::Instant::now();
+    let mut held = Vec::new();
+    while began.elapsed() < Duration::from_secs(13) {
+        let name = format!("job {}", held.len());
+        let asked = AcquireOptions {
+            request_id: Some(held.len() as u64),
+            ..AcquireOptions::default()
+        };
+        let grant = eventually("a grant", async || {
+            api.acquire(&name, &session, &asked).await.ok()
+        })
+        .await;
+        assert!(api.keepalive(&session).await.ok().is_some());
+        held.push((name, grant.token));
+        tokio::time::sleep(Duration::from_millis(40)).await;
+    }
+    let last = held.last().unwrap().1;
+    replicas.signal(leader, "KILL");
+    replicas.signal(victim, "KILL");
+    for at in [leader, victim] {
+        replicas.nodes[at] = None;
+    }
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&saved, &data).unwrap();
+    // With its vote the third, which may lack the last grants, could lead; and with its log it could itself.
+    replicas.nodes[victim] = Some(replicas.node(victim));
+    let node = replicas.nodes[victim].as_mut().unwrap();
+    eventually("it stops", async || node.has_ended().then_some(())).await;
+    assert!(node.said().contains("rolled back"), "{}", node.said());
+    replicas.is_ready(third, false).await;
+    replicas.nodes[leader] = Some(replicas.node(leader));
+    for at in [leader, third] {
+        replicas.is_ready(at, true).await;
+    }
+    for (name, token) in &held {
+        let current = eventually("a look", async || api.check(name, *token).await.ok()).await;
+        assert!(current, "{name} is lost");
+    }
+    let next = eventually("a grant", async || {
+        let asked = AcquireOptions::default();
+        api.acquire("another", &session, &asked).await.ok()
+    });
+    assert!(next.await.token > last);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_never_led_knows_that_a_replica_was_set_back() {
+    let mut replicas = Replicas::start(56).await;
+    replicas.session().await;
+    let leader = only_leader(&replicas).await;
+    let (victim, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let data = replicas.data(victim);
+    let saved = data.with_extension("saved");
+    replicas.signal(victim, "KILL");
+    replicas.nodes[victim] = None;
+    copy(&data, &saved);
+    replicas.nodes[victim] = Some(replicas.node(victim));
+    replicas.is_ready(victim, true).await;
+    for _ in 0..5 {
+        replicas.session().await;
+    }
+    tokio::time::sleep(TOLD).await;
+    for at in [victim, leader] {
+        replicas.signal(at, "KILL");
+        replicas.nodes[at] = None;
+    }
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&saved, &data).unwrap();
+    let mut node = replicas.node(victim);
+    eventually("it stops", async || node.has_ended().then_some(())).await;
+    assert!(node.said().contains("rolled back"), "{}", node.said());
+    replicas.is_ready(third, false).await;
+}
