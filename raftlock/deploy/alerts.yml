@@ -8,14 +8,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: The others go on while they are a majority. Look at its log; a replica that lost its disk needs a restore (docs/raftlock.md).
+          description: The others go on while they are a majority. Look at its log; a replica that lost its disk is replaced by `raftlock member replace` (docs/raftlock.md).
       - alert: RaftlockNoLeader
         expr: max by (group) (raftlock_leader) == 0
         for: 15s
         labels: { severity: critical }
         annotations:
           summary: "no node leads group {{ $labels.group }}"
-          description: Its locks are neither granted nor given back. An election takes less than a second; this one finds no majority.
+          description: Its locks are neither granted nor given back; the last group has none, but keeps buckets and members. An election takes less than a second; this one finds no majority.
       - alert: RaftlockElections
         expr: max by (group) (changes(raftlock_term[15m])) > 3
         labels: { severity: warning }

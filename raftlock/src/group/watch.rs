@@ -2,8 +2,8 @@
 //! the sum over all replicas counts everything once.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use tokio::sync::broadcast;
 
@@ -76,15 +76,15 @@ impl Happened {
 #[derive(Debug)]
 pub struct Watch {
     /// Grants.
-    pub grants: AtomicU64,
+    pub grants: Counter,
     /// Releases.
-    pub releases: AtomicU64,
+    pub releases: Counter,
     /// Sessions that expired.
-    pub expiries: AtomicU64,
+    pub expiries: Counter,
     /// Grants that ended because their session expired.
-    pub expired_held: AtomicU64,
+    pub expired_held: Counter,
     /// Grants that an administrator took from their holders.
-    pub broken: AtomicU64,
+    pub broken: Counter,
     /// From a proposal to its application.
     pub commits: Times,
     events: broadcast::Sender<Arc<Happened>>,
@@ -93,11 +93,11 @@ pub struct Watch {
 impl Default for Watch {
     fn default() -> Self {
         Watch {
-            grants: AtomicU64::new(0),
-            releases: AtomicU64::new(0),
-            expiries: AtomicU64::new(0),
-            expired_held: AtomicU64::new(0),
-            broken: AtomicU64::new(0),
+            grants: Counter::default(),
+            releases: Counter::default(),
+            expiries: Counter::default(),
+            expired_held: Counter::default(),
+            broken: Counter::default(),
             commits: Times::default(),
             events: broadcast::channel(BACKLOG).0,
         }
@@ -153,7 +153,7 @@ impl Watch {
             _ => return,
         };
         if let Some(count) = count {
-            count.fetch_add(1, Ordering::Relaxed);
+            count.inc();
         }
         if let Some(who) = who {
             self.tell(Happened {
@@ -165,8 +165,8 @@ impl Watch {
     }
 
     fn count(&self, effect: &Effect) {
-        let add = |to: &AtomicU64, count: usize| {
-            to.fetch_add(count as u64, Ordering::Relaxed);
+        let add = |to: &Counter, count: usize| {
+            to.inc_by(count as u64);
         };
         match effect {
             Effect::Woken { .. } => add(&self.grants, 1),

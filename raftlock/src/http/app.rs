@@ -1,10 +1,10 @@
 //! What the handlers of a node share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -45,9 +45,9 @@ pub struct App {
     reloads: watch::Sender<u64>,
     pub(super) refusals: Arc<Tally>,
     /// Keepalives refused.
-    pub(super) renew_failures: AtomicU64,
+    pub(super) renew_failures: Counter,
     /// Streams dropped because their clients did not read.
-    pub(super) slow_readers: AtomicU64,
+    pub(super) slow_readers: Counter,
 }
 
 /// Who may do what, and how much of it. It can be read anew while the node serves.
@@ -79,8 +79,8 @@ impl App {
             policy: RwLock::new(Policy::of(&config)),
             reloads: watch::channel(0).0,
             refusals: Arc::default(),
-            renew_failures: AtomicU64::new(0),
-            slow_readers: AtomicU64::new(0),
+            renew_failures: Counter::default(),
+            slow_readers: Counter::default(),
             config,
             groups,
             replicas: node.replicas(),
@@ -216,7 +216,7 @@ impl App {
     /// Counts a keepalive that prolonged nothing; one that was only sent on to the leader is none.
     pub(super) fn renewal_failed(&self, answer: &Answer) {
         if !matches!(answer, Answer::NotLeader { leader: Some(_) }) {
-            self.renew_failures.fetch_add(1, Ordering::Relaxed);
+            self.renew_failures.inc();
         }
     }
 

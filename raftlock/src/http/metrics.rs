@@ -1,139 +1,103 @@
 //! `GET /metrics`, in the format of Prometheus.
 
-use std::fmt::Write as _;
+use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, prometheus_text};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::{MetricType, TypedMetric};
+use prometheus_client::registry::Registry;
 
 use super::{App, Caller};
-use crate::group::Group;
 use crate::raft::status;
 
-/// Its value in each group, by the group's place.
-type OfGroup<'a> = &'a dyn Fn(usize, &Group) -> u64;
-
-/// `GET /metrics`
+/// `GET /metrics`. The registry is of this moment: gauges are read, not kept up.
 pub(super) async fn metrics(State(app): State<Arc<App>>, _: Caller) -> Response {
+    let mut registry = Registry::with_prefix("raftlock");
+    states(&mut registry, &app);
+    counts(&mut registry, &app);
+    node(&mut registry, &app);
     let mut out = String::new();
-    groups(&mut out, &app);
-    app.refusals.write(&mut out);
-    node(&mut out, &app);
-    times(&mut out, &app);
+    // A string takes all.
+    let _ = prometheus_text::encode(&mut out, &registry);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
 }
 
-fn load(count: &AtomicU64) -> u64 {
-    count.load(Ordering::Relaxed)
+/// A metric of each group, in their order.
+#[derive(Debug)]
+struct ByGroup<M>(Vec<M>);
+
+fn by_group<T, M>(groups: &[T], of: impl Fn(&T) -> M) -> ByGroup<M> {
+    ByGroup(groups.iter().map(of).collect())
 }
 
-/// What is said of a metric before its values. A counter is known by its name.
-fn about(out: &mut String, name: &str, help: &str) {
-    let kind = match name.rsplit_once('_') {
-        Some((_, "total")) => "counter",
-        Some((_, "seconds")) => "histogram",
-        _ => "gauge",
-    };
-    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-}
-
-fn groups(out: &mut String, app: &App) {
-    let replicas = status(&app.replicas);
-    let counts = |group: &Group| group.shared.machine().counts();
-    let all: [(&str, &str, OfGroup<'_>); 11] = [
-        ("leader", "1 if this node leads the group.", &|at, _| {
-            u64::from(replicas[at].leader == Some(app.config.id))
-        }),
-        ("term", "Raft term.", &|at, _| replicas[at].term),
-        ("applied_index", "Last applied log index.", &|at, _| {
-            replicas[at].applied.unwrap_or(0)
-        }),
-        ("sessions", "Live sessions.", &|_, group| {
-            counts(group).sessions
-        }),
-        ("locks_held", "Locks with a holder.", &|_, group| {
-            counts(group).held
-        }),
-        ("waiters", "Clients in queues.", &|_, group| {
-            counts(group).waiting
-        }),
-        (
-            "grants_total",
-            "Grants proposed by this node.",
-            &|_, group| load(&group.shared.watch.grants),
-        ),
-        ("releases_total", "Releases.", &|_, group| {
-            load(&group.shared.watch.releases)
-        }),
-        (
-            "sessions_expired_total",
-            "Sessions that expired.",
-            &|_, group| load(&group.shared.watch.expiries),
-        ),
-        (
-            "expired_while_held_total",
-            "Grants whose session expired.",
-            &|_, group| load(&group.shared.watch.expired_held),
-        ),
-        (
-            "broken_total",
-            "Grants that an administrator took from their holders.",
-            &|_, group| load(&group.shared.watch.broken),
-        ),
-    ];
-    for (name, help, of) in all {
-        about(out, &format!("raftlock_{name}"), help);
-        for (at, group) in app.groups.iter().enumerate() {
-            let (id, value) = (group.id, of(at, group));
-            let _ = writeln!(out, "raftlock_{name}{{group=\"{id}\"}} {value}");
+impl<M: EncodeMetric + TypedMetric> EncodeMetric for ByGroup<M> {
+    fn encode(&self, mut encoder: MetricEncoder) -> fmt::Result {
+        for (group, metric) in self.0.iter().enumerate() {
+            metric.encode(encoder.encode_family(&[("group", group)])?)?;
         }
+        Ok(())
+    }
+
+    fn metric_type(&self) -> MetricType {
+        M::TYPE
     }
 }
 
-fn node(out: &mut String, app: &App) {
+fn states(registry: &mut Registry, app: &App) {
+    let mut gauge = |name: &str, help: &str, values: ByGroup<u64>| {
+        registry.register(name, help, by_group(&values.0, |n| ConstGauge::new(*n)));
+    };
+    // With the map's group: without its leader no replica can be replaced.
+    let rafts = status(&app.replicas);
+    let leads = by_group(&rafts, |raft| (raft.leader == Some(app.config.id)).into());
+    gauge("leader", "1 if this node leads the group", leads);
+    gauge("term", "Raft term", by_group(&rafts, |raft| raft.term));
+    let applied = by_group(&rafts, |raft| raft.applied.unwrap_or(0));
+    gauge("applied_index", "Last applied log index", applied);
+    let sizes = by_group(&app.groups, |group| group.shared.machine().counts()).0;
+    let sessions = by_group(&sizes, |size| size.sessions);
+    gauge("sessions", "Live sessions", sessions);
+    let held = by_group(&sizes, |size| size.held);
+    gauge("locks_held", "Locks with a holder", held);
+    let waiters = by_group(&sizes, |size| size.waiting);
+    gauge("waiters", "Clients in queues", waiters);
+}
+
+fn counts(registry: &mut Registry, app: &App) {
+    let all: Vec<_> = app.groups.iter().map(|group| &group.shared.watch).collect();
+    let grants = by_group(&all, |of| of.grants.clone());
+    registry.register("grants", "Grants proposed by this node", grants);
+    let releases = by_group(&all, |of| of.releases.clone());
+    registry.register("releases", "Releases", releases);
+    let expiries = by_group(&all, |of| of.expiries.clone());
+    registry.register("sessions_expired", "Sessions that expired", expiries);
+    let lost = by_group(&all, |of| of.expired_held.clone());
+    registry.register("expired_while_held", "Grants whose session expired", lost);
+    let broken = by_group(&all, |of| of.broken.clone());
+    registry.register("broken", "Grants that an administrator took", broken);
+    let commits = by_group(&all, |of| of.commits.0.clone());
+    registry.register("commit_seconds", "From proposal to application", commits);
+}
+
+fn node(registry: &mut Registry, app: &App) {
+    let help = "Requests refused, by the namespace that they were about";
+    registry.register("refusals", help, app.refusals.counts.clone());
+    let help = "Keepalives refused";
+    registry.register("renew_failures", help, app.renew_failures.clone());
+    let help = "Streams dropped because their client did not read";
+    registry.register("slow_readers", help, app.slow_readers.clone());
+    let help = "One write and sync of the log";
+    registry.register("fsync_seconds", help, app.book.flushes().times.0.clone());
     let log = &app.book.flushes().log;
-    for (name, help, value) in [
-        (
-            "raftlock_renew_failures_total",
-            "Keepalives refused.",
-            load(&app.renew_failures),
-        ),
-        (
-            "raftlock_slow_readers_total",
-            "Streams dropped because their client did not read.",
-            load(&app.slow_readers),
-        ),
-        (
-            "raftlock_log_bytes",
-            "Bytes of the disk that the log takes.",
-            log.bytes(),
-        ),
-        (
-            "raftlock_log_segments",
-            "Segments of the log.",
-            log.segments(),
-        ),
-        (
-            "raftlock_log_rewritten_total",
-            "Entries that were written again, so that an older segment could go.",
-            log.rewritten(),
-        ),
-    ] {
-        about(out, name, help);
-        let _ = writeln!(out, "{name} {value}");
-    }
-}
-
-fn times(out: &mut String, app: &App) {
-    let name = "raftlock_commit_seconds";
-    about(out, name, "From a proposal to its application.");
-    for group in &app.groups {
-        let labels = format!("group=\"{}\"", group.id);
-        group.shared.watch.commits.write(out, name, &labels);
-    }
-    let name = "raftlock_fsync_seconds";
-    about(out, name, "One write and sync of the log.");
-    app.book.flushes().times.write(out, name, "");
+    let help = "Bytes of the disk that the log takes";
+    registry.register("log_bytes", help, ConstGauge::new(log.bytes()));
+    let help = "Segments of the log";
+    registry.register("log_segments", help, ConstGauge::new(log.segments()));
+    let help = "Entries that were written again, so that an older segment could go";
+    registry.register("log_rewritten", help, ConstCounter::new(log.rewritten()));
 }

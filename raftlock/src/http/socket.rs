@@ -5,7 +5,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -241,7 +240,7 @@ impl Talk {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(End::Gone),
             Err(_) => {
-                self.app.slow_readers.fetch_add(1, Ordering::Relaxed);
+                self.app.slow_readers.inc();
                 let ms = self.app.config.slow_reader.as_millis();
                 let why = format!("slow_reader: what was answered was not read for {ms} ms");
                 tracing::warn!("dropped a stream: {why}");

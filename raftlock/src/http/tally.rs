@@ -1,21 +1,21 @@
 //! What clients were refused, by namespace and code, for `/metrics`.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 
 /// Where no namespaces are configured, so many are told apart: clients may make up any number of them.
 const TOLD_APART: usize = 64;
 /// The rest of them, and those that there are not; no namespace is called so.
 const OTHER: &str = "/other";
 
-type Counts = BTreeMap<Box<str>, BTreeMap<&'static str, u64>>;
-
 /// Refusals so far.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
-    counts: Mutex<Counts>,
+    pub(super) counts: Family<[(&'static str, String); 2], Counter>,
+    made_up: Mutex<BTreeSet<String>>,
 }
 
 /// Whether a namespace has a line of its own.
@@ -32,47 +32,27 @@ pub(super) enum Known {
 impl Tally {
     /// One more; without a namespace where it is not known which it was about.
     pub(super) fn count(&self, namespace: Option<&str>, known: Known, code: &'static str) {
-        let mut counts = self.counts.lock();
         let label = match (namespace, known) {
             (None, _) => "",
             (Some(name), Known::Yes) => name,
-            (Some(_), Known::No) => OTHER,
-            (Some(name), Known::Any) => {
-                match counts.contains_key(name) || counts.len() < TOLD_APART {
-                    true => name,
-                    false => OTHER,
-                }
-            }
+            (Some(name), Known::Any) if self.has_room(name) => name,
+            _ => OTHER,
         };
-        if !counts.contains_key(label) {
-            counts.insert(label.into(), BTreeMap::new());
-        }
-        if let Some(codes) = counts.get_mut(label) {
-            *codes.entry(code).or_default() += 1;
-        }
+        let labels = [("namespace", label.to_owned()), ("code", code.to_owned())];
+        self.counts.get_or_create(&labels).inc();
     }
 
-    /// In the format of Prometheus.
-    pub(super) fn write(&self, out: &mut String) {
-        let name = "raftlock_refusals_total";
-        let help = "Requests refused, by the namespace that they were about.";
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} counter");
-        let counts = self.counts.lock();
-        for (namespace, codes) in &*counts {
-            // A namespace is a part of a checked name or a key of the configuration: only these need escapes.
-            let namespace = namespace.replace('\\', "\\\\").replace('"', "\\\"");
-            for (code, count) in codes {
-                let _ = writeln!(
-                    out,
-                    "{name}{{namespace=\"{namespace}\",code=\"{code}\"}} {count}"
-                );
-            }
-        }
+    fn has_room(&self, name: &str) -> bool {
+        let mut names = self.made_up.lock();
+        names.contains(name) || (names.len() < TOLD_APART && names.insert(name.to_owned()))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use prometheus_client::encoding::prometheus_text;
+    use prometheus_client::registry::Registry;
+
     use super::*;
 
     #[test]
@@ -86,7 +66,9 @@ mod tests {
         tally.count(Some("orders"), Known::Yes, "rate_limited");
         tally.count(None, Known::Any, "unauthenticated");
         let mut out = String::new();
-        tally.write(&mut out);
+        let mut registry = Registry::default();
+        registry.register("refusals", "", tally.counts);
+        prometheus_text::encode(&mut out, &registry).expect("a string takes all");
         assert!(out.lines().count() < TOLD_APART + 10, "{out}");
         for line in [
             r#"{namespace="n\"0",code="busy"} 1"#,
