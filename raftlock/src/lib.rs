@@ -10,18 +10,18 @@ pub mod config;
 mod consensus;
 mod flaw;
 pub mod format;
-pub mod group;
+mod group;
 mod host;
-pub mod http;
+mod http;
 pub mod machine;
-pub mod members;
-pub mod meter;
+mod members;
+mod meter;
 mod mover;
-pub mod raft;
+mod raft;
 mod serve;
 #[cfg(test)]
 mod sim;
-pub mod transport;
+mod transport;
 pub mod wal;
 
 pub use args::ServeArgs;

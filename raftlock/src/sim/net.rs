@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
@@ -391,8 +392,6 @@ impl Drop for SimListener {
     }
 }
 
-type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
-
 /// The simulated network between replicas; an address is `MACHINE:PORT`.
 pub struct SimNet;
 
@@ -402,30 +401,24 @@ fn place(addr: &str) -> io::Result<(u16, u16)> {
         .ok_or_else(|| io::Error::other("not an address of the simulation"))
 }
 
+#[async_trait]
 impl Transport for SimNet {
-    fn dial<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Stream>> {
-        Box::pin(async move {
-            let (machine, port) = place(addr)?;
-            let limit = Duration::from_millis(500);
-            let stream = tokio::time::timeout(limit, connect(machine, port)).await??;
-            Ok(Box::new(Watched::new(Box::new(stream), true)) as Box<dyn Stream>)
-        })
+    async fn dial(&self, addr: &str) -> io::Result<Box<dyn Stream>> {
+        let (machine, port) = place(addr)?;
+        let limit = Duration::from_millis(500);
+        let stream = tokio::time::timeout(limit, connect(machine, port)).await??;
+        Ok(Box::new(Watched::new(Box::new(stream), true)))
     }
 
-    fn listen<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Listener>> {
-        Box::pin(async move { Ok(Box::new(bind(place(addr)?.1)) as Box<dyn Listener>) })
+    async fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        Ok(Box::new(bind(place(addr)?.1)))
     }
 }
 
+#[async_trait]
 impl Listener for SimListener {
-    fn accept(&mut self) -> Pending<'_, Box<dyn Stream>> {
-        Box::pin(async move {
-            let stream = self.next().await;
-            Ok(Box::new(Watched::new(Box::new(stream), false)) as Box<dyn Stream>)
-        })
-    }
-
-    fn addr(&self) -> String {
-        format!("{}:{}", self.place.0, self.place.1)
+    async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
+        let stream = self.next().await;
+        Ok(Box::new(Watched::new(Box::new(stream), false)))
     }
 }

@@ -1,10 +1,12 @@
 //! Connections without encryption.
 
+use std::io;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::api::{Listener, Pending, Stream, Transport};
+use super::api::{Listener, Stream, Transport};
 use crate::host;
 
 /// Plain TCP.
@@ -14,31 +16,24 @@ pub struct Tcp;
 /// A peer that does not answer a SYN is tried again, not waited for.
 pub(super) const DIAL: Duration = Duration::from_millis(500);
 
+#[async_trait]
 impl Transport for Tcp {
-    fn dial<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Stream>> {
-        Box::pin(async move {
-            let stream = host::timeout(DIAL, TcpStream::connect(addr)).await??;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
+    async fn dial(&self, addr: &str) -> io::Result<Box<dyn Stream>> {
+        let stream = host::timeout(DIAL, TcpStream::connect(addr)).await??;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
     }
 
-    fn listen<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Listener>> {
-        Box::pin(async move { Ok(Box::new(TcpListener::bind(addr).await?) as Box<dyn Listener>) })
+    async fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        Ok(Box::new(TcpListener::bind(addr).await?))
     }
 }
 
+#[async_trait]
 impl Listener for TcpListener {
-    fn accept(&mut self) -> Pending<'_, Box<dyn Stream>> {
-        Box::pin(async move {
-            let (stream, _) = TcpListener::accept(self).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
-    }
-
-    fn addr(&self) -> String {
-        self.local_addr()
-            .map_or_else(|_| "?".to_owned(), |addr| addr.to_string())
+    async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
+        let (stream, _) = TcpListener::accept(self).await?;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
     }
 }

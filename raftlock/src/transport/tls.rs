@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use raftlock_client::pem::{self, bad};
 use rustls::pki_types::ServerName;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::api::{Listener, Pending, Stream, Transport};
+use super::api::{Listener, Stream, Transport};
 use super::strangers::{Stranger, Strangers};
 use super::tcp::DIAL;
 use crate::config::{ClientTls, PeerTls};
@@ -116,27 +117,24 @@ impl MutualTls {
     }
 }
 
+#[async_trait]
 impl Transport for MutualTls {
-    fn dial<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Stream>> {
-        Box::pin(async move {
-            let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
-            let host = host.trim_matches(['[', ']']).to_owned();
-            let name = ServerName::try_from(host).map_err(io::Error::other)?;
-            let stream = timeout(DIAL, TcpStream::connect(addr)).await??;
-            stream.set_nodelay(true)?;
-            let stream = timeout(HANDSHAKE, self.ends.get().1.connect(name, stream)).await??;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
+    async fn dial(&self, addr: &str) -> io::Result<Box<dyn Stream>> {
+        let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let stream = timeout(DIAL, TcpStream::connect(addr)).await??;
+        stream.set_nodelay(true)?;
+        let stream = timeout(HANDSHAKE, self.ends.get().1.connect(name, stream)).await??;
+        Ok(Box::new(stream))
     }
 
-    fn listen<'a>(&'a self, addr: &'a str) -> Pending<'a, Box<dyn Listener>> {
-        Box::pin(async move {
-            let ends = self.ends.clone();
-            let listener = TcpListener::bind(addr).await?;
-            let failed = failed_peers();
-            let listener = TlsListener::telling(listener, move || ends.get().0, failed)?;
-            Ok(Box::new(listener) as Box<dyn Listener>)
-        })
+    async fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
+        let ends = self.ends.clone();
+        let listener = TcpListener::bind(addr).await?;
+        let failed = failed_peers();
+        let listener = TlsListener::telling(listener, move || ends.get().0, failed)?;
+        Ok(Box::new(listener))
     }
 }
 
@@ -219,20 +217,15 @@ async fn handshake(
     }
 }
 
+#[async_trait]
 impl Listener for TlsListener {
-    fn accept(&mut self) -> Pending<'_, Box<dyn Stream>> {
-        Box::pin(async move {
-            let (stream, _) = self
-                .ready
-                .recv()
-                .await
-                .ok_or_else(|| io::Error::other("the listener ended"))?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
-    }
-
-    fn addr(&self) -> String {
-        self.addr.to_string()
+    async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
+        let (stream, _) = self
+            .ready
+            .recv()
+            .await
+            .ok_or_else(|| io::Error::other("the listener ended"))?;
+        Ok(Box::new(stream))
     }
 }
 
