@@ -87,7 +87,7 @@ pub(crate) async fn change(app: &App, ask: Change) -> Result<Members, ApiError> 
     if members.list.values().any(|member| member.peer.is_empty()) {
         let id = app.config.id;
         return Err(refused(format!(
-            "this replica has no address for others; start it with --peers {id}=HOST:PORT first"
+            "this replica has no address for others; start it with --join --peers {id}=HOST:PORT first"
         )));
     }
     let mut add = BTreeMap::new();

@@ -16,7 +16,7 @@ mod view;
 pub(crate) mod wire;
 
 pub use node::{Node, NodeError, NodeSetup, transfer_all};
-pub use peers::{Identity, PeerBook, PeerError};
+pub use peers::{Identity, PeerBook};
 pub use replica::{Replica, ReplicaStatus, status};
 pub use tend::Tender;
 pub use view::View;

@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 
+use super::refusals::PeerError;
 use super::roster::{Roster, Standing};
 use super::runs::{Flushed, Run};
 use super::wire::{Hello, More};
@@ -24,90 +25,8 @@ use crate::wal::{Dir, FlushStats, read_json};
 const FILE: &str = "peers.json";
 /// What the peers had acknowledged when it was written.
 const RUNS: &str = "runs.json";
-/// Why this directory may not be used any more: it was set back, or its replica removed.
+/// Why this directory may not be used any more: it was wiped or set back, or its replica removed.
 const SET_BACK: &str = "set-back.json";
-
-/// Why a peer is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PeerError {
-    /// Another protocol, cluster or addressee.
-    #[error("peer {from} does not belong here: {what}")]
-    Stranger {
-        /// Who it says it is.
-        from: u64,
-        /// What differs.
-        what: &'static str,
-    },
-    /// Its directory is new.
-    #[error(
-        "replica {from} has a new data directory: it was wiped; replace it by one with a new number (raftlock member replace)"
-    )]
-    Wiped {
-        /// The replica.
-        from: u64,
-    },
-    /// Its directory is older than what it acknowledged.
-    #[error(
-        "replica {from} was rolled back: it had acknowledged flush {seen} and now is at {now}; replace it by one with a new number (raftlock member replace)"
-    )]
-    RolledBack {
-        /// The replica.
-        from: u64,
-        /// Flush that it acknowledged.
-        seen: u64,
-        /// Flush that it has now.
-        now: u64,
-    },
-    /// This node's own directory is older than what it acknowledged.
-    #[error(
-        "this replica was rolled back: it had acknowledged flush {seen} and began at {began}; replace it by one with a new number (raftlock member replace)"
-    )]
-    SetBack {
-        /// Flush that it acknowledged.
-        seen: u64,
-        /// Flush that it had when its process began.
-        began: u64,
-    },
-    /// It was removed.
-    #[error(
-        "replica {from} was removed from this cluster; a new one takes a new number and an empty directory (raftlock member add)"
-    )]
-    Removed {
-        /// The replica.
-        from: u64,
-    },
-    /// Nobody added it.
-    #[error("replica {from} is no member of this cluster; add it (raftlock member add)")]
-    NoMember {
-        /// The replica.
-        from: u64,
-    },
-    /// It said since that it is further: this greeting was on the way for long.
-    #[error("a greeting of replica {from} came late; it greets anew")]
-    Late {
-        /// The replica.
-        from: u64,
-    },
-    /// It refused us.
-    #[error("the peer refuses this replica: {0}")]
-    Refused(String),
-}
-
-impl PeerError {
-    /// Why, in short: the same for as long as it is the same.
-    pub fn reason(&self) -> &'static str {
-        match self {
-            PeerError::Stranger { what, .. } => what,
-            PeerError::Wiped { .. } => "wiped",
-            PeerError::RolledBack { .. } => "rolled back",
-            PeerError::Removed { .. } => "removed",
-            PeerError::NoMember { .. } => "no member",
-            PeerError::Late { .. } => "late",
-            PeerError::SetBack { .. } => "set back",
-            PeerError::Refused(_) => "refused",
-        }
-    }
-}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Saved {
@@ -225,6 +144,10 @@ impl PeerBook {
         let written: BTreeMap<u64, Run> = read_json(&*dir, RUNS)?.unwrap_or_default();
         let urls = BTreeMap::from([(id, identity.client_url.clone())]);
         let roster = Roster::open(id, identity.peers, saved.joined, Arc::clone(&dir))?;
+        // The process may have ended between hearing of it and writing down why.
+        if roster.standing(id) == Standing::Removed {
+            return Err(io::Error::other(PeerError::Removed { from: id }));
+        }
         let known = Mutex::new(Known {
             saved,
             runs: written.clone(),
@@ -409,9 +332,6 @@ impl PeerBook {
             Standing::Unknown => return Err(PeerError::NoMember { from }),
         };
         self.learn(&hello.known)?;
-        if let Some(why) = &hello.refused {
-            return Err(PeerError::Refused(why.clone()));
-        }
         let mut known = self.known();
         let met = known.saved.peers.get(&from).copied();
         let is_other = |known: u64| known != hello.incarnation;
@@ -422,15 +342,16 @@ impl PeerBook {
             known.saved.peers.insert(from, hello.incarnation);
             known.runs.remove(&from);
         }
-        match met {
-            Some(_) => {}
-            None => {
-                known.saved.peers.insert(from, hello.incarnation);
-                let saved = serde_json::to_vec(&known.saved).unwrap_or_default();
-                if self.dir.replace(FILE, &saved).is_err() {
-                    known.saved.peers.remove(&from);
-                    return stranger("it could not be written down");
-                }
+        self.check_own(&mut known, hello)?;
+        if let Some(why) = &hello.refused {
+            return Err(PeerError::Refused(why.clone()));
+        }
+        if met.is_none() {
+            known.saved.peers.insert(from, hello.incarnation);
+            let saved = serde_json::to_vec(&known.saved).unwrap_or_default();
+            if self.dir.replace(FILE, &saved).is_err() {
+                known.saved.peers.remove(&from);
+                return stranger("it could not be written down");
             }
         }
         let run = hello.run;
@@ -451,6 +372,19 @@ impl PeerBook {
         known.urls.insert(from, hello.client_url.clone());
         self.formats.met(from, hello.more.newest);
         Ok(())
+    }
+
+    /// Ends this replica if a peer knows another directory under its number. To be refused is not enough: alone in its
+    /// configuration, or with others that were wiped, it would serve as a second cluster.
+    fn check_own(&self, known: &mut Known, hello: &Hello) -> Result<(), PeerError> {
+        let met = hello.known.iter().filter(|told| told.of == self.id);
+        let agreed = hello.more.members.iter();
+        let agreed = agreed.filter_map(|told| told.members.list.get(&self.id)?.incarnation);
+        let mut all = met.map(|told| told.incarnation).chain(agreed);
+        if all.any(|told| told != known.saved.incarnation) && !flaw::active(Flaw::AdmitWiped) {
+            self.disown(known, PeerError::Wiped { from: self.id });
+        }
+        known.disowned.clone().map_or(Ok(()), Err)
     }
 
     /// A peer's new connection; the receiver resolves when a newer one of the same peer comes.

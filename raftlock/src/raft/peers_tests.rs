@@ -256,3 +256,28 @@ fn who_was_removed_is_told_so_and_does_not_start_again() {
     let refused = fifth.admit(&wiped.unwrap().hello(3, None));
     assert_eq!(refused, Err(PeerError::Wiped { from: 4 }));
 }
+
+#[test]
+fn a_removal_holds_where_the_process_ended_as_it_heard_of_it() {
+    let [one, two] = dirs();
+    let (first, second) = (book(one.path(), 1), book(two.path(), 2));
+    second.roster.adopt(&agreed(2, 3, &[&first])).unwrap();
+    let again = PeerBook::open(identity(2), second.dir, Arc::default(), second.failed);
+    assert!(again.err().unwrap().to_string().contains("was removed"));
+}
+
+#[test]
+fn two_that_were_wiped_do_not_go_on_as_a_cluster_nor_end_a_sound_one() {
+    let paths: [_; 5] = dirs();
+    let [first, second, third, new_first, new_second] =
+        std::array::from_fn(|at| book(paths[at].path(), at as u64 % 3 + 1));
+    let greets = |from: &PeerBook, to: &PeerBook| to.admit(&from.hello(to.id, None));
+    greets(&first, &second).unwrap();
+    greets(&first, &third).unwrap();
+    greets(&new_second, &new_first).unwrap();
+    let wiped = Err(PeerError::Wiped { from: 1 });
+    assert_eq!(greets(&new_first, &second), wiped);
+    assert!(second.failed.borrow().is_none());
+    assert_eq!(greets(&third, &new_first), wiped);
+    assert!(new_first.failed.borrow().is_some());
+}

@@ -1,4 +1,4 @@
-//! Refused greetings in the log: a peer greets some sixteen times a second, and is told of once a minute.
+//! Why peers are refused. One greets some sixteen times a second, and the log tells of it once a minute.
 
 use std::time::Duration;
 
@@ -6,8 +6,89 @@ use foldhash::{HashMap, HashMapExt};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::PeerError;
 use crate::host;
+
+/// Why a peer is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PeerError {
+    /// Another protocol, cluster or addressee.
+    #[error("peer {from} does not belong here: {what}")]
+    Stranger {
+        /// Who it says it is.
+        from: u64,
+        /// What differs.
+        what: &'static str,
+    },
+    /// Its directory is new.
+    #[error(
+        "replica {from} has a new data directory: it was wiped; replace it by one with a new number (raftlock member replace)"
+    )]
+    Wiped {
+        /// The replica.
+        from: u64,
+    },
+    /// Its directory is older than what it acknowledged.
+    #[error(
+        "replica {from} was rolled back: it had acknowledged flush {seen} and now is at {now}; replace it by one with a new number (raftlock member replace)"
+    )]
+    RolledBack {
+        /// The replica.
+        from: u64,
+        /// Flush that it acknowledged.
+        seen: u64,
+        /// Flush that it has now.
+        now: u64,
+    },
+    /// This node's own directory is older than what it acknowledged.
+    #[error(
+        "this replica was rolled back: it had acknowledged flush {seen} and began at {began}; replace it by one with a new number (raftlock member replace)"
+    )]
+    SetBack {
+        /// Flush that it acknowledged.
+        seen: u64,
+        /// Flush that it had when its process began.
+        began: u64,
+    },
+    /// It was removed.
+    #[error(
+        "replica {from} was removed from this cluster; a new one takes a new number and an empty directory (raftlock member add)"
+    )]
+    Removed {
+        /// The replica.
+        from: u64,
+    },
+    /// Nobody added it.
+    #[error("replica {from} is no member of this cluster; add it (raftlock member add)")]
+    NoMember {
+        /// The replica.
+        from: u64,
+    },
+    /// It said since that it is further: this greeting was on the way for long.
+    #[error("a greeting of replica {from} came late; it greets anew")]
+    Late {
+        /// The replica.
+        from: u64,
+    },
+    /// It refused us.
+    #[error("the peer refuses this replica: {0}")]
+    Refused(String),
+}
+
+impl PeerError {
+    /// Why, in short: the same for as long as it is the same.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            PeerError::Stranger { what, .. } => what,
+            PeerError::Wiped { .. } => "wiped",
+            PeerError::RolledBack { .. } => "rolled back",
+            PeerError::Removed { .. } => "removed",
+            PeerError::NoMember { .. } => "no member",
+            PeerError::Late { .. } => "late",
+            PeerError::SetBack { .. } => "set back",
+            PeerError::Refused(_) => "refused",
+        }
+    }
+}
 
 const EVERY: Duration = Duration::from_secs(60);
 /// Most that are told of in a minute: a stranger may say any number.

@@ -337,8 +337,7 @@ impl<'a> Nemesis<'a> {
             Fault::Replace(id, anew) => {
                 self.world.kill_replica(id, false, self.rng);
                 if anew {
-                    self.world.wipe_disk(id);
-                    self.world.start_replica(id);
+                    self.world.start_wiped(id);
                 }
             }
             Fault::Wall(id, ms) => self.world.step_wall(id, ms),

@@ -34,7 +34,7 @@ struct Replica {
     stall: watch::Sender<Duration>,
     process: Option<Arc<Process>>,
     stop: Option<oneshot::Sender<()>>,
-    /// It was removed, or its disk was told to fail.
+    /// It was removed or wiped, or its disk was told to fail.
     doomed: Arc<Mutex<bool>>,
 }
 
@@ -197,8 +197,15 @@ impl World {
         self.next_replica - REPLICAS - 1
     }
 
+    /// It begins anew under its old number, and must stop by itself once it is told.
+    pub fn start_wiped(&mut self, machine: u64) {
+        self.wipe_disk(machine);
+        self.start_replica(machine);
+        *self.replica(machine).doomed.lock() = true;
+    }
+
     /// Its disk is another one, with the latest release and nothing of the cluster's history.
-    pub fn wipe_disk(&mut self, machine: u64) {
+    fn wipe_disk(&mut self, machine: u64) {
         let (disk, format) = (SimDisk::default(), self.release);
         if let Some(backup) = &self.beginning {
             begin_with(&disk, backup).expect("invariant: a new disk is sound and empty");

@@ -181,8 +181,9 @@ async fn a_wiped_replica_is_refused() {
     let victim = *cluster.configs.keys().find(|id| **id != leader).unwrap();
     cluster.nodes.remove(&victim).unwrap().stop().await;
     std::fs::remove_dir_all(&cluster.configs[&victim].data).unwrap();
-    let wiped = serve(cluster.configs[&victim].clone()).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    let mut wiped = serve(cluster.configs[&victim].clone()).await.unwrap();
+    let why = tokio::time::timeout(Duration::from_secs(20), wiped.failed()).await;
+    assert!(why.unwrap().to_string().contains("it was wiped"));
     assert_eq!(wiped.status()[0].leader, None, "nobody talks to it");
     until_ok(|| api.keepalive(&info.session)).await;
     wiped.stop().await;

@@ -140,7 +140,7 @@ impl Cluster {
     async fn ends(&mut self, id: usize, why: &str) {
         let node = self.node(id);
         eventually("it ends", async || node.has_ended().then_some(())).await;
-        assert!(node.said().contains(why), "{}", node.said());
+        eventually(why, async || node.said().contains(why).then_some(())).await;
     }
 }
 
@@ -192,13 +192,8 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
     cluster.run(2);
-    let said = eventually("it is told why", async || {
-        let said = cluster.nodes[1].as_ref().unwrap().said();
-        said.contains("replica 2 has a new data directory")
-            .then_some(said)
-    });
-    assert!(said.await.contains("raftlock member replace"));
-    cluster.kill(2);
+    cluster.ends(2, "replica 2 has a new data directory").await;
+    assert!(cluster.node(2).said().contains("raftlock member replace"));
     let old = cluster.peer(2);
     cluster.is_refused(&[1], &["replace", "2", &old], "number 2 is spent");
     let absent = format!("4={}", free_addr(93));
@@ -224,6 +219,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     cluster.is_ready(4).await;
     assert!(eventually("a look", async || api.check("kept", token).await.ok()).await);
     cluster.run(1);
+    std::fs::remove_dir_all(cluster.data(2)).unwrap();
     cluster.run(2);
     cluster.is_ready(1).await;
     cluster
@@ -232,6 +228,18 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     for id in [1, 3, 4] {
         cluster.node(id).assert_sound();
     }
+}
+
+/// Its configuration still says that it is alone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_wiped_founder_of_a_grown_cluster_does_not_go_on_as_a_second_one() {
+    let mut cluster = Cluster::start(98, 1);
+    let (two, three) = (cluster.joining(), cluster.joining());
+    cluster.changes(&[1], &["add", &two, &three]);
+    cluster.kill(1);
+    std::fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.run(1);
+    cluster.ends(1, "replica 1 has a new data directory").await;
 }
 
 /// Until they have elected another, the living send whoever asks to the dead.
@@ -345,7 +353,7 @@ async fn crashes(net: u8, rounds: usize) {
         assert_eq!(members.len(), 3, "{members:?}");
         let asked = api(&cluster, &members);
         eventually("a keepalive", async || asked.keepalive(&session).await.ok()).await;
-        for (name, token) in held.iter().rev().take(5) {
+        for (name, token) in &held {
             let current = async || asked.check(name, *token).await.ok();
             assert!(eventually("a look", current).await, "{name} is lost");
         }
