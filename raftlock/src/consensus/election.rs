@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::log::Log;
 use super::state::{AGAIN, Raft, SOON};
 use super::types::{Body, LogId, length};
 
@@ -62,16 +63,7 @@ impl Raft {
     }
 
     pub(super) fn on_pre_voted(&mut self, from: u64) {
-        let Some(granted) = &mut self.pre_votes else {
-            return;
-        };
-        granted.insert(from);
-        if self
-            .log
-            .configuration()
-            .members
-            .is_quorum(|id| granted.contains(&id))
-        {
+        if wins(&mut self.pre_votes, from, &self.log) {
             self.campaign();
         }
     }
@@ -85,17 +77,16 @@ impl Raft {
     }
 
     pub(super) fn on_voted(&mut self, from: u64) {
-        let Some(granted) = &mut self.votes else {
-            return;
-        };
-        granted.insert(from);
-        if self
-            .log
-            .configuration()
-            .members
-            .is_quorum(|id| granted.contains(&id))
-        {
+        if wins(&mut self.votes, from, &self.log) {
             self.lead();
         }
     }
+}
+
+/// Counts one more, if it still asks; true with a majority of the members in force.
+fn wins(granted: &mut Option<BTreeSet<u64>>, from: u64, log: &Log) -> bool {
+    let Some(granted) = granted else { return false };
+    granted.insert(from);
+    let members = &log.configuration().members;
+    members.is_quorum(|id| granted.contains(&id))
 }

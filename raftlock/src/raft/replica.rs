@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::snapshot::Snapshot;
 use super::view::View;
-use crate::consensus::{LogId, Message, Raft};
+use crate::consensus::{Message, Raft};
 use crate::flaw::{self, Flaw};
 use crate::group::{Backend, Batch, ProposeError};
 
@@ -141,12 +141,8 @@ impl Replica {
 
     /// Were the members changed since the cluster was formed? That wrote the first entry of the log.
     pub fn has_changed(&self) -> bool {
-        self.membership_at().is_some_and(|at| at.index > 0)
-    }
-
-    /// The entry that says who the members are.
-    pub(super) fn membership_at(&self) -> Option<LogId> {
-        self.raft().log().configuration().at
+        let at = self.raft().log().configuration().at;
+        at.is_some_and(|at| at.index > 0)
     }
 
     /// The voters of each configuration in force, and all who have the log, as far as a majority has agreed to it.

@@ -243,10 +243,10 @@ impl Tender {
     }
 
     /// Does the next step. This node may have heard late of who the members are, and others may have brought the group further
-    /// since: it reads them anew, and changes only the membership that was in force before.
+    /// since: it reads them anew, and changes only the membership that was committed before, which is what `let_go` sees.
     async fn change(&self, group: usize) -> Option<()> {
         let replica = &self.replicas[group];
-        let before = replica.membership_at();
+        let before = replica.raft().committed_configuration().at;
         self.catch_up(self.replicas.len() - 1).await?;
         self.adopt();
         let voters = self.book.roster.agreed()?.members.voters();

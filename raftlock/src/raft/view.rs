@@ -43,8 +43,9 @@ impl View {
     /// Who leads instead, if this one is to go and another voter could.
     fn heir(&self, voters: &BTreeSet<u64>) -> Option<u64> {
         let votes = |id: &&u64| self.configs.iter().any(|config| config.contains(id));
-        let mut heirs = voters.iter().filter(votes).filter(|id| self.has_log(id));
-        let heir = heirs.next().copied();
+        let heirs = voters.iter().filter(votes).filter(|id| self.has_log(id));
+        // One whose disk hangs answers too, and nothing is proposed while it is waited for.
+        let heir = heirs.min_by_key(|id| self.behind.get(id)).copied();
         heir.filter(|_| !voters.contains(&self.id))
     }
 
@@ -154,6 +155,8 @@ mod tests {
         assert_eq!(three.step(&[2, 3, 4].into()), Step::HandOver(3));
         let learner = view(&[&[2, 3, 4]], &[1], &[(2, 0), (3, 0)]);
         assert_eq!(learner.step(&[2, 3, 4].into()), Step::HandOver(2));
+        let hangs = view(&[&[1, 2, 3]], &[4], &[(2, 5), (3, 0), (4, 0)]);
+        assert_eq!(hangs.step(&[2, 3, 4].into()), Step::HandOver(3));
         let lone = view(&[&[1]], &[2], &[(2, 0)]);
         let other: BTreeSet<u64> = [2].into();
         assert_eq!(lone.step(&other), Step::Vote(other.clone()), "to nobody");
