@@ -55,6 +55,8 @@ pub(super) struct Engine {
     /// The round that was confirmed last, and the commit then, until that is applied.
     confirmed: Option<(u64, u64)>,
     wants_snapshot: bool,
+    /// Closed once the log that was written again is durable. A stalled disk must not get one copy after another.
+    rewriting: oneshot::Sender<()>,
     saving: JoinSet<io::Result<Saved>>,
     chores: JoinSet<io::Result<()>>,
 }
@@ -68,6 +70,7 @@ impl Engine {
             reads: VecDeque::new(),
             confirmed: None,
             wants_snapshot: false,
+            rewriting: oneshot::channel().0,
             saving: JoinSet::new(),
             chores: JoinSet::new(),
         }
@@ -298,13 +301,15 @@ impl Engine {
         if size.must_let_go(group) && !flaw::active(Flaw::KeepOldSegments) {
             if is_new && unpurged > keep_entries && bytes > snapshot_bytes / 8 {
                 snapshot = true;
-            } else {
+            } else if self.rewriting.is_closed() {
                 let writes = self.parts.replica.raft().log().rewritten();
                 let entries = writes
                     .iter()
                     .filter(|write| matches!(write, Write::Entry(_)));
                 size.add_rewritten(entries.count() as u64);
-                self.write(&writes, drop)?;
+                let (rewriting, pending) = oneshot::channel();
+                self.rewriting = rewriting;
+                self.write(&writes, |_| drop(pending))?;
             }
         }
         if !snapshot || !is_new {

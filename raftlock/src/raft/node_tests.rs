@@ -6,7 +6,7 @@ use super::super::Identity;
 use super::*;
 use crate::consensus::{Body, Message};
 use crate::transport::Tcp;
-use crate::wal::{RealDir, Wal, WalOptions};
+use crate::wal::{FlushStats, RealDir, RecordKind, Wal, WalOptions};
 
 /// Replica 2 of three, whose peers are not there.
 fn setup(path: &std::path::Path) -> (NodeSetup, oneshot::Receiver<()>) {
@@ -76,4 +76,31 @@ async fn other_replicas_than_the_cluster_was_formed_of_are_refused() {
         assert!(why.contains("was formed of {1, 2, 3}"), "{why}");
     }
     assert_eq!(start(&[1, 2, 3]).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_disk_is_given_the_log_again_only_once() {
+    let [path, long] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let options = WalOptions {
+        segment_bytes: 64,
+        sync: false,
+    };
+    let (mut wal, _) = Wal::open(Arc::new(RealDir::open(long.path()).unwrap()), options).unwrap();
+    for index in 0..9 {
+        let (group, kind, payload) = (0, RecordKind::Entry, vec![1; 64]);
+        wal.append(&[Record {
+            group,
+            kind,
+            index,
+            payload,
+        }])
+        .unwrap();
+    }
+    let (stats, (jobs, _never_done)) = (FlushStats::of(&wal), std::sync::mpsc::channel());
+    let (mut setup, _) = setup(path.path());
+    let stall = move |job| jobs.send(job).map_err(|lost| lost.0);
+    setup.flusher = Flusher::custom(stall, Arc::clone(&stats));
+    let _node = Node::start(setup, watch::channel(None).0).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(stats.log.rewritten(), 1);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::disk::SimDisk;
 use super::net::{self, SimNet, SimStream};
@@ -111,27 +111,25 @@ pub async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault>
     Ok(())
 }
 
-/// How long the log may have more segments than it should: a snapshot takes its time, and so does a stalled disk.
+/// How long the log may have more segments than it should: a snapshot takes its time.
 const TOO_LONG: Duration = Duration::from_millis(1500);
 
-/// Since when a replica's log is longer than it should be.
-#[derive(Default)]
-struct Lengths(Option<Instant>);
-
-impl Lengths {
-    fn look(&mut self, id: u64, excess: u64) {
-        if excess == 0 {
-            self.0 = None;
-            return;
-        }
-        let since = *self.0.get_or_insert_with(Instant::now);
-        if since.elapsed() > TOO_LONG {
-            record::broken(format!(
-                "the log of replica {id} has been too long for {:?}: {excess} segments too many",
-                since.elapsed()
-            ));
+/// Looks whether a replica's log stays longer than it should be. A segment can go only after a sync: time in which one is
+/// stalled does not count, nor that in which the process stands still.
+async fn watch_length(id: u64, stats: Arc<FlushStats>, stalled: watch::Receiver<bool>) {
+    const STEP: Duration = Duration::from_millis(50);
+    let mut long = Duration::ZERO;
+    while long <= TOO_LONG {
+        sleep(STEP).await;
+        if stats.log.excess() == 0 {
+            long = Duration::ZERO;
+        } else if !*stalled.borrow() {
+            long += STEP;
         }
     }
+    record::broken(format!(
+        "the log of replica {id} has been too long for {long:?}"
+    ));
 }
 
 /// The flusher as a task: a sync takes a few milliseconds, now and then many.
@@ -140,7 +138,9 @@ fn flusher(mut wal: Wal, setup: &Setup, failing: watch::Sender<Option<String>>) 
     let stats = FlushStats::of(&wal);
     let counts = Arc::clone(&stats);
     let (disk, stall, id) = (setup.disk.clone(), setup.stall.clone(), setup.id);
-    let mut lengths = Lengths::default();
+    let (stalls, is_stalled) = watch::channel(false);
+    let length = watch_length(id, Arc::clone(&stats), is_stalled);
+    host::spawned(&tokio::spawn(host::scoped(length)));
     let task = tokio::spawn(host::scoped(async move {
         let mut jobs = Vec::new();
         while rx.recv_many(&mut jobs, 64).await > 0 {
@@ -157,9 +157,10 @@ fn flusher(mut wal: Wal, setup: &Setup, failing: watch::Sender<Option<String>>) 
             }
             let result = wal.append(&records).map_err(|error| error.to_string());
             let stalled = *stall.borrow();
+            stalls.send_replace(!stalled.is_zero());
             sleep(Duration::from_micros(usual) + stalled).await;
             disk.settle();
-            lengths.look(id, counts.log.excess());
+            stalls.send_replace(false);
             match &result {
                 Ok(()) => counts.set_sequence(wal.sequence()),
                 Err(error) => drop(failing.send_replace(Some(error.clone()))),
