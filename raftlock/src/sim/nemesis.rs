@@ -196,6 +196,9 @@ impl<'a> Nemesis<'a> {
         let kind = self.kinds[self.rng.random_range(0..self.kinds.len())];
         let mut machines = self.world.machines();
         machines.shuffle(self.rng);
+        // Most can go wrong where the leader is hit.
+        let aim = operator::leader().filter(|_| self.rng.random_ratio(1, 3));
+        machines.sort_by_key(|machine| Some(*machine) != aim);
         let (one, other) = (machines[0], machines[machines.len() - 1]);
         if !self.world.has_backup() || self.rng.random_range(0..4) == 0 {
             self.world.back_up(one);

@@ -83,6 +83,23 @@ pub fn upgrade() {
     );
 }
 
+/// A machine whose replica takes itself for the leader of the locks.
+pub fn leader() -> Option<u64> {
+    let leads = |(app, _): (Arc<App>, _)| {
+        let group = app.map().map(|map| map.group_of("lock-0"));
+        group.is_ok_and(|group| app.replicas[group as usize].is_leader())
+    };
+    (1..=MACHINES).find(|machine| maps::at(*machine).is_some_and(leads))
+}
+
+/// The latest epoch that a running replica has applied in a session's group.
+pub fn epoch(session: &str) -> u64 {
+    let id = u64::from_str_radix(session, 16).expect("invariant: sessions are named in hex");
+    let group = http::group_of(id) as usize;
+    let epochs = apps().map(|app| app.groups[group].shared.machine().epoch());
+    epochs.max().unwrap_or(0)
+}
+
 /// A backup from a machine, if a replica runs there that knows the map.
 pub fn backup(machine: u64) -> Option<Backup> {
     let (app, _) = maps::at(machine)?;

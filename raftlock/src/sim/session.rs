@@ -6,6 +6,7 @@ use fencepost_history::Value as Word;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::operator;
 use super::record::{self, int, map, word};
 use super::wire::Wire;
 use crate::host;
@@ -27,6 +28,8 @@ struct Ping {
     line: u64,
     sent: Instant,
     stamp: Word,
+    /// The latest that had begun anywhere when it was sent, which no real client knows.
+    epoch: u64,
 }
 
 /// What a request came to.
@@ -246,6 +249,7 @@ impl Session {
             line: self.line,
             sent: host::now(),
             stamp: record::stamp(),
+            epoch: operator::epoch(&id),
         };
         let sent = self
             .wire
@@ -262,6 +266,12 @@ impl Session {
 
     fn pinged(&mut self, ping: Ping, line: Value) {
         self.next_ping = ping.sent + Duration::from_millis(TTL_MS / 3);
+        if let Some(epoch) = line["epoch"].as_u64().filter(|epoch| *epoch < ping.epoch) {
+            record::broken(format!(
+                "a deposed leader prolonged a lease in epoch {epoch}, asked in {}",
+                ping.epoch
+            ));
+        }
         match self.told(line) {
             Told::Ok(_) if self.valid() => {
                 self.deadline = self.deadline.max(ping.sent + Self::lease());

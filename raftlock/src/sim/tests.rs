@@ -10,22 +10,25 @@ fn number(name: &str, default: u64) -> u64 {
         .unwrap_or(default)
 }
 
-/// Runs seeds until one fails.
-fn seeds(first: u64, count: u64, flaw: Option<Flaw>) -> Result<Summary, String> {
-    let mut total = Summary::default();
+/// Runs seeds, and tells of each that fails as it does: what the others showed, and those.
+fn seeds(first: u64, count: u64) -> (Summary, Vec<u64>) {
+    let (mut total, mut failed) = (Summary::default(), Vec::new());
     for seed in first..first + count {
-        let run = Run::of(seed, flaw);
+        let run = Run::of(seed, None);
         if let Some(file) = std::env::var_os("FENCEPOST_HISTORY") {
             std::fs::write(file, record::text(&run.events)).unwrap();
         }
-        let summary = run.judge().map_err(|broken| {
-            format!(
-                "seed {seed}: {broken}\nrepeat: FENCEPOST_FIRST_SEED={seed} FENCEPOST_SEEDS=1 cargo test -p raftlock --lib sim::tests::seeds_hold -- --nocapture"
-            )
-        })?;
-        total.add(&summary);
+        match run.judge() {
+            Ok(summary) => total.add(&summary),
+            Err(broken) => {
+                println!(
+                    "seed {seed}: {broken}\nrepeat: FENCEPOST_FIRST_SEED={seed} FENCEPOST_SEEDS=1 cargo test -p raftlock --lib sim::tests::seeds_hold -- --nocapture"
+                );
+                failed.push(seed);
+            }
+        }
     }
-    Ok(total)
+    (total, failed)
 }
 
 /// docs/raftlock.md says how to run more.
@@ -36,8 +39,9 @@ fn seeds_hold() {
         number("FENCEPOST_FIRST_SEED", 1),
         number("FENCEPOST_SEEDS", 100),
     );
-    let total = seeds(first, count, None).unwrap_or_else(|broken| panic!("{broken}"));
+    let (total, failed) = seeds(first, count);
     println!("{count} seeds in {:?}: {total:?}", begun.elapsed());
+    assert!(failed.is_empty(), "these do not hold: {failed:?}");
     for check in [
         "double-holder.service",
         "fence-monotonic",
@@ -122,7 +126,11 @@ found! {
 #[test]
 fn flaw_keepalive_without_quorum() {
     is_found(Flaw::KeepaliveWithoutQuorum, |run| {
-        let fits = |why: &&String| why.contains("before its lease") || why.contains("a read after");
+        let fits = |why: &&String| {
+            ["prolonged a lease", "before its lease", "a read after"]
+                .iter()
+                .any(|what| why.contains(what))
+        };
         run.broken.iter().find(fits).cloned()
     });
 }
