@@ -32,7 +32,7 @@ pub(crate) use access::Caller;
 pub use app::App;
 pub(crate) use app::keep_map;
 pub use error::ApiError;
-pub use ids::{group_of, session_text};
+pub use ids::group_of;
 pub use listen::serve_clients;
 #[cfg(test)]
 pub(crate) use members::{Change, change};

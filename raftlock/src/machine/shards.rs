@@ -9,8 +9,8 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use foldhash::{HashMap, HashMapExt};
 
-/// So many that a part of a large map is copied in well under a millisecond.
-const PARTS: usize = 1024;
+/// So many that a part of a large map is copied in well under a millisecond. The simulation copies small ones all the time.
+const PARTS: usize = if cfg!(test) { 4 } else { 1024 };
 /// For the choice of the part alone: within it, the map's own hash is another.
 const CHOICE: FixedState = FixedState::with_seed(0);
 

@@ -19,4 +19,3 @@ pub use node::{Node, NodeError, NodeSetup, transfer_all};
 pub use peers::{Identity, PeerBook};
 pub use replica::{Replica, ReplicaStatus, status};
 pub use tend::Tender;
-pub use view::View;

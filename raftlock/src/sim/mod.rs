@@ -41,6 +41,10 @@ use self::world::World;
 use crate::chance;
 use crate::flaw::{self, Flaw};
 
+/// As in the program; runs are cheaper by it.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulated time with faults, and afterwards without.
 const FAULTS: Duration = Duration::from_secs(8);
 const CALM: Duration = Duration::from_secs(6);

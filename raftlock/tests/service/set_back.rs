@@ -51,7 +51,7 @@ async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     replicas.is_ready(victim, true).await;
     let began = std::time::Instant::now();
     let mut held = Vec::new();
-    while began.elapsed() < Duration::from_secs(13) {
+    while began.elapsed() < TOLD {
         let name = format!("job {}", held.len());
         let asked = AcquireOptions {
             request_id: Some(held.len() as u64),
