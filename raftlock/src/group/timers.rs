@@ -20,6 +20,8 @@ enum Due {
 struct Lease {
     ttl: Duration,
     until: Instant,
+    /// By stalls, since the last keepalive.
+    lengthened: Duration,
 }
 
 /// Timers of a group while this node leads it.
@@ -92,6 +94,7 @@ impl Timers {
             Lease {
                 ttl,
                 until: now + ttl,
+                lengthened: Duration::ZERO,
             },
         );
         self.heap.push(Reverse((now + ttl, Due::Session(id))));
@@ -109,6 +112,7 @@ impl Timers {
         }
         let lease = self.leases.get_mut(&id)?;
         lease.until = lease.until.max(now + lease.ttl);
+        lease.lengthened = Duration::ZERO;
         Some(u32::try_from(lease.ttl.as_millis()).unwrap_or(u32::MAX))
     }
 
@@ -122,10 +126,14 @@ impl Timers {
     }
 
     /// This process stood still for `gap`: keepalives that arrived meanwhile are still unread, so every lease is
-    /// lengthened by as much. A leader may always grant more time, never less.
+    /// lengthened by as much. A leader may always grant more time, never less. Past half a TTL that ends: a starved
+    /// leader is always late, has read in between, and would keep a dead holder's lock for many leases.
     pub fn lengthen(&mut self, gap: Duration) {
         for lease in self.leases.values_mut() {
-            lease.until += gap;
+            if lease.lengthened < lease.ttl / 2 {
+                lease.until += gap;
+                lease.lengthened += gap;
+            }
         }
     }
 
@@ -157,5 +165,30 @@ impl Timers {
             }
         }
         ops
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_is_always_late_still_ends_a_silent_session() {
+        let (begun, ms) = (Instant::now(), Duration::from_millis);
+        let (silent, alive) = (1, 2);
+        let mut timers = Timers::default();
+        timers.open(silent, 2000, begun);
+        timers.open(alive, 2000, begun);
+        for now in (1..=25).map(|turn| begun + ms(120 * turn)) {
+            assert!(timers.alive(silent).is_some());
+            timers.lengthen(ms(100));
+            timers.due(now, 1);
+            timers.prolong(alive, now);
+        }
+        assert!(timers.alive(silent).is_none());
+        // One stall counts in full.
+        timers.lengthen(ms(60_000));
+        timers.due(begun + ms(63_020), 1);
+        assert!(timers.alive(alive).is_some());
     }
 }
