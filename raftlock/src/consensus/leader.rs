@@ -16,6 +16,9 @@ const AWAY: u32 = 12;
 const TRANSFER: u32 = 5;
 /// How long a commit waits for entries to take it along. A hand-over is then one message to each follower, not two.
 const LINGER: Duration = Duration::from_millis(5);
+/// A follower that the last commit did without gets entries only so often, many for one message and one sync. If a quicker one
+/// stalls, one commit is that much later, and the two have changed places.
+pub(super) const GATHER: Duration = Duration::from_millis(2);
 
 impl Raft {
     /// Appends a command.
@@ -242,11 +245,18 @@ impl Raft {
         let (term, commit, log) = (self.vote.term, self.commit, &self.log);
         let is_untold = |peer: &Progress| peer.told < commit.min(peer.matched);
         let mut untold = false;
+        leading.send_at = None;
         for (id, peer) in leading.peers.iter_mut().filter(|(id, _)| **id != self.id) {
+            let due = peer.sent_at + GATHER;
             while peer.flow == Flow::Replicate
                 && peer.in_flight.len() < WINDOW
                 && (log.first()..log.length()).contains(&peer.next)
             {
+                if peer.is_spare && self.now < due {
+                    leading.send_at = Some(leading.send_at.map_or(due, |at| at.min(due)));
+                    break;
+                }
+                peer.sent_at = self.now;
                 let prev = log.end_of(peer.next);
                 let entries = log.read(peer.next, log.length(), self.append_bytes);
                 peer.next += entries.len() as u64;
@@ -280,12 +290,13 @@ impl Raft {
         peer.next = peer.next.max(length);
         let reached = self.reached(|peer| peer.matched);
         // Entries of earlier terms are not committed by counting (section 3.6.2).
-        if self
-            .leading
-            .as_ref()
-            .is_some_and(|leading| reached > leading.first)
+        if let Some(leading) = &mut self.leading
+            && reached > leading.first.max(self.commit)
         {
-            self.commit = self.commit.max(reached);
+            self.commit = reached;
+            for peer in leading.peers.values_mut() {
+                peer.is_spare = peer.matched < reached;
+            }
         }
         self.leave_joint();
         self.hand_over();

@@ -60,6 +60,10 @@ pub(super) struct Progress {
     /// The last round that it answered.
     pub round: u64,
     pub heard: Option<Duration>,
+    /// The last commit did without it.
+    pub is_spare: bool,
+    /// When it was last sent entries.
+    pub sent_at: Duration,
 }
 
 /// What only a leader has.
@@ -73,6 +77,8 @@ pub(super) struct Leading {
     pub round: u64,
     /// When followers are told of a commit that no entries took along.
     pub tell_at: Option<Duration>,
+    /// When a spare follower gets the entries that were gathered for it.
+    pub send_at: Option<Duration>,
     /// Who is to lead instead, and when that is given up.
     pub transfer: Option<(u64, Duration)>,
 }
@@ -166,8 +172,11 @@ impl Raft {
 
     /// How long until [`Raft::output`] is wanted again if nothing happens; a heartbeat at most.
     pub fn idle_for(&self) -> Duration {
-        let tell_at = self.leading.as_ref().and_then(|leading| leading.tell_at);
-        let next = tell_at.map_or(self.deadline, |at| at.min(self.deadline));
+        let due = self
+            .leading
+            .iter()
+            .flat_map(|leading| [leading.tell_at, leading.send_at]);
+        let next = due.flatten().fold(self.deadline, Duration::min);
         next.saturating_sub(self.now).min(self.heartbeat)
     }
 

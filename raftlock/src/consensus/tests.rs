@@ -1,6 +1,7 @@
 //! What the guarantees do not say: when leaders change and when they must not, and what waits for what.
 #![allow(clippy::unwrap_used)]
 
+use super::leader::GATHER;
 use super::tests_random::{BEAT, Cluster};
 use super::*;
 
@@ -120,6 +121,45 @@ fn a_commit_goes_with_the_next_entries_or_alone_a_little_later() {
     assert!(
         matches!(sent(raft)[..], [Body::Heartbeat { commit, .. }] if commit == raft.log.last())
     );
+}
+
+#[test]
+fn a_spare_follower_gets_entries_together_and_takes_the_place_of_one_that_stalls() {
+    let (mut cluster, [leader, quick, spare]) = led();
+    let raft = cluster.raft(leader);
+    raft.deadline = raft.now + BEAT;
+    // To whom how many entries go.
+    let sent = |raft: &mut Raft| -> Vec<(u64, usize)> {
+        let output = raft.output().unwrap();
+        raft.synced(output.writes.len());
+        let all = output.messages.into_iter();
+        all.filter_map(|(to, message)| match message.body {
+            Body::Append { entries, .. } => Some((to, entries.len())),
+            _ => None,
+        })
+        .collect()
+    };
+    let commit_by = |raft: &mut Raft, from| {
+        let (term, whole) = (raft.term(), raft.log.length());
+        assert!(raft.commit() < whole);
+        let body = Body::Appended(whole);
+        raft.step(from, Message { term, body });
+        assert_eq!(raft.commit(), whole);
+    };
+    raft.append_bytes = usize::MAX;
+    raft.propose(command()).unwrap();
+    assert_eq!(sent(raft).len(), 2, "after a rest nobody waits");
+    for _ in 0..3 {
+        commit_by(raft, quick);
+        raft.propose(command()).unwrap();
+        assert_eq!(sent(raft), [(quick, 1)]);
+    }
+    assert_eq!(raft.idle_for(), GATHER);
+    raft.advance(GATHER);
+    assert_eq!(sent(raft), [(spare, 3)]);
+    commit_by(raft, spare);
+    raft.propose(command()).unwrap();
+    assert!(sent(raft).contains(&(spare, 1)));
 }
 
 #[test]
