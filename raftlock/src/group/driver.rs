@@ -131,11 +131,12 @@ impl<B: Backend> Driver<B> {
         leading.mark_changed();
         let mut commands = Vec::with_capacity(BATCH);
         let mut tick = host::now() + TICK;
-        let mut set_to = tick;
+        let (mut set_to, mut rang) = (tick, false);
         let mut alarm = pin!(host::sleep_until(set_to));
         loop {
             let wake = self.next_wake(tick);
-            if wake != set_to {
+            // An alarm that is too early is left as it is: to set one costs more than a turn for nothing.
+            if std::mem::take(&mut rang) || wake < set_to {
                 set_to = wake;
                 alarm.set(host::sleep_until(wake));
             }
@@ -159,8 +160,8 @@ impl<B: Backend> Driver<B> {
                 result = poll_round(&mut self.round), if self.round.is_some() => self.round_over(result),
                 () = alarm.as_mut() => {
                     let now = host::now();
-                    self.time_passed(now, now.saturating_duration_since(wake));
-                    tick = now + TICK;
+                    self.time_passed(now, now.saturating_duration_since(set_to));
+                    (tick, rang) = (now + TICK, true);
                 }
                 count = inbox.recv_many(&mut commands, BATCH), if has_room => {
                     if count == 0 { return; }
@@ -287,10 +288,8 @@ impl<B: Backend> Driver<B> {
     }
 
     fn enqueue(&mut self, op: Op, to: ReplyTo) {
-        // What is on its way may free the lock.
-        let can_wait = self.proposals.is_empty()
-            && (self.queue.is_empty() || self.linger.is_some())
-            && matches!(&op, Op::Acquire(ask) if self.shared.machine().would_queue(ask));
+        let can_wait = (self.queue.is_empty() || self.linger.is_some())
+            && matches!(&op, Op::Acquire(ask) if self.shared.machine().would_queue(ask, self.on_the_way));
         if can_wait {
             self.linger.get_or_insert_with(|| host::now() + LINGER);
         } else {

@@ -12,7 +12,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::applier::Applied;
 use super::*;
-use crate::machine::{Acquire, Machine, Mode, Op, Release};
+use crate::machine::{Acquire, Effect, Machine, Mode, Op, Release};
 
 /// Entries as they were proposed; each stays on the way until its sender is used.
 type Log = Arc<Mutex<Vec<(Batch, oneshot::Sender<()>)>>>;
@@ -182,6 +182,45 @@ async fn what_may_be_granted_waits_for_nothing() {
     assert_eq!(led.entries(), [1], "the lock is free");
     led.ask(acquire(2, "a")).await;
     assert_eq!(led.entries(), [1, 1], "what is on the way could free it");
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_will_queue_behind_the_next_holder_goes_with_that_ones_release() {
+    let led = led().await;
+    let waits = [acquire(2, "a")];
+    led.group
+        .shared
+        .machine()
+        .apply(2, 0, &waits, &mut Vec::new());
+    led.ask(release("a")).await;
+    led.ask(acquire(1, "a")).await;
+    assert_eq!(led.entries(), [1]);
+    led.ask(release("a")).await;
+    assert_eq!(led.entries(), [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_wait_that_goes_on_is_cancelled_and_by_its_own_deadline() {
+    let led = led().await;
+    let session = 2;
+    let waiting = |request, wait_ms| Effect::Waiting {
+        session,
+        request,
+        wait_ms,
+    };
+    let over = |request| Effect::WaitMoved { session, request };
+    let effects = vec![
+        waiting(1, 10),
+        waiting(2, 10),
+        over(1),
+        over(2),
+        waiting(2, 100),
+    ];
+    led._applied.send(Applied::Effects(effects)).ok().unwrap();
+    sleep(Duration::from_millis(90)).await;
+    assert_eq!(led.entries(), [0; 0]);
+    sleep(Duration::from_millis(20)).await;
+    assert_eq!(led.entries(), [1]);
 }
 
 #[tokio::test(start_paused = true)]

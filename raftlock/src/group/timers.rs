@@ -1,7 +1,6 @@
 //! The leader's timers, on the monotonic clock: session TTLs, waits' deadlines, lock-delays.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use foldhash::{HashMap, HashSet};
@@ -25,7 +24,9 @@ struct Lease {
 /// Timers of a group while this node leads it.
 #[derive(Default)]
 pub struct Timers {
-    heap: BinaryHeap<Reverse<(Instant, Due)>>,
+    all: BTreeSet<(Instant, Due)>,
+    /// Deadlines of the waits that go on. That of one which is over would cost a log entry for nothing.
+    waits: HashMap<(SessionId, RequestId), Instant>,
     leases: HashMap<SessionId, Lease>,
     expiring: HashSet<SessionId>,
 }
@@ -45,11 +46,7 @@ impl Timers {
         }
         for (_, lock) in machine.locks() {
             for waiter in lock.queue.values() {
-                timers.push(
-                    now,
-                    waiter.wait_ms,
-                    Due::Wait(waiter.session, waiter.request),
-                );
+                timers.wait(waiter.session, waiter.request, waiter.wait_ms, now);
             }
         }
         for (token, delay_ms) in machine.delayed() {
@@ -72,15 +69,19 @@ impl Timers {
                     request,
                     wait_ms,
                 } => {
-                    self.push(now, *wait_ms, Due::Wait(*session, *request));
+                    self.wait(*session, *request, *wait_ms, now);
                 }
                 Effect::Delayed { token, delay_ms } => {
-                    self.push(now, *delay_ms, Due::Delay(*token))
+                    self.push(now, *delay_ms, Due::Delay(*token));
                 }
-                Effect::Woken { .. }
-                | Effect::WaitEnded { .. }
-                | Effect::WaitMoved { .. }
-                | Effect::Broken { .. } => {}
+                Effect::Woken {
+                    session, request, ..
+                }
+                | Effect::WaitEnded {
+                    session, request, ..
+                }
+                | Effect::WaitMoved { session, request } => self.end_wait(*session, *request),
+                Effect::Broken { .. } => {}
             }
         }
     }
@@ -94,12 +95,25 @@ impl Timers {
                 until: now + ttl,
             },
         );
-        self.heap.push(Reverse((now + ttl, Due::Session(id))));
+        self.all.insert((now + ttl, Due::Session(id)));
     }
 
-    fn push(&mut self, now: Instant, ms: u32, due: Due) {
-        self.heap
-            .push(Reverse((now + Duration::from_millis(u64::from(ms)), due)));
+    fn push(&mut self, now: Instant, ms: u32, due: Due) -> Instant {
+        let at = now + Duration::from_millis(u64::from(ms));
+        self.all.insert((at, due));
+        at
+    }
+
+    fn wait(&mut self, session: SessionId, request: RequestId, ms: u32, now: Instant) {
+        self.end_wait(session, request);
+        let at = self.push(now, ms, Due::Wait(session, request));
+        self.waits.insert((session, request), at);
+    }
+
+    fn end_wait(&mut self, session: SessionId, request: RequestId) {
+        if let Some(at) = self.waits.remove(&(session, request)) {
+            self.all.remove(&(at, Due::Wait(session, request)));
+        }
     }
 
     /// Prolongs a session from now; `None` if it is unknown or its expiry was already proposed.
@@ -131,28 +145,31 @@ impl Timers {
 
     /// When the next timer is due.
     pub fn next(&self) -> Option<Instant> {
-        self.heap.peek().map(|Reverse((at, _))| *at)
+        self.all.first().map(|(at, _)| *at)
     }
 
     /// The operations that are due now.
     pub fn due(&mut self, now: Instant, epoch: u64) -> Vec<Op> {
         let mut ops = Vec::new();
-        while let Some(Reverse((at, due))) = self.heap.peek().copied() {
+        while let Some((at, due)) = self.all.first().copied() {
             if at > now {
                 break;
             }
-            self.heap.pop();
+            self.all.pop_first();
             match due {
                 Due::Session(session) => match self.leases.get(&session) {
                     Some(lease) if lease.until > now => {
-                        self.heap.push(Reverse((lease.until, due)));
+                        self.all.insert((lease.until, due));
                     }
                     Some(_) if self.expiring.insert(session) => {
                         ops.push(Op::Expire { session, epoch })
                     }
                     _ => {}
                 },
-                Due::Wait(session, request) => ops.push(Op::Cancel { session, request }),
+                Due::Wait(session, request) => {
+                    self.waits.remove(&(session, request));
+                    ops.push(Op::Cancel { session, request });
+                }
                 Due::Delay(token) => ops.push(Op::EndDelay { token }),
             }
         }

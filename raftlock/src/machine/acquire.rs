@@ -48,14 +48,13 @@ impl Machine {
         reply
     }
 
-    /// Would this acquire join a queue, were it applied now?
-    pub fn would_queue(&self, ask: &Acquire) -> bool {
-        ask.wait_ms > 0
-            && ask.owner.is_none()
-            && self
-                .locks
-                .get(&ask.name)
-                .is_some_and(|lock| !lock.queue.is_empty() || !lock.admits(ask.mode))
+    /// Would this acquire join a queue, were it applied after so many other operations? Each is taken to hand the lock on once.
+    pub fn would_queue(&self, ask: &Acquire, after: usize) -> bool {
+        let stays_taken = |lock: &Lock| match after {
+            0 => !lock.queue.is_empty() || !lock.admits(ask.mode),
+            _ => ask.mode == Mode::Exclusive && lock.queue.len() >= after,
+        };
+        ask.wait_ms > 0 && ask.owner.is_none() && self.locks.get(&ask.name).is_some_and(stays_taken)
     }
 
     /// The same session and owner hold it in the same mode: one more count on the same grant.
