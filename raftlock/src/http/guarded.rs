@@ -172,6 +172,7 @@ impl<T> Guarded<T> {
         let now = self.phase.now.load(Ordering::Relaxed);
         let no_body = |line: &[u8]| line.eq_ignore_ascii_case(b"content-length: 0");
         if now != HEAD
+            || line.get(2) != Some(&b'4')
             || !bytes.ends_with(b"\r\n\r\n")
             || !bytes
                 .split(|byte| *byte == b'\n')

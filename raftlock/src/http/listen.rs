@@ -1,26 +1,28 @@
 //! The connections of clients: accepted within their bound, served, and closed in order when the node stops.
 
+use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::Router;
-use axum::body::{Bytes, HttpBody};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Request, StatusCode};
 use axum::serve::Listener;
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 
+use super::gate::gated;
 use super::guarded::{Guarded, Phase};
 use super::places::{Places, Seat, room};
-use super::{App, router};
+use super::routes::router;
+use super::{App, typed};
 
 /// Serves clients, at most so many connections at once, until the node stops; then lets the requests on the way end. A request is all
 /// there within its time after its first byte, or its connection is closed.
@@ -41,7 +43,7 @@ pub async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
         let phase = Arc::new(Phase::new(Arc::clone(&app.refusals)));
         let io = Guarded::new(io, place, Arc::clone(&phase), app.config.request_timeout);
         let seat = Seated { seat, phase };
-        connections.spawn(connection(io, seat, router.clone(), stopping.clone()));
+        connections.spawn(connection(io, seat, router.clone(), Arc::clone(&app)));
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
@@ -66,37 +68,35 @@ impl Seated {
     }
 }
 
-async fn connection<T>(io: Guarded<T>, seated: Seated, router: Router, stopping: CancellationToken)
+async fn connection<T>(io: Guarded<T>, seated: Seated, router: Router, app: Arc<App>)
 where
     T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (router, seat) = (TowerToHyperService::new(router), Arc::clone(&seated.seat));
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        seated.phase.head();
-        let phase = Arc::clone(&seated.phase);
-        request.extensions_mut().insert(Arc::clone(&phase));
+    let router = TowerToHyperService::new(router);
+    let Seated { seat, phase } = &seated;
+    let service = service_fn(|request: Request<Incoming>| {
+        phase.head();
         let arrived = Then::new(&seated, Seated::busy);
-        let answering = router.call(request.map(|body| Until::new(body, arrived)));
+        let request = request.map(|body| Body::new(Until::new(body, arrived)));
         let answered = Then::new(&seated, Seated::idle);
+        let (app, router) = (&app, &router);
         async move {
-            let response = answering.await;
-            if let Ok(response) = &response
-                && response.status() == StatusCode::SWITCHING_PROTOCOLS
-            {
+            let response = typed::around(app, router, phase, request).await;
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 phase.stream();
             }
-            response.map(|response| response.map(|body| Until::new(body, answered)))
+            Ok::<_, Infallible>(response.map(|body| Until::new(body, answered)))
         }
     });
-    let http = http1::Builder::new().serve_connection(TokioIo::new(io), service);
+    let http = http1::Builder::new().serve_connection(TokioIo::new(BufReader::new(io)), service);
     let mut http = pin!(http.with_upgrades());
     let ended = tokio::select! {
         ended = http.as_mut() => ended,
-        () = seat.give_way.cancelled() => {
+        () = gated(seat.give_way.cancelled()) => {
             tracing::debug!("too many connections; closed the one without a request for the longest time");
             return;
         }
-        () = stopping.cancelled() => {
+        () = gated(app.stopping.cancelled()) => {
             http.as_mut().graceful_shutdown();
             http.await
         }

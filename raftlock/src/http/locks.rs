@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -61,13 +61,23 @@ struct CheckBody {
     token: u64,
 }
 
+/// What an operation on a lock answers.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Done {
+    Granted { count: u32, token: u64 },
+    Released { released: bool, remaining: u32 },
+    Checked { current: bool },
+    Withdrawn(Value),
+}
+
 /// `POST /v1/locks/{name}:acquire`, `:release`, `:withdraw`, `:check`
 pub(super) async fn act(
     State(app): State<Arc<App>>,
     caller: Caller,
     Path(rest): Path<String>,
     body: Bytes,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     let (name, verb) = rest.rsplit_once(':').ok_or_else(|| {
         ApiError::bad_request("the path is /v1/locks/{name}:acquire, :release, :withdraw or :check")
     })?;
@@ -81,7 +91,7 @@ async fn act_on(
     name: &str,
     verb: &str,
     body: &[u8],
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     match verb {
         "acquire" => acquire(app, app.enter(caller, name)?, name, parse(body)?).await,
         "release" => {
@@ -152,7 +162,7 @@ async fn acquire(
     group: &Group,
     name: &str,
     body: AcquireBody,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     let op = acquire_op(app, name, body)?;
     let session = op.session;
     let (tx, mut rx) = mpsc::unbounded_channel();
@@ -164,10 +174,10 @@ async fn acquire(
         match rx.recv().await.map(|(_, answer)| answer) {
             Some(Answer::Reply(Reply::Queued { .. })) => {}
             Some(Answer::Reply(Reply::Granted { token, count })) => {
-                return Ok(Json(json!({ "token": token, "count": count })));
+                return Ok(Json(Done::Granted { token, count }));
             }
             Some(Answer::Woken { token }) => {
-                return Ok(Json(json!({ "token": token, "count": 1 })));
+                return Ok(Json(Done::Granted { token, count: 1 }));
             }
             Some(other) => {
                 return Err(
@@ -184,7 +194,7 @@ async fn release(
     group: &Group,
     name: &str,
     body: ReleaseBody,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     let session = parse_session(&body.session)?;
     let op = Op::Release(Release {
         session,
@@ -194,9 +204,10 @@ async fn release(
         token: body.token,
     });
     match group.call(|to| Cmd::Propose { op, to }).await {
-        Answer::Reply(Reply::Released { remaining }) => {
-            Ok(Json(json!({ "released": true, "remaining": remaining })))
-        }
+        Answer::Reply(Reply::Released { remaining }) => Ok(Json(Done::Released {
+            released: true,
+            remaining,
+        })),
         other => Err(ApiError::of_lock(&other, app, group.id, session)),
     }
 }
@@ -206,12 +217,12 @@ async fn withdraw(
     group: &Group,
     name: &str,
     body: WithdrawBody,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     let op = withdrawal(name, parse_session(&body.session)?, body.request_id)?;
     let session = op.session;
     let op = Op::Withdraw(op);
     match group.call(|to| Cmd::Propose { op, to }).await {
-        Answer::Reply(Reply::Withdrawn(undone)) => Ok(Json(undone_json(undone))),
+        Answer::Reply(Reply::Withdrawn(undone)) => Ok(Json(Done::Withdrawn(undone_json(undone)))),
         other => Err(ApiError::of_lock(&other, app, group.id, session)),
     }
 }
@@ -247,11 +258,11 @@ async fn check(
     group: &Group,
     name: &str,
     body: CheckBody,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Done>, ApiError> {
     app.confirm(group).await?;
-    Ok(Json(
-        json!({ "current": is_current(group, name, body.token)? }),
-    ))
+    Ok(Json(Done::Checked {
+        current: is_current(group, name, body.token)?,
+    }))
 }
 
 /// `GET /v1/locks/{name}`: a linearizable read.

@@ -7,6 +7,7 @@ mod asked;
 mod breaking;
 mod buckets;
 mod error;
+mod gate;
 mod guarded;
 mod ids;
 mod listen;
@@ -36,7 +37,6 @@ pub use ids::{group_of, session_text};
 pub use listen::serve_clients;
 #[cfg(test)]
 pub(crate) use members::{Change, change};
-pub use routes::router;
 
 #[cfg(test)]
 pub(crate) use {

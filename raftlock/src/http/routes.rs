@@ -3,23 +3,17 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::http::{StatusCode, Uri};
-use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 
 use super::app::App;
 use super::error::ApiError;
 use super::{
-    admin, breaking, buckets, locks, members, metrics, sessions, socket, status, typed, upgrade,
-    watching,
+    admin, breaking, buckets, locks, members, metrics, sessions, socket, status, upgrade, watching,
 };
 
-/// Largest request body, bytes.
-const BODY_LIMIT: usize = 64 << 10;
-
-/// All routes.
-pub fn router(app: Arc<App>) -> Router {
+/// All routes, to be called through `typed::around`.
+pub(super) fn router(app: Arc<App>) -> Router {
     Router::new()
         .route("/healthz", get(watching::health))
         .route("/readyz", get(watching::ready))
@@ -47,8 +41,6 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/buckets", get(buckets::show))
         .route("/v1/members", get(members::show))
         .fallback(not_found)
-        .layer(DefaultBodyLimit::max(BODY_LIMIT))
-        .layer(from_fn_with_state(Arc::clone(&app), typed::around))
         .with_state(app)
 }
 

@@ -3,9 +3,11 @@
 //! Nothing grows with what a client sends: no message is read before the last one's lines are taken, no line is taken while
 //! 4,096 requests are unanswered or the answers have not left. A client that does not read is told so and dropped.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -13,16 +15,18 @@ use axum::extract::State;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
+use futures_util::{StreamExt, poll};
 use tokio::sync::watch;
 
+use super::gate::{Gate, gated};
 use super::stream::{Answers, Lines, Notices};
 use super::{ApiError, App, Caller};
 use crate::group::Answer;
 use crate::host::{sleep, timeout};
 
 const MESSAGE_LIMIT: usize = 256 << 10;
-/// Zeroed before every read, and kept by every stream.
-const READ_BUFFER: usize = 16 << 10;
+/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain buffer lies under it.
+const READ_BUFFER: usize = 512;
 /// Answers are sent once they are so many bytes, before more lines are taken.
 const OUT_LIMIT: usize = 64 << 10;
 /// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives must pass a flood.
@@ -68,7 +72,6 @@ impl End {
 async fn run(app: Arc<App>, caller: Caller, shown: Option<HeaderValue>, socket: WebSocket) {
     let (lines, answers, notices) = Lines::new(Arc::clone(&app), caller);
     let mut talk = Talk {
-        reloaded: app.reloaded(),
         app,
         lines,
         answers,
@@ -98,6 +101,13 @@ async fn run(app: Arc<App>, caller: Caller, shown: Option<HeaderValue>, socket: 
     }
 }
 
+/// Gives the receiver back at the next reload.
+async fn changed(mut reloads: watch::Receiver<u64>) -> watch::Receiver<u64> {
+    // The sender is the app's, which a stream keeps.
+    let _ = reloads.changed().await;
+    reloads
+}
+
 /// A message whose lines are not all taken yet.
 #[derive(Default)]
 struct Unread {
@@ -123,7 +133,6 @@ struct Talk {
     lines: Lines,
     answers: Answers,
     notices: Notices,
-    reloaded: watch::Receiver<u64>,
     shown: Option<HeaderValue>,
     unread: Unread,
     /// Looks since it was heard.
@@ -135,7 +144,10 @@ impl Talk {
     async fn run(&mut self) -> End {
         let app = Arc::clone(&self.app);
         let (mut batch, mut handled) = (Vec::new(), 0);
-        let mut next_look = pin!(sleep(QUIET));
+        let mut next_look = pin!(gated(sleep(QUIET)));
+        let mut reload = pin!(gated(changed(app.reloaded())));
+        let mut stopping = pin!(gated(app.stopping.cancelled()));
+        let gate = Gate::new();
         loop {
             let from = self.unread.at;
             self.take_lines();
@@ -157,17 +169,18 @@ impl Talk {
                     for (id, answer) in batch.drain(..) { self.lines.answer(id, answer); }
                 }
                 Some(notice) = self.notices.recv() => self.lines.notice(&notice),
-                message = self.socket.recv(), if reads => {
+                message = poll_fn(|cx| gate.poll(cx, |cx| self.socket.poll_next_unpin(cx))), if reads => {
                     if let Err(end) = self.heard(message) { return end; }
                 }
                 () = next_look.as_mut() => {
-                    next_look.set(sleep(QUIET));
+                    next_look.set(gated(sleep(QUIET)));
                     if let Err(end) = self.look(reads).await { return end; }
                 }
-                Ok(()) = self.reloaded.changed() => {
+                reloads = reload.as_mut() => {
+                    reload.set(gated(changed(reloads)));
                     if let Err(error) = self.known_still() { return End::told(close_code::POLICY, &error); }
                 }
-                () = app.stopping.cancelled() => return self.last_words().await,
+                () = stopping.as_mut() => return self.last_words().await,
             }
         }
     }
@@ -231,13 +244,18 @@ impl Talk {
         if self.lines.out.is_empty() {
             return Ok(());
         }
-        let text = std::mem::take(&mut self.lines.out);
+        let text = std::mem::replace(&mut self.lines.out, String::with_capacity(128));
         self.send(Message::Text(text.into())).await
     }
 
     async fn send(&mut self, message: Message) -> Result<(), End> {
-        let sending = self.socket.send(message);
-        match timeout(self.app.config.slow_reader, sending).await {
+        let mut sending = pin!(self.socket.send(message));
+        // Nearly all leave at once, and need no timer.
+        let sent = match poll!(sending.as_mut()) {
+            Poll::Ready(sent) => Ok(sent),
+            Poll::Pending => timeout(self.app.config.slow_reader, sending).await,
+        };
+        match sent {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(End::Gone),
             Err(_) => {

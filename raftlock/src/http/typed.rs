@@ -1,32 +1,39 @@
 //! Around every answer: what the framework refuses by itself (a path that is no UTF-8, a body too long, a method that is none of
 //! the path's) gets the words of every other error, and who is sent to the leader is told where the same path is there.
 
-use std::sync::Arc;
-
+use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{Request, State};
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
 
 use super::error::{Leader, Uncounted};
 use super::guarded::Phase;
 use super::tally::Known;
 use super::{ApiError, App, uri};
 
+/// Largest request body, bytes.
+const BODY_LIMIT: usize = 64 << 10;
 /// Longest text of the framework.
 const TEXT_LIMIT: usize = 4096;
 
-/// Answers a request.
-pub(super) async fn around(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+/// Answers a request. No layer of the router: each of those is boxed and cloned for every request.
+pub(super) async fn around(
+    app: &App,
+    router: &TowerToHyperService<Router>,
+    phase: &Phase,
+    mut request: Request,
+) -> Response {
     let uri = request.uri().clone();
-    let phase = request.extensions().get::<Arc<Phase>>().cloned();
+    DefaultBodyLimit::max(BODY_LIMIT).apply(&mut request);
     let mut response = match uri::check(&uri) {
-        Ok(()) => typed(next.run(request).await).await,
+        Ok(()) => typed(router.call(request).await.into_response()).await,
         Err(error) => error.into_response(),
     };
     // Its handler saw a body that ends early.
-    if phase.is_some_and(|phase| phase.is_late()) {
+    if phase.is_late() {
         response = ApiError::late().into_response();
     }
     if let Some(Uncounted(code)) = response.extensions_mut().remove() {

@@ -6,7 +6,9 @@ use super::ApiError;
 
 /// Refuses what no handler would look at.
 pub(super) fn check(uri: &Uri) -> Result<(), ApiError> {
-    decoded("path", uri.path())?;
+    if uri.path().contains('%') {
+        decoded("path", uri.path())?;
+    }
     let known: &[&str] = match uri.path() {
         "/v1/locks" | "/v1/events" => &["prefix"],
         _ => &[],

@@ -1,0 +1,78 @@
+//! A task that awaits several things asks all of them whenever one wakes it. Behind a gate, a thing is asked only after it woke the
+//! task itself: to ask a WebSocket zeroes its buffer, and to ask a cancellation takes two locks.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures_util::task::AtomicWaker;
+
+#[derive(Default)]
+struct Latch {
+    shut: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Latch {
+    fn wake(self: Arc<Self>) {
+        self.shut.store(false, Ordering::SeqCst);
+        self.task.wake();
+    }
+}
+
+/// For one thing, which keeps its waker from one poll to the next.
+pub(super) struct Gate {
+    latch: Arc<Latch>,
+    waker: Waker,
+}
+
+impl Gate {
+    pub fn new() -> Self {
+        let latch = Arc::<Latch>::default();
+        let waker = Waker::from(Arc::clone(&latch));
+        Gate { latch, waker }
+    }
+
+    /// Asks, unless the thing was pending the last time and has not stirred since.
+    pub fn poll<T>(
+        &self,
+        cx: &Context<'_>,
+        ask: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        self.latch.task.register(cx.waker());
+        if self.latch.shut.swap(true, Ordering::SeqCst) {
+            return Poll::Pending;
+        }
+        let answer = ask(&mut Context::from_waker(&self.waker));
+        if answer.is_ready() {
+            self.latch.shut.store(false, Ordering::SeqCst);
+        }
+        answer
+    }
+}
+
+/// The future, behind a gate of its own.
+pub(super) async fn gated<F: Future>(future: F) -> F::Output {
+    let (gate, mut future) = (Gate::new(), pin!(future));
+    poll_fn(|cx| gate.poll(cx, |cx| future.as_mut().poll(cx))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thing_is_asked_while_it_gives_and_again_when_it_stirs() {
+        let (gate, task) = (Gate::new(), Gate::new());
+        let (tx, mut rx) = tokio::sync::mpsc::unbounded_channel();
+        let cx = Context::from_waker(Waker::noop());
+        let mut next = || task.poll(&cx, |cx| gate.poll(cx, |cx| rx.poll_recv(cx)));
+        assert_eq!(next(), Poll::Pending);
+        assert_eq!(task.poll(&cx, |_| Poll::Ready(())), Poll::Pending);
+        assert!(tx.send(1).is_ok() && tx.send(2).is_ok());
+        let all = [Poll::Ready(Some(1)), Poll::Ready(Some(2)), Poll::Pending];
+        assert_eq!([next(), next(), next()], all);
+    }
+}
