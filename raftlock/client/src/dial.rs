@@ -1,7 +1,7 @@
 //! A WebSocket over TCP or TLS.
 
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_tungstenite::WebSocketStream;
@@ -12,8 +12,8 @@ use crate::error::{CallError, Retry};
 use crate::secure::Security;
 use crate::trouble::{explain, tls_hint};
 
-/// Zeroed before every read, and kept by every stream.
-const READ_BUFFER: usize = 16 << 10;
+/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain buffer lies under it.
+const READ_BUFFER: usize = 512;
 
 /// Either kind of connection.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,7 +41,7 @@ pub(crate) async fn dial(
         let connector = TlsConnector::from(security.tls()?);
         Box::new(connector.connect(name, tcp).await.map_err(failed)?)
     } else {
-        Box::new(tcp)
+        Box::new(BufReader::new(tcp))
     };
     let mut request = format!("ws://{addr}/v1/stream")
         .into_client_request()

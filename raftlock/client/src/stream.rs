@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::clock;
@@ -88,7 +89,7 @@ struct Inner {
     /// None once the stream has ended.
     pending: Mutex<Option<Pending>>,
     next: AtomicU64,
-    tasks: Mutex<Vec<JoinHandle<()>>>,
+    task: OnceLock<JoinHandle<()>>,
 }
 
 impl Inner {
@@ -99,8 +100,9 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let tasks = self.tasks.get_mut();
-        tasks.iter().for_each(JoinHandle::abort);
+        if let Some(task) = self.task.get() {
+            task.abort();
+        }
     }
 }
 
@@ -132,8 +134,7 @@ impl Stream {
         let socket = clock::timeout(limit, dial::dial(base, security))
             .await
             .ok_or_else(silent)??;
-        let (mut sink, mut source) = socket.split();
-        let (out, mut lines) = mpsc::unbounded_channel::<String>();
+        let (out, lines) = mpsc::unbounded_channel::<String>();
         let (events, received) = mpsc::unbounded_channel();
         let pending = Mutex::new(Some(Pending::new()));
         let next = AtomicU64::new(1);
@@ -141,42 +142,10 @@ impl Stream {
             out,
             pending,
             next,
-            tasks: Mutex::default(),
+            task: OnceLock::new(),
         });
-        let weak = Arc::downgrade(&inner);
-        let read = tokio::spawn(async move {
-            while let Some(Ok(message)) = source.next().await {
-                let Message::Text(text) = message else {
-                    continue;
-                };
-                let Some(inner) = weak.upgrade() else { return };
-                for line in text.lines() {
-                    take(&inner, &events, line);
-                }
-            }
-            // Dropping the senders tells every caller that its outcome is unknown.
-            if let Some(inner) = weak.upgrade() {
-                *inner.pending() = None;
-            }
-        });
-        let write = tokio::spawn(async move {
-            let mut batch = Vec::new();
-            while lines.recv_many(&mut batch, GATHER).await > 0 {
-                // Whoever else was woken by the same answers asks now, and goes along: one send for all.
-                tokio::task::yield_now().await;
-                while batch.len() < GATHER
-                    && let Ok(line) = lines.try_recv()
-                {
-                    batch.push(line);
-                }
-                for message in messages(batch.drain(..)) {
-                    if sink.send(Message::text(message)).await.is_err() {
-                        return;
-                    }
-                }
-            }
-        });
-        inner.tasks.lock().extend([read, write]);
+        let task = tokio::spawn(talk(socket, Arc::downgrade(&inner), lines, events));
+        let _ = inner.task.set(task);
         Ok((Stream { inner }, received))
     }
 
@@ -332,6 +301,53 @@ impl Stream {
             .await;
         line.map(|line| line.current)
     }
+}
+
+/// Reads and writes in one task: whatever comes wakes both halves of a socket, and two tasks would wake two threads.
+async fn talk(
+    socket: WebSocketStream<Box<dyn dial::Io>>,
+    weak: Weak<Inner>,
+    lines: mpsc::UnboundedReceiver<String>,
+    events: mpsc::UnboundedSender<Event>,
+) {
+    let (mut sink, mut source) = socket.split();
+    let heard = AtomicUsize::new(0);
+    let read = async {
+        while let Some(Ok(message)) = source.next().await {
+            let Message::Text(text) = message else {
+                continue;
+            };
+            let Some(inner) = weak.upgrade() else { return };
+            for line in text.lines() {
+                heard.fetch_add(1, Ordering::Relaxed);
+                take(&inner, &events, line);
+            }
+        }
+        // Dropping the senders tells every caller that its outcome is unknown.
+        if let Some(inner) = weak.upgrade() {
+            *inner.pending() = None;
+        }
+        drop(events);
+    };
+    let write = async {
+        // Closed with this, so that lines do not pile up.
+        let mut lines = lines;
+        let mut batch = Vec::new();
+        while lines.recv_many(&mut batch, GATHER).await > 0 {
+            // Whoever else was woken by the same answers asks now, and goes along: one send for all.
+            if batch.len() < heard.swap(0, Ordering::Relaxed) {
+                tokio::task::yield_now().await;
+                let room = GATHER - batch.len();
+                batch.extend(std::iter::from_fn(|| lines.try_recv().ok()).take(room));
+            }
+            for message in messages(batch.drain(..)) {
+                if sink.send(Message::text(message)).await.is_err() {
+                    return;
+                }
+            }
+        }
+    };
+    tokio::join!(read, write);
 }
 
 /// The inside of an acquire's object; written by hand, since there are tens of thousands a second.
