@@ -111,7 +111,9 @@ pub struct Response {
 
 /// One message as a frame.
 pub fn frame<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
-    closed(postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?)
+    let mut bytes = Vec::with_capacity(256);
+    bytes.extend([0; 4]);
+    closed(postcard::to_extend(message, bytes).map_err(io::Error::other)?)
 }
 
 /// A greeting as a frame.

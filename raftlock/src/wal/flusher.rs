@@ -212,7 +212,8 @@ impl Writer {
             stats.set_sequence(wal.sequence());
         }
         let mut queue = self.queue.lock();
-        queue.usual = (queue.usual * 15 + took) / 16;
+        // One stall says little about the next syncs.
+        queue.usual = (queue.usual * 15 + took.min(8 * QUICK)) / 16;
         (jobs, result)
     }
 
