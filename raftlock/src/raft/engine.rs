@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::links::Links;
 use super::records;
@@ -24,6 +25,8 @@ use crate::wal::{Flusher, Job, RESTORE};
 /// Inputs, and bytes of entries applied, in one turn: heartbeats must pass while a long log is caught up with.
 const INPUTS: usize = 256;
 const APPLY: usize = 128 << 10;
+/// A follower applies only so often: no grant waits for its machine, but they do for its disk, and many entries at once cost less.
+const REST: Duration = Duration::from_millis(10);
 /// How often it is looked whether the log is to be made smaller.
 const HOUSE: Duration = Duration::from_millis(250);
 
@@ -54,6 +57,8 @@ pub(super) struct Engine {
     reads: VecDeque<(u64, u64, oneshot::Sender<u64>)>,
     /// The round that was confirmed last, and the commit then, until that is applied.
     confirmed: Option<(u64, u64)>,
+    /// When a follower may apply again.
+    rested: Instant,
     wants_snapshot: bool,
     saving: JoinSet<io::Result<Saved>>,
     chores: JoinSet<io::Result<()>>,
@@ -67,6 +72,7 @@ impl Engine {
             proposals: VecDeque::new(),
             reads: VecDeque::new(),
             confirmed: None,
+            rested: host::now(),
             wants_snapshot: false,
             saving: JoinSet::new(),
             chores: JoinSet::new(),
@@ -111,7 +117,7 @@ impl Engine {
                     input => self.take(input)?,
                 }
             }
-            let has_more = self.apply()?;
+            let more_at = self.apply(now)?;
             self.carry_out()?;
             self.answer();
             if now >= house || self.wants_snapshot {
@@ -120,12 +126,13 @@ impl Engine {
             }
             // An alarm that is too early is left as it is: to set one costs more than a turn for nothing.
             let idle = self.parts.replica.raft().idle_for();
-            let wake = house.min(now + idle).max(now + Duration::from_millis(1));
+            let wake = more_at.unwrap_or(house).min(house).min(now + idle);
+            let wake = wake.max(now + Duration::from_millis(1));
             if rang || wake < set_to {
                 set_to = wake;
                 alarm.set(host::sleep_until(wake));
             }
-            if has_more {
+            if more_at == Some(now) {
                 self.parts.replica.tell(Input::Look);
                 tokio::task::yield_now().await;
             }
@@ -139,7 +146,9 @@ impl Engine {
             Input::HungUp(peer) => replica.raft().hung_up(peer),
             Input::Synced(count) => replica.raft().synced(count.map_err(io::Error::other)?),
             Input::Propose(batch, outcome) => {
-                let bytes = postcard::to_stdvec(&batch).map_err(io::Error::other)?;
+                let bytes =
+                    postcard::to_extend(&batch, Vec::with_capacity(64 * (batch.ops.len() + 1)))
+                        .map_err(io::Error::other)?;
                 match replica.raft().propose(Blob(bytes.into())) {
                     Ok(id) => self.proposals.push_back((id, batch, outcome)),
                     Err(leader) => _ = outcome.send(Err(ProposeError::NotLeader(leader))),
@@ -220,12 +229,19 @@ impl Engine {
         Ok(())
     }
 
-    /// True if more is committed than one turn applies.
-    fn apply(&mut self) -> io::Result<bool> {
+    /// Tells when to go on, if more is committed than this turn applies.
+    fn apply(&mut self, now: Instant) -> io::Result<Option<Instant>> {
         let (entries, applied, commit) = {
             let mut raft = self.parts.replica.raft();
+            let follows = raft.leader() != Some(raft.id()) && self.proposals.is_empty();
+            if follows && now < self.rested && raft.applied() < raft.commit() {
+                return Ok(Some(self.rested));
+            }
             (raft.take_committed(APPLY), raft.applied(), raft.commit())
         };
+        if !entries.is_empty() && applied == commit {
+            self.rested = now + REST;
+        }
         for Entry { id, payload } in entries {
             if let Some((_, batch, outcome)) = self.proposals.pop_front_if(|own| own.0 == id) {
                 self.parts.applier.apply(id.index, &batch);
@@ -238,7 +254,7 @@ impl Engine {
         }
         let told = &self.parts.ends.applied;
         told.send_if_modified(|told| std::mem::replace(told, applied) != applied);
-        Ok(applied < commit)
+        Ok((applied < commit).then_some(now))
     }
 
     /// Tells who leads, and answers reads. What was asked of an earlier leadership is dropped, which its askers notice.
