@@ -116,7 +116,10 @@ fn a_commit_goes_with_the_next_entries_or_alone_a_little_later() {
         raft.step(one, Message { term, body });
         assert_eq!((sent(raft), raft.commit()), (vec![], index + 1));
     }
-    assert!(raft.idle_for() < BEAT / 10);
+    // The other follower's entries are due first.
+    raft.advance(GATHER);
+    assert_eq!(sent(raft), []);
+    assert!(GATHER + raft.idle_for() < BEAT / 10);
     raft.advance(raft.idle_for());
     assert!(
         matches!(sent(raft)[..], [Body::Heartbeat { commit, .. }] if commit == raft.log.last())
