@@ -1,7 +1,6 @@
 //! The leader's timers, on the monotonic clock: session TTLs, waits' deadlines, lock-delays.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use foldhash::{HashMap, HashSet};
@@ -20,12 +19,16 @@ enum Due {
 struct Lease {
     ttl: Duration,
     until: Instant,
+    /// By stalls, since the last keepalive.
+    lengthened: Duration,
 }
 
 /// Timers of a group while this node leads it.
 #[derive(Default)]
 pub struct Timers {
-    heap: BinaryHeap<Reverse<(Instant, Due)>>,
+    all: BTreeSet<(Instant, Due)>,
+    /// Deadlines of the waits that go on. That of one which is over would cost a log entry for nothing.
+    waits: HashMap<(SessionId, RequestId), Instant>,
     leases: HashMap<SessionId, Lease>,
     expiring: HashSet<SessionId>,
 }
@@ -45,11 +48,7 @@ impl Timers {
         }
         for (_, lock) in machine.locks() {
             for waiter in lock.queue.values() {
-                timers.push(
-                    now,
-                    waiter.wait_ms,
-                    Due::Wait(waiter.session, waiter.request),
-                );
+                timers.wait(waiter.session, waiter.request, waiter.wait_ms, now);
             }
         }
         for (token, delay_ms) in machine.delayed() {
@@ -72,15 +71,19 @@ impl Timers {
                     request,
                     wait_ms,
                 } => {
-                    self.push(now, *wait_ms, Due::Wait(*session, *request));
+                    self.wait(*session, *request, *wait_ms, now);
                 }
                 Effect::Delayed { token, delay_ms } => {
-                    self.push(now, *delay_ms, Due::Delay(*token))
+                    self.push(now, *delay_ms, Due::Delay(*token));
                 }
-                Effect::Woken { .. }
-                | Effect::WaitEnded { .. }
-                | Effect::WaitMoved { .. }
-                | Effect::Broken { .. } => {}
+                Effect::Woken {
+                    session, request, ..
+                }
+                | Effect::WaitEnded {
+                    session, request, ..
+                }
+                | Effect::WaitMoved { session, request } => self.end_wait(*session, *request),
+                Effect::Broken { .. } => {}
             }
         }
     }
@@ -92,14 +95,28 @@ impl Timers {
             Lease {
                 ttl,
                 until: now + ttl,
+                lengthened: Duration::ZERO,
             },
         );
-        self.heap.push(Reverse((now + ttl, Due::Session(id))));
+        self.all.insert((now + ttl, Due::Session(id)));
     }
 
-    fn push(&mut self, now: Instant, ms: u32, due: Due) {
-        self.heap
-            .push(Reverse((now + Duration::from_millis(u64::from(ms)), due)));
+    fn push(&mut self, now: Instant, ms: u32, due: Due) -> Instant {
+        let at = now + Duration::from_millis(u64::from(ms));
+        self.all.insert((at, due));
+        at
+    }
+
+    fn wait(&mut self, session: SessionId, request: RequestId, ms: u32, now: Instant) {
+        self.end_wait(session, request);
+        let at = self.push(now, ms, Due::Wait(session, request));
+        self.waits.insert((session, request), at);
+    }
+
+    fn end_wait(&mut self, session: SessionId, request: RequestId) {
+        if let Some(at) = self.waits.remove(&(session, request)) {
+            self.all.remove(&(at, Due::Wait(session, request)));
+        }
     }
 
     /// Prolongs a session from now; `None` if it is unknown or its expiry was already proposed.
@@ -109,6 +126,7 @@ impl Timers {
         }
         let lease = self.leases.get_mut(&id)?;
         lease.until = lease.until.max(now + lease.ttl);
+        lease.lengthened = Duration::ZERO;
         Some(u32::try_from(lease.ttl.as_millis()).unwrap_or(u32::MAX))
     }
 
@@ -122,40 +140,72 @@ impl Timers {
     }
 
     /// This process stood still for `gap`: keepalives that arrived meanwhile are still unread, so every lease is
-    /// lengthened by as much. A leader may always grant more time, never less.
+    /// lengthened by as much. A leader may always grant more time, never less. Past half a TTL that ends: a starved
+    /// leader is always late, has read in between, and would keep a dead holder's lock for many leases.
     pub fn lengthen(&mut self, gap: Duration) {
         for lease in self.leases.values_mut() {
-            lease.until += gap;
+            if lease.lengthened < lease.ttl / 2 {
+                lease.until += gap;
+                lease.lengthened += gap;
+            }
         }
     }
 
     /// When the next timer is due.
     pub fn next(&self) -> Option<Instant> {
-        self.heap.peek().map(|Reverse((at, _))| *at)
+        self.all.first().map(|(at, _)| *at)
     }
 
     /// The operations that are due now.
     pub fn due(&mut self, now: Instant, epoch: u64) -> Vec<Op> {
         let mut ops = Vec::new();
-        while let Some(Reverse((at, due))) = self.heap.peek().copied() {
+        while let Some((at, due)) = self.all.first().copied() {
             if at > now {
                 break;
             }
-            self.heap.pop();
+            self.all.pop_first();
             match due {
                 Due::Session(session) => match self.leases.get(&session) {
                     Some(lease) if lease.until > now => {
-                        self.heap.push(Reverse((lease.until, due)));
+                        self.all.insert((lease.until, due));
                     }
                     Some(_) if self.expiring.insert(session) => {
                         ops.push(Op::Expire { session, epoch })
                     }
                     _ => {}
                 },
-                Due::Wait(session, request) => ops.push(Op::Cancel { session, request }),
+                Due::Wait(session, request) => {
+                    self.waits.remove(&(session, request));
+                    ops.push(Op::Cancel { session, request });
+                }
                 Due::Delay(token) => ops.push(Op::EndDelay { token }),
             }
         }
         ops
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_is_always_late_still_ends_a_silent_session() {
+        let (begun, ms) = (Instant::now(), Duration::from_millis);
+        let (silent, alive) = (1, 2);
+        let mut timers = Timers::default();
+        timers.open(silent, 2000, begun);
+        timers.open(alive, 2000, begun);
+        for now in (1..=25).map(|turn| begun + ms(120 * turn)) {
+            assert!(timers.alive(silent).is_some());
+            timers.lengthen(ms(100));
+            timers.due(now, 1);
+            timers.prolong(alive, now);
+        }
+        assert!(timers.alive(silent).is_none());
+        // One stall counts in full.
+        timers.lengthen(ms(60_000));
+        timers.due(begun + ms(63_020), 1);
+        assert!(timers.alive(alive).is_some());
     }
 }

@@ -7,6 +7,7 @@ mod asked;
 mod breaking;
 mod buckets;
 mod error;
+mod gate;
 mod guarded;
 mod ids;
 mod listen;
@@ -32,11 +33,10 @@ pub(crate) use access::Caller;
 pub use app::App;
 pub(crate) use app::keep_map;
 pub use error::ApiError;
-pub use ids::{group_of, session_text};
+pub use ids::group_of;
 pub use listen::serve_clients;
 #[cfg(test)]
 pub(crate) use members::{Change, change};
-pub use routes::router;
 
 #[cfg(test)]
 pub(crate) use {
