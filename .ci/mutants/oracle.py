@@ -157,7 +157,7 @@ def by_others(h, calls, grants):
 
 def without_a_grant(h, calls, grants):
     for c in calls:
-        reached = c["f"] in ("write", "add") and c["done"] and (c["ok"] or c["error"] == "stale-fence")
+        reached = c["f"] in ("write", "add") and c["done"] and (c["ok"] or (c["error"] or "").startswith("stale-fence"))
         if reached and not any(g["at"] < c["done"] and names(c["said"], g) for g in grants) and not may_be(calls, c["done"]):
             return True
     written = [s for s in h["store"] if s["op"] in ("write", "add")]

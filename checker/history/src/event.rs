@@ -69,7 +69,9 @@ words! {
 impl Refusal {
     /// Whether `error` says this. It may go on, for people: `stale-fence: 3 < 4`.
     pub fn is(self, error: &str) -> bool {
-        error.starts_with(self.name())
+        // `deadline exceeded` is a timeout of gRPC.
+        let meant = |rest: &str| self != Refusal::Deadline || rest.is_empty() || rest.starts_with(':');
+        error.strip_prefix(self.name()).is_some_and(meant)
     }
 }
 
@@ -77,5 +79,18 @@ impl Event {
     /// Whether its error is this refusal.
     pub fn says(&self, refusal: Refusal) -> bool {
         self.error.as_deref().is_some_and(|e| refusal.is(e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Refusal;
+
+    #[test]
+    fn a_refusal_may_go_on_but_a_timeout_is_none() {
+        for refusal in Refusal::ALL {
+            assert!(refusal.is(refusal.name()) && refusal.is(&format!("{refusal}: why")));
+        }
+        assert!(!Refusal::Deadline.is("deadline exceeded"));
     }
 }

@@ -345,7 +345,8 @@ fn error_is(event: &Event, words: &[&str]) -> bool {
     event
         .error
         .as_deref()
-        .is_some_and(|e| words.contains(&e.trim_start_matches(':')))
+        .and_then(|e| e.trim_start_matches(':').split(':').next())
+.is_some_and(|word| words.contains(&word))
 }
 
 impl Family for LockFamily {

@@ -56,7 +56,6 @@ impl Run {
             ("store.kind", it.store.kind.clone()),
             ("seed", self.seed().unwrap_or_default()),
             ("run_id", it.run_id.clone()),
-            ("started", it.started.clone()),
             ("fencepost", it.fencepost.clone()),
         ];
         all.into_iter().filter(|(_, value)| !value.is_empty())

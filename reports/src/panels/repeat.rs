@@ -35,8 +35,12 @@ struct Body {
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let mut facts: Vec<_> = run
         .properties()
-        .map(|(name, value)| (name.into(), value))
+        .map(|(name, value)| (name.replace(['.', '_'], " "), value))
         .collect();
+    if !run.facts.started.is_empty() {
+facts.push(("started".into(), run.facts.started.clone()));
+facts.push(("status".into(), run.facts.status.to_string()));
+}
     let machines = run.facts.machines.iter().enumerate();
     facts.extend(machines.map(|(n, machine)| (format!("engine:{n}"), machine.to_string())));
     facts.extend(run.facts.versions.clone());
