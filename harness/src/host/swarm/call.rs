@@ -94,3 +94,9 @@ pub(crate) enum Call {
     #[serde(untagged)]
     Fault(Ask),
 }
+
+/// What tells this program from another build: workers and raftlock on an engine are the agent's.
+pub(super) fn build() -> String {
+    let bytes = std::fs::metadata("/proc/self/exe").map_or(0, |file| file.len());
+    format!("{} of {bytes} bytes", env!("CARGO_PKG_VERSION"))
+}

@@ -70,8 +70,13 @@ pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
     let Some((brief, _)) = all.find(|(brief, _)| brief.run_id == run_id) else {
         return Ok(0);
     };
-    clear(docker, &brief, brief.engines.clone()).await?;
-    Ok(brief.engines.len())
+    // An engine that lacks the image has made nothing, and cannot be swept.
+    let mut rejected = service::tasks(docker, &brief.name()).await?;
+    rejected.retain(|t| t.state == TaskState::REJECTED);
+    let mut unsure = brief.engines.clone();
+    unsure.retain(|id| rejected.iter().all(|t| t.engine != *id));
+    let swept = unsure.len();
+    clear(docker, &brief, unsure).await.map(|()| swept)
 }
 
 /// The same by the controller. The tasks of the agents that it has `dismissed` clean up by

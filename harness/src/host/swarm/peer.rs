@@ -65,6 +65,13 @@ impl Peer {
         Some((*self.heard.lock(), self.lost.get()?))
     }
 
+    fn lose(&self, why: Reason) {
+                if self.stay.lock().take().is_some() {
+                    self.lost.get_or_init(|| why);
+                }
+                self.agent.give_up();
+}
+
     /// Fetches what is new in its logs, or gives it up. Answers whether there was anything.
     async fn beat(&self) -> bool {
         let mut fetched = self.fetched.lock().await;
@@ -74,10 +81,7 @@ impl Peer {
         let more: BTreeMap<String, String> = match answer.unwrap_or_else(silent) {
             Ok(more) => more,
             Err(why) => {
-                if self.stay.lock().take().is_some() {
-                    self.lost.get_or_init(|| why);
-                }
-                self.agent.give_up();
+self.lose(why);
                 return false;
             }
         };
@@ -106,10 +110,15 @@ impl Peer {
         unit.runs_far(pid);
         let (peer, unit, (tell, exit)) = (self.clone(), unit.clone(), watch::channel(None));
         tokio::spawn(async move {
-            let ended = peer.call::<Option<i32>>(Call::Ended(unit.id(), pid)).await;
+            let call = Call::Ended(unit.id(), pid);
+let status: Option<i32> = match peer.agent.call(&call).await {
+Ok(status) => status,
+// Its end would go unseen.
+Err(why) => return peer.lose(why),
+};
             // Whoever hears of its end reads its last words.
             peer.beat().await;
-            if let (Ok(status), None) = (ended, peer.lost()) {
+            if peer.lost().is_none() {
                 unit.ended_far(pid);
                 tell.send_replace(status.map(ExitStatus::from_raw));
             }

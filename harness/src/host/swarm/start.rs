@@ -93,8 +93,8 @@ async fn meet(
             return Err(failed("its engine is down".into()));
         }
     };
-    if version != env!("CARGO_PKG_VERSION") {
-        return Err(failed(format!("it is of another version, {version}")));
+    if version != super::call::build() {
+        return Err(failed(format!("it is another build of this program, {version}")));
     }
     let peer = Peer::new(agent, stay, run_dir.join("logs"));
     let dir = run_dir.join("worker");
