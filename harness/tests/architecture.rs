@@ -230,10 +230,11 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
 #[test]
 fn a_run_knows_no_fault_by_name() {
     let (_, files) = sources("harness");
-    for file in files
-        .iter()
-        .filter(|f| f.to_string_lossy().contains("/src/run/"))
-    {
+    for file in files.iter().filter(|f| {
+        ["/src/run/", "/src/selftest/"]
+            .iter()
+            .any(|dir| f.to_string_lossy().contains(dir))
+    }) {
         let text = std::fs::read_to_string(file).unwrap();
         let text = text.split("#[cfg(test)]").next().unwrap();
         for fault in fencepost_nemesis::registry::FAULTS {
@@ -244,6 +245,24 @@ fn a_run_knows_no_fault_by_name() {
                 "{} names {word}",
                 file.display()
             );
+        }
+    }
+}
+
+/// Others name a check by its constant, so that a wrong name does not compile. Names of one word
+/// mean other things too.
+#[test]
+fn the_name_of_a_check_is_written_in_its_own_file() {
+    for file in ["harness", "reports"]
+        .into_iter()
+        .flat_map(|of| sources(of).1)
+    {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let text = text.split("#[cfg(test)]").next().unwrap();
+        let tests = file.to_string_lossy().ends_with("tests.rs");
+        for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
+            let written = text.contains(&format!("\"{name}\""));
+            assert!(tests || !written, "{} names {name}", file.display());
         }
     }
 }

@@ -56,6 +56,11 @@ pub trait Fault: Send + Sync {
         Ok(())
     }
 
+    /// What not every machine has and it needs, as `fencepost doctor` calls it.
+    fn takes(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// The release that its targets come back as: a run gets it before its load.
     fn release(&self) -> Option<Release> {
         None

@@ -70,7 +70,8 @@ impl Refusal {
     /// Whether `error` says this. It may go on, for people: `stale-fence: 3 < 4`.
     pub fn is(self, error: &str) -> bool {
         // `deadline exceeded` is a timeout of gRPC.
-        let meant = |rest: &str| self != Refusal::Deadline || rest.is_empty() || rest.starts_with(':');
+        let meant =
+            |rest: &str| self != Refusal::Deadline || rest.is_empty() || rest.starts_with(':');
         error.strip_prefix(self.name()).is_some_and(meant)
     }
 }

@@ -346,7 +346,7 @@ fn error_is(event: &Event, words: &[&str]) -> bool {
         .error
         .as_deref()
         .and_then(|e| e.trim_start_matches(':').split(':').next())
-.is_some_and(|word| words.contains(&word))
+        .is_some_and(|word| words.contains(&word))
 }
 
 impl Family for LockFamily {

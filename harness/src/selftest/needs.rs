@@ -9,13 +9,6 @@ use crate::host::{HostKind, Site};
 use crate::scenario::{self, Scenario};
 use crate::system::Which;
 
-/// Faults that not every machine can make, and what `fencepost doctor` calls what they take.
-const TAKES: [(&str, &[&str]); 3] = [
-    ("partition", &["namespaces", "nft"]),
-    ("packets", &["namespaces", "iptables", "nfqueue"]),
-    ("clock", &["ptrace"]),
-];
-
 /// Programs that are there wherever the controls can run at all.
 const BROUGHT: [&str; 2] = ["fencepost", "python3"];
 
@@ -63,14 +56,10 @@ impl Machine {
         } else if let Some(why) = programs(&s, run).map_or_else(Some, |all| absent(&all)) {
             return Some(why);
         }
-        let plans = s.faults.iter();
-        let names = plans.flat_map(|p| {
-            let others = p.with.iter().map(|w| w.fault.as_str());
-            let drawn = p.mix.iter().map(|c| c.fault.as_str());
-            p.fault.as_deref().into_iter().chain(others).chain(drawn)
-        });
-        let takes = names.filter_map(|name| TAKES.iter().find(|(fault, _)| *fault == name));
-        takes.flat_map(|(_, what)| *what).find_map(missing)
+        let faults = s.faults.iter().flat_map(|plan| plan.faults());
+        faults
+            .flat_map(|(fault, _)| fault.takes())
+            .find_map(missing)
     }
 }
 

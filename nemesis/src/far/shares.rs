@@ -90,8 +90,8 @@ impl Fault for Shared {
     }
 
     fn time_per_target(&self) -> std::time::Duration {
-self.0.time_per_target()
-}
+        self.0.time_per_target()
+    }
 
     /// The agents say so when it is installed.
     fn available(&self, _env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {

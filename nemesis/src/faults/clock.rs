@@ -96,6 +96,10 @@ impl Fault for Clock {
         FaultKind::Clock
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["ptrace"]
+    }
+
     fn available(&self, _env: &dyn Env, _order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         self.check()?;
         patch::supported()?;

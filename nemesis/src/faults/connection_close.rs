@@ -170,6 +170,10 @@ impl Fault for ConnectionClose {
         FaultKind::Packets
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["namespaces", "iptables", "nfqueue"]
+    }
+
     fn place(&self) -> Place {
         Place::TargetsTogether
     }

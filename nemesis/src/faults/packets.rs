@@ -95,6 +95,10 @@ impl Fault for Packets {
         FaultKind::Packets
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["namespaces", "iptables", "nfqueue"]
+    }
+
     fn place(&self) -> Place {
         match self.together {
             true => Place::TargetsTogether,

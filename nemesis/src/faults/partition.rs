@@ -73,6 +73,10 @@ impl Fault for Partition {
         FaultKind::Cut
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["namespaces", "nft"]
+    }
+
     fn place(&self) -> Place {
         Place::Controller
     }

@@ -38,9 +38,9 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         .map(|(name, value)| (name.replace(['.', '_'], " "), value))
         .collect();
     if !run.facts.started.is_empty() {
-facts.push(("started".into(), run.facts.started.clone()));
-facts.push(("status".into(), run.facts.status.to_string()));
-}
+        facts.push(("started".into(), run.facts.started.clone()));
+        facts.push(("status".into(), run.facts.status.to_string()));
+    }
     let machines = run.facts.machines.iter().enumerate();
     facts.extend(machines.map(|(n, machine)| (format!("engine:{n}"), machine.to_string())));
     facts.extend(run.facts.versions.clone());

@@ -34,6 +34,8 @@ pub(crate) const PANEL: Panel = Panel {
 </tr>
 {% endfor %}</tbody></table></div>
 <p class="small">Exercised: how often the situation that the check is about arose. A check that was never exercised is unknown, never a pass.</p>
+<details><summary>What each check looks for</summary><ul>{% for c in fencepost_checker::checks::CHECKS %}<li><code>{{ c.name }}</code>: {{ c.about }}</li>{% endfor %}</ul>
+<p class="small">Whose fault a finding is, and what it rests on: <code>docs/checks.md</code> of Fencepost.</p></details>
 "##
 )]
 struct Body {

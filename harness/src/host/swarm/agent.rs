@@ -135,8 +135,7 @@ impl Agent {
         let answer: Value = match call {
             Call::Fault(ask) => return self.station.serve(ask, wire).await.map(|()| None),
             Call::Stay => {
-                wire.send(&Ok::<_, Reason>(call::build()))
-                    .await?;
+                wire.send(&Ok::<_, Reason>(call::build())).await?;
                 let hung_up = wire.receive().await;
                 self.dismissed.notify_one();
                 hung_up?

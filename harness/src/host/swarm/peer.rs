@@ -66,11 +66,11 @@ impl Peer {
     }
 
     fn lose(&self, why: Reason) {
-                if self.stay.lock().take().is_some() {
-                    self.lost.get_or_init(|| why);
-                }
-                self.agent.give_up();
-}
+        if self.stay.lock().take().is_some() {
+            self.lost.get_or_init(|| why);
+        }
+        self.agent.give_up();
+    }
 
     /// Fetches what is new in its logs, or gives it up. Answers whether there was anything.
     async fn beat(&self) -> bool {
@@ -81,7 +81,7 @@ impl Peer {
         let more: BTreeMap<String, String> = match answer.unwrap_or_else(silent) {
             Ok(more) => more,
             Err(why) => {
-self.lose(why);
+                self.lose(why);
                 return false;
             }
         };
@@ -111,11 +111,11 @@ self.lose(why);
         let (peer, unit, (tell, exit)) = (self.clone(), unit.clone(), watch::channel(None));
         tokio::spawn(async move {
             let call = Call::Ended(unit.id(), pid);
-let status: Option<i32> = match peer.agent.call(&call).await {
-Ok(status) => status,
-// Its end would go unseen.
-Err(why) => return peer.lose(why),
-};
+            let status: Option<i32> = match peer.agent.call(&call).await {
+                Ok(status) => status,
+                // Its end would go unseen.
+                Err(why) => return peer.lose(why),
+            };
             // Whoever hears of its end reads its last words.
             peer.beat().await;
             if peer.lost().is_none() {

@@ -94,7 +94,9 @@ async fn meet(
         }
     };
     if version != super::call::build() {
-        return Err(failed(format!("it is another build of this program, {version}")));
+        return Err(failed(format!(
+            "it is another build of this program, {version}"
+        )));
     }
     let peer = Peer::new(agent, stay, run_dir.join("logs"));
     let dir = run_dir.join("worker");
