@@ -48,6 +48,10 @@ impl Fault for DiskError {
         FaultKind::Disk
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["fuse"]
+    }
+
     fn may_end(&self) -> bool {
         true
     }

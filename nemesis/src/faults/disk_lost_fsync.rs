@@ -34,6 +34,10 @@ impl Fault for DiskLostFsync {
         FaultKind::Disk
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["fuse"]
+    }
+
     /// A server may refuse to serve on with less than it had acknowledged.
     fn may_end(&self) -> bool {
         !self.honest

@@ -75,6 +75,10 @@ impl Fault for DiskSlow {
         FaultKind::Disk
     }
 
+    fn takes(&self) -> &'static [&'static str] {
+        &["fuse"]
+    }
+
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         self.latency()?;
         Layered::all(env, order, targets, 0).map(drop)
