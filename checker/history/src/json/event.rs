@@ -39,10 +39,10 @@ impl EventParser {
                     }
                 }
                 self.field(&mut c, &name, &mut e)?;
-                if c.take(b'}') {
+                if !c.take(b',') {
+                    c.expect(b'}', "expected ',' or '}'")?;
                     break;
                 }
-                c.expect(b',', "expected ',' or '}'")?;
             }
         }
         c.space();

@@ -102,9 +102,7 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     pub(crate) fn expect(&mut self, byte: u8, what: &'static str) -> Result<(), Bad> {
-        self.space();
-        if self.peek() == byte {
-            self.at += 1;
+        if self.take(byte) {
             Ok(())
         } else {
             self.bad(what)
@@ -114,6 +112,11 @@ impl<'a> Cursor<'a> {
     /// Steps over `byte` if it comes next.
     #[inline]
     pub(crate) fn take(&mut self, byte: u8) -> bool {
+        // As a rule no space comes first.
+        if self.peek() == byte {
+            self.at += 1;
+            return true;
+        }
         self.space();
         let here = self.peek() == byte;
         self.at += usize::from(here);
@@ -121,11 +124,21 @@ impl<'a> Cursor<'a> {
     }
 
     /// A string; borrowed from the line unless it has escapes.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, Bad> {
         self.expect(b'"', "expected a string")?;
         let from = self.at;
         self.plain();
+        if self.peek() != b'"' {
+            return self.rest_of_string(from);
+        }
+        self.at += 1;
+        Ok(Cow::Borrowed(&self.text[from..self.at - 1]))
+    }
+
+    /// Byte by byte: near the end of the line, or at an escape.
+    #[inline(never)]
+    fn rest_of_string(&mut self, from: usize) -> Result<Cow<'a, str>, Bad> {
         loop {
             match self.peek() {
                 b'"' => {
@@ -328,10 +341,10 @@ impl<'a> Cursor<'a> {
             let name = interner.get(&self.string()?);
             self.expect(b':', "expected ':'")?;
             members.push((name, self.value(interner, depth + 1)?));
-            if self.take(b'}') {
+            if !self.take(b',') {
+                self.expect(b'}', "expected ',' or '}'")?;
                 return Ok(Value::Map(members));
             }
-            self.expect(b',', "expected ',' or '}'")?;
         }
     }
 
