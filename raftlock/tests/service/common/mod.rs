@@ -123,13 +123,6 @@ impl Server {
         )
     }
 
-    /// The same with files named in its environment.
-    pub fn start_with(env: &[(&str, &Path)], args: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
-        let command = command.arg("serve").args(args).env("RUST_LOG", "warn");
-        Self::run(command.envs(env.iter().copied()))
-    }
-
     /// The same with the logs that it writes by itself.
     pub fn start_logging(args: &[&str]) -> Self {
         let program = env!("CARGO_BIN_EXE_raftlock");
