@@ -11,10 +11,12 @@ use crate::config::ConfigFile;
 /// Arguments of `raftlock serve`. Each goes before the same key of the configuration file.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ServeArgs {
-    /// Configuration, TOML; holds what has no flag: namespaces, bearer tokens, certificates, some limits
+    /// Configuration, TOML; holds what has no flag: namespaces, bearer tokens, certificates, some
+    /// limits
     #[arg(long)]
     pub config: Option<PathBuf>,
-    /// Address for clients, for example 127.0.0.1:7400 or localhost:7400; of a name's addresses the first of IPv4, if there is one
+    /// Address for clients, for example 127.0.0.1:7400 or localhost:7400; of a name's addresses
+    /// the first of IPv4, if there is one
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::config::resolve)]
     pub listen: Option<SocketAddr>,
     /// Directory of this node's state
@@ -26,8 +28,8 @@ pub struct ServeArgs {
     /// All replicas with their peer addresses, this one too: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
     #[arg(long, value_delimiter = ',', value_parser = parse_peer)]
     pub peers: Vec<(u64, String)>,
-    /// With a new directory, wait to be added to a cluster that runs (`raftlock member add`) instead of forming one; --peers may name this
-    /// replica only
+    /// With a new directory, wait to be added to a cluster that runs (`raftlock member add`)
+    /// instead of forming one; --peers may name this replica only
     #[arg(long)]
     pub join: bool,
     /// Name of the cluster; replicas of another name are refused [default: raftlock]
@@ -36,16 +38,19 @@ pub struct ServeArgs {
     /// Base URL under which clients reach this node [default: http://LISTEN, with [tls] https://LISTEN]
     #[arg(long)]
     pub client_url: Option<String>,
-    /// Heartbeat interval between replicas, ms; an election begins 8 to 10 of them after the last one heard [default: 80]
+    /// Heartbeat interval between replicas, ms; an election begins 8 to 10 of them after the last
+    /// one heard [default: 80]
     #[arg(long)]
     pub heartbeat_ms: Option<u64>,
-    /// A group takes a snapshot after so many KiB of its log, which the disk must have room for [default: 32768]
+    /// A group takes a snapshot after so many KiB of its log, which the disk must have room for
+    /// [default: 32768]
     #[arg(long)]
     pub snapshot_kb: Option<u32>,
     /// Groups that share the name space [default: 1]
     #[arg(long)]
     pub groups: Option<u32>,
-    /// Threads that serve; one answers soonest, more can share several busy groups or much TLS among cores [default: 1]
+    /// Threads that serve; one answers soonest, more can share several busy groups or much TLS
+    /// among cores [default: 1]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..))]
     pub threads: Option<u8>,
     /// Shortest session TTL granted, ms [default: 5000]
@@ -60,7 +65,8 @@ pub struct ServeArgs {
     /// Waiters for one lock before more are refused [default: 500]
     #[arg(long)]
     pub max_waiters: Option<u32>,
-    /// Listen beyond loopback without authentication: everyone who reaches the ports may do everything
+    /// Listen beyond loopback without authentication: everyone who reaches the ports may do
+    /// everything
     #[arg(long)]
     pub trust_network: bool,
     /// Answer before the log is on disk: loses grants at a power cut
@@ -68,8 +74,8 @@ pub struct ServeArgs {
     pub unsafe_no_fsync: bool,
 }
 
-/// Shortest TTL that a node grants unless told otherwise: shorter ones make a pause of a client a lost lock, and keepalives
-/// most of the load.
+/// Shortest TTL that a node grants unless told otherwise: shorter ones make a pause of a client a
+/// lost lock, and keepalives most of the load.
 const MIN_TTL: Duration = Duration::from_secs(5);
 
 /// A replica's number and peer address, `ID=HOST:PORT`.

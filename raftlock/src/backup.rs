@@ -1,8 +1,9 @@
 //! A backup of all groups, and the beginning of a cluster that was restored from one.
 //!
-//! File: magic (8 bytes), CRC-32 of the rest (4), then the groups' machines. A restored replica keeps it as
-//! `genesis.bin`: until its first snapshot, each group begins with what it holds. All replicas must begin alike, so its
-//! checksum is a part of the cluster's identity: replicas with another beginning refuse each other.
+//! File: magic (8 bytes), CRC-32 of the rest (4), then the groups' machines. A restored replica
+//! keeps it as `genesis.bin`: until its first snapshot, each group begins with what it holds. All
+//! replicas must begin alike, so its checksum is a part of the cluster's identity: replicas with
+//! another beginning refuse each other.
 
 use std::io;
 
@@ -67,7 +68,7 @@ impl Backup {
     }
 
     /// Refuses a node with another number of groups.
-    pub fn check_groups(&self, groups: u32) -> io::Result<()> {
+    pub(crate) fn check_groups(&self, groups: u32) -> io::Result<()> {
         let count = self.groups();
         if count == groups as usize {
             return Ok(());
@@ -84,7 +85,8 @@ impl Backup {
         Machine::from_bytes(bytes)
     }
 
-    /// The same with tokens above all of the lost history: `restore_epoch` must be above that of every earlier restore.
+    /// The same with tokens above all of the lost history: `restore_epoch` must be above that of
+    /// every earlier restore.
     pub fn restored(&self, restore_epoch: u16, keep_sessions: bool) -> io::Result<Self> {
         let mut restored = Backup::default();
         let map = self.machine(self.groups() as u32)?.map().cloned();
@@ -119,7 +121,7 @@ pub fn begin_with(dir: &dyn Dir, backup: &Backup) -> io::Result<()> {
 }
 
 /// A replica's beginning and its checksum, if it was restored.
-pub fn beginning(dir: &dyn Dir) -> io::Result<Option<(Backup, u32)>> {
+pub(crate) fn beginning(dir: &dyn Dir) -> io::Result<Option<(Backup, u32)>> {
     match dir.read(GENESIS) {
         Ok(bytes) => Backup::from_bytes(&bytes).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

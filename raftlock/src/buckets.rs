@@ -1,18 +1,20 @@
 //! Names → buckets → groups.
 //!
-//! The map is the state of a Raft group of its own, the one after the last group of locks. All nodes follow it; clients keep a
-//! copy, and whoever answers them says which version it goes by.
+//! The map is the state of a Raft group of its own, the one after the last group of locks. All
+//! nodes follow it; clients keep a copy, and whoever answers them says which version it goes by.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use crate::members::Members;
-use crate::wal::{Dir, read_json};
 use serde::{Deserialize, Serialize};
 
-/// Buckets of the name space. Fixed for good: a name's bucket never changes, only the bucket's group does.
+use crate::members::Members;
+use crate::wal::{Dir, read_json};
+
+/// Buckets of the name space. Fixed for good: a name's bucket never changes, only the bucket's
+/// group does.
 pub const BUCKETS: usize = 4096;
 
 /// A bucket's number, below [`BUCKETS`].
@@ -38,17 +40,22 @@ impl BucketMap {
     }
 
     /// Is there a group for every bucket?
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.groups.len() == BUCKETS
     }
 
     /// How many buckets a group keeps.
-    pub fn kept_by(&self, group: u32) -> usize {
+    pub(crate) fn kept_by(&self, group: u32) -> usize {
         self.groups.iter().filter(|at| **at == group).count()
     }
 
-    /// A group of `over` for each of `buckets`, so that their shares differ by one at most and as few as can be must move.
-    pub fn deal(&self, buckets: &BTreeSet<Bucket>, over: &BTreeSet<u32>) -> BTreeMap<Bucket, u32> {
+    /// A group of `over` for each of `buckets`, so that their shares differ by one at most and as
+    /// few as can be must move.
+    pub(crate) fn deal(
+        &self,
+        buckets: &BTreeSet<Bucket>,
+        over: &BTreeSet<u32>,
+    ) -> BTreeMap<Bucket, u32> {
         let kept = |group: &u32| {
             let here = |bucket: &Bucket| self.groups.get(usize::from(*bucket)) == Some(group);
             (*group, buckets.iter().copied().filter(here).collect())
@@ -74,7 +81,8 @@ impl BucketMap {
     }
 }
 
-/// The map as logs and snapshots keep it. A map that knows more is a further variant; what was written stays readable.
+/// The map as logs and snapshots keep it. A map that knows more is a further variant; what was
+/// written stays readable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredMap {
     /// A group for each bucket.
@@ -99,7 +107,7 @@ impl StoredMap {
     }
 
     /// The next version: the same buckets with these members.
-    pub fn with_members(&self, members: Option<Arc<Members>>) -> Self {
+    pub(crate) fn with_members(&self, members: Option<Arc<Members>>) -> Self {
         let map = self.map();
         let next = BucketMap {
             version: map.version + 1,
@@ -112,7 +120,7 @@ impl StoredMap {
     }
 
     /// The next version: the same members, with these buckets at that group.
-    pub fn with_buckets(mut self, buckets: &BTreeSet<Bucket>, to: u32) -> Self {
+    pub(crate) fn with_buckets(mut self, buckets: &BTreeSet<Bucket>, to: u32) -> Self {
         let (StoredMap::V1(map) | StoredMap::V2(map, _)) = &mut self;
         let map = Arc::make_mut(map);
         map.version += 1;
@@ -136,8 +144,9 @@ impl StoredMap {
 
 const FILE: &str = "groups.json";
 
-/// Refuses another number of groups than the directory was made with: its groups would be taken for others.
-pub fn check_groups(dir: &dyn Dir, groups: u32) -> io::Result<()> {
+/// Refuses another number of groups than the directory was made with: its groups would be taken for
+/// others.
+pub(crate) fn check_groups(dir: &dyn Dir, groups: u32) -> io::Result<()> {
     match read_json::<u32>(dir, FILE)? {
         Some(made) if made != groups => Err(io::Error::other(format!(
             "it was made with {made} groups; start it with --groups {made}"

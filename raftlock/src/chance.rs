@@ -13,12 +13,12 @@ thread_local! {
 
 /// Makes this thread's numbers follow from `seed`.
 #[cfg(test)]
-pub fn seed(seed: u64) {
+pub(crate) fn seed(seed: u64) {
     SEEDED.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));
 }
 
 /// A random number.
-pub fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     SEEDED
         .with(|rng| rng.borrow_mut().as_mut().map(Rng::next_u64))
         .unwrap_or_else(rand::random)

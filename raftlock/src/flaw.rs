@@ -1,15 +1,16 @@
-//! Seeded bugs: places where the simulation can make the service wrong, to prove that its checks look. Outside of tests
-//! every one is off at compile time.
+//! Seeded bugs: places where the simulation can make the service wrong, to prove that its checks
+//! look. Outside of tests every one is off at compile time.
 
 /// A bug that can be seeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(test), allow(dead_code))]
-pub enum Flaw {
+pub(crate) enum Flaw {
     /// The log answers before it is on disk.
     SkipSync,
     /// Votes are told before they are on disk.
     ForgetVote,
-    /// A deposed leader goes on answering keepalives: it asks no majority, neither for them nor to stay the leader.
+    /// A deposed leader goes on answering keepalives: it asks no majority, neither for them nor to
+    /// stay the leader.
     KeepaliveWithoutQuorum,
     /// A new epoch is forgotten: its leader does not extend sessions, it lets them expire at once.
     NoExtension,
@@ -52,18 +53,18 @@ thread_local! {
 
 /// Seeds a bug in this thread.
 #[cfg(test)]
-pub fn seed(flaw: Option<Flaw>) {
+pub(crate) fn seed(flaw: Option<Flaw>) {
     ACTIVE.with(|active| active.set(flaw));
 }
 
 /// Is this bug seeded?
 #[cfg(test)]
-pub fn active(flaw: Flaw) -> bool {
+pub(crate) fn active(flaw: Flaw) -> bool {
     ACTIVE.with(|active| active.get() == Some(flaw))
 }
 
 /// Never, outside of tests.
 #[cfg(not(test))]
-pub const fn active(_: Flaw) -> bool {
+pub(crate) const fn active(_: Flaw) -> bool {
     false
 }

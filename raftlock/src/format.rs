@@ -1,7 +1,9 @@
-//! One number for all that replicas write: the log, snapshots, backups, and what they send each other.
+//! One number for all that replicas write: the log, snapshots, backups, and what they send each
+//! other.
 //!
-//! A release knows its own format and the one before. A cluster goes on in the format *in force* until every replica knows the
-//! next and an administrator raises it; that is an entry in each group's log, and only what follows it may be of the new format.
+//! A release knows its own format and the one before. A cluster goes on in the format *in force*
+//! until every replica knows the next and an administrator raises it; that is an entry in each
+//! group's log, and only what follows it may be of the new format.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,19 +14,20 @@ use tokio::sync::watch;
 
 use crate::wal::{Dir, read_json};
 
-/// The newest format of this release. Whoever adds an operation, a message or a field raises it, and writes the new thing only
-/// once it is in force.
+/// The newest format of this release. Whoever adds an operation, a message or a field raises it,
+/// and writes the new thing only once it is in force.
 pub const FORMAT: u32 = 4;
 /// From this format on buckets move.
-pub const MOVES: u32 = 4;
+pub(crate) const MOVES: u32 = 4;
 /// The format of directories and machines that name none.
-pub const UNNAMED: u32 = 3;
+pub(crate) const UNNAMED: u32 = 3;
 /// The oldest format that this code can go on with.
 const FIRST: u32 = 3;
 
 const FILE: &str = "format.json";
 
-/// The newest format that this process knows: [`FORMAT`], unless `RAFTLOCK_TEST_FORMAT` makes it play another release.
+/// The newest format that this process knows: [`FORMAT`], unless `RAFTLOCK_TEST_FORMAT` makes it
+/// play another release.
 pub fn newest() -> u32 {
     static PLAYED: LazyLock<Option<u32>> = LazyLock::new(|| {
         let played = std::env::var("RAFTLOCK_TEST_FORMAT").ok()?.parse().ok();
@@ -43,7 +46,7 @@ fn oldest() -> u32 {
 }
 
 /// Refuses what a later release wrote; `what` it is begins the sentence.
-pub fn check_known(what: &str, format: u32) -> io::Result<()> {
+pub(crate) fn check_known(what: &str, format: u32) -> io::Result<()> {
     match newest() {
         newest if format > newest => Err(io::Error::other(format!(
             "{what} is of format {format}, and this release knows none above {newest}; use a later release"
@@ -52,12 +55,13 @@ pub fn check_known(what: &str, format: u32) -> io::Result<()> {
     }
 }
 
-/// The format of a directory. A new one is marked with the oldest, until its cluster says more. To be asked before the log is
-/// opened, which would take frames that it does not know for a torn tail.
+/// The format of a directory. A new one is marked with the oldest, until its cluster says more. To
+/// be asked before the log is opened, which would take frames that it does not know for a torn
+/// tail.
 ///
 /// # Errors
 /// Where this release cannot go on with it, or the directory cannot be used.
-pub fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
+pub(crate) fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
     let format = match marked(dir)? {
         Some(format) => format,
         None if dir.list()?.iter().any(|name| name == "peers.json") => UNNAMED,
@@ -89,7 +93,8 @@ pub struct Formats {
 }
 
 impl Formats {
-    /// As the directory has it, see [`of_directory`]. `failed` is told if the cluster leaves this node behind.
+    /// As the directory has it, see [`of_directory`]. `failed` is told if the cluster leaves this
+    /// node behind.
     pub fn open(dir: &Arc<dyn Dir>, failed: &watch::Sender<Option<String>>) -> io::Result<Self> {
         Ok(Formats {
             in_force: Mutex::new(of_directory(&**dir)?),
@@ -118,7 +123,7 @@ impl Formats {
     }
 
     /// Why there is no talking to a peer that speaks one format and knows those up to another.
-    pub fn objection(&self, speaks: u32, knows: u32) -> Option<&'static str> {
+    pub(crate) fn objection(&self, speaks: u32, knows: u32) -> Option<&'static str> {
         if knows == 0 {
             return Some(
                 "its release is from before format 4 and has other Raft messages; stop all replicas, then start this release on each",
@@ -137,7 +142,7 @@ impl Formats {
     }
 
     /// The newest format of a peer, if it was met since this node started.
-    pub fn known_by(&self, peer: u64) -> Option<u32> {
+    pub(crate) fn known_by(&self, peer: u64) -> Option<u32> {
         self.peers.lock().get(&peer).copied()
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! [`machine`] is pure; everything around it moves entries into it and its outputs to clients.
 
+#![warn(unreachable_pub)]
+
 pub mod args;
 pub mod backup;
 pub mod buckets;
@@ -24,6 +26,6 @@ mod sim;
 mod transport;
 pub mod wal;
 
-pub use args::ServeArgs;
-pub use config::Config;
-pub use serve::{Handle, ServeError, run_until_signal, serve};
+pub use self::args::ServeArgs;
+pub use self::config::Config;
+pub use self::serve::{Handle, ServeError, run_until_signal, serve};

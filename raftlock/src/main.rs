@@ -9,11 +9,13 @@ use clap::{Parser, Subcommand, ValueEnum};
 use raftlock::{ServeArgs, ServeError};
 use tracing_subscriber::EnvFilter;
 
-/// One thread makes what another frees, for each operation: with glibc's allocator `raftlock bench` does a seventh less.
+/// One thread makes what another frees, for each operation: with glibc's allocator `raftlock bench`
+/// does a seventh less.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Exit code of a node whose configuration is wrong (`EX_CONFIG` of sysexits.h): to start it again mends nothing.
+/// Exit code of a node whose configuration is wrong (`EX_CONFIG` of sysexits.h): to start it again
+/// mends nothing.
 const WRONG_CONFIG: u8 = 78;
 
 /// A lock service with sessions, FIFO waiters and fencing tokens

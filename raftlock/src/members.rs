@@ -1,7 +1,9 @@
-//! Which replicas the cluster has, as it agreed itself: a part of the map that all nodes follow (`buckets.rs`), from the first change on.
+//! Which replicas the cluster has, as it agreed itself: a part of the map that all nodes follow
+//! (`buckets.rs`), from the first change on.
 //!
-//! It says what should be. Whoever leads a group brings the group's own Raft membership there (`raft/tend.rs`). A number is never
-//! given twice: whoever was removed, or lost its directory, has forgotten what it promised, and nobody may take it for who it was.
+//! It says what should be. Whoever leads a group brings the group's own Raft membership there
+//! (`raft/tend.rs`). A number is never given twice: whoever was removed, or lost its directory, has
+//! forgotten what it promised, and nobody may take it for who it was.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,8 @@ pub struct Member {
     pub peer: String,
     /// Base URL under which clients reach it; empty if it was not met yet.
     pub url: String,
-    /// Drawn when its directory was made; nothing if it was not met yet. Another directory is another replica.
+    /// Drawn when its directory was made; nothing if it was not met yet. Another directory is
+    /// another replica.
     pub incarnation: Option<u64>,
     /// It is on its way out.
     pub leaving: bool,
@@ -38,7 +41,7 @@ pub struct Members {
 
 /// The members as of a version of the map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Agreed {
+pub(crate) struct Agreed {
     /// Version of the map.
     pub version: u64,
     /// The members.
@@ -53,13 +56,13 @@ impl Members {
     }
 
     /// Who should vote in every group.
-    pub fn voters(&self) -> BTreeSet<u64> {
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
         let stays = self.list.iter().filter(|(_, member)| !member.leaving);
         stays.map(|(id, _)| *id).collect()
     }
 
     /// Was this number given, and is it nobody's any more?
-    pub fn is_spent(&self, id: u64) -> bool {
+    pub(crate) fn is_spent(&self, id: u64) -> bool {
         id <= self.highest && !self.list.contains_key(&id)
     }
 
@@ -101,7 +104,7 @@ impl Members {
     ///
     /// # Errors
     /// A sentence, where it was given already.
-    pub fn is_free(&self, id: u64) -> Result<(), String> {
+    pub(crate) fn is_free(&self, id: u64) -> Result<(), String> {
         match id > self.highest {
             true => Ok(()),
             false => Err(format!(

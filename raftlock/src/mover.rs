@@ -1,12 +1,15 @@
-//! What one group must do because of another: move buckets, dismiss guests, follow the map's format.
+//! What one group must do because of another: move buckets, dismiss guests, follow the map's
+//! format.
 //!
-//! Every node has a replica of every group. Whoever leads one reads the others here and proposes its next step. What it reads is
-//! committed, though perhaps old, and a step that comes late changes nothing: so there is no coordinator whose crash could matter.
+//! Every node has a replica of every group. Whoever leads one reads the others here and proposes
+//! its next step. What it reads is committed, though perhaps old, and a step that comes late
+//! changes nothing: so there is no coordinator whose crash could matter.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::oneshot::{self};
 
 use crate::flaw::{self, Flaw};
 use crate::group::{Cmd, Group, ReplyTo};
@@ -14,7 +17,8 @@ use crate::host;
 use crate::http::{App, group_of};
 use crate::machine::{Op, SessionId, Step};
 
-/// How often it is looked what is to do; a dead guest's locks are free so much later than its others.
+/// How often it is looked what is to do; a dead guest's locks are free so much later than its
+/// others.
 const IDLE: Duration = Duration::from_millis(50);
 /// The same while buckets move: clients wait for them.
 const MOVING: Duration = Duration::from_millis(5);
@@ -22,7 +26,7 @@ const MOVING: Duration = Duration::from_millis(5);
 const DISMISSED: usize = 1024;
 
 /// Does this node's part, for as long as it is polled.
-pub async fn run(app: Arc<App>) {
+pub(crate) async fn run(app: Arc<App>) {
     let groups: Vec<&Group> = app.groups.iter().chain([&app.map_group]).collect();
     // One step of a group is on its way at a time; one that cannot commit holds up no other.
     let mut answers: Vec<_> = groups.iter().map(|_| oneshot::channel().1).collect();

@@ -87,7 +87,8 @@ impl Handle {
         self.node.status()
     }
 
-    /// Waits until every group has a leader and the bucket map is known, at most so long; false if not.
+    /// Waits until every group has a leader and the bucket map is known, at most so long; false if
+    /// not.
     pub async fn wait_ready(&self, limit: Duration) -> bool {
         let ready = async {
             while !self.node.wait_ready(limit).await || self.app.map().is_err() {
@@ -97,7 +98,8 @@ impl Handle {
         timeout(limit, ready).await.is_ok()
     }
 
-    /// Takes tokens, namespaces, limits and certificates of a configuration from now on; what is wrong with it changes nothing.
+    /// Takes tokens, namespaces, limits and certificates of a configuration from now on; what is
+    /// wrong with it changes nothing.
     pub fn reload(&self, config: &Config) -> Result<(), ServeError> {
         let wrong = |error: std::io::Error| ServeError::Config(error.to_string());
         config.check().map_err(ServeError::Config)?;
@@ -123,8 +125,8 @@ impl Handle {
         Ok(())
     }
 
-    /// Stops in order: hands leaderships over, answers what waits, takes no new connections, ends the tasks, then the log;
-    /// nothing uses the data directory afterwards.
+    /// Stops in order: hands leaderships over, answers what waits, takes no new connections, ends
+    /// the tasks, then the log; nothing uses the data directory afterwards.
     pub async fn stop(mut self) {
         self.tending.shutdown().await;
         self.node.stop().await;
@@ -147,8 +149,8 @@ impl Handle {
     }
 }
 
-/// Starts a node: recovers its log, joins its peers, serves its API. Returns once it accepts connections; a lone node
-/// then also leads.
+/// Starts a node: recovers its log, joins its peers, serves its API. Returns once it accepts
+/// connections; a lone node then also leads.
 pub async fn serve(config: Config) -> Result<Handle, ServeError> {
     config.check().map_err(ServeError::Config)?;
     let (failing, failure) = watch::channel(None);
@@ -308,7 +310,8 @@ fn answer_all(
             let listener = TlsListener::new(listener, move || live.get())?;
             answering.spawn(http::serve_clients(listener, app))
         }
-        // Answers are small: held back for the acknowledgement of the one before, a hand-over would take 40 ms.
+        // Answers are small: held back for the acknowledgement of the one before, a hand-over would
+        // take 40 ms.
         None => {
             let listener = listener.tap_io(|socket| drop(socket.set_nodelay(true)));
             answering.spawn(http::serve_clients(listener, app))

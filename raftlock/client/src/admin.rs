@@ -16,8 +16,9 @@ struct Upgraded {
 }
 
 impl Api {
-    /// `POST /v1/admin/members`: other replicas, by their numbers and peer addresses; those of `remove` go. The groups follow by
-    /// and by, see [`Api::members`]. It takes an administrator's token.
+    /// `POST /v1/admin/members`: other replicas, by their numbers and peer addresses; those of
+    /// `remove` go. The groups follow by and by, see [`Api::members`]. It takes an
+    /// administrator's token.
     pub async fn change_members(
         &self,
         add: &BTreeMap<u64, String>,
@@ -34,8 +35,8 @@ impl Api {
         self.call(Method::GET, "/v1/members", None, 0, None).await
     }
 
-    /// `POST /v1/admin/buckets`: deals these buckets, or all, out evenly over the groups `to`. They arrive by and by, see
-    /// [`Api::buckets`]. It takes an administrator's token.
+    /// `POST /v1/admin/buckets`: deals these buckets, or all, out evenly over the groups `to`. They
+    /// arrive by and by, see [`Api::buckets`]. It takes an administrator's token.
     pub async fn move_buckets(&self, buckets: Option<&[u16]>, to: &[u32]) -> Outcome<Buckets> {
         let mut body = json!({ "to": to });
         if let Some(buckets) = buckets {
@@ -50,8 +51,8 @@ impl Api {
         self.call(Method::GET, "/v1/buckets", None, 0, None).await
     }
 
-    /// `POST /v1/admin/upgrade`: puts the replicas' newest format in force, which is the value; `old_format` while one of them does
-    /// not know it. It takes an administrator's token.
+    /// `POST /v1/admin/upgrade`: puts the replicas' newest format in force, which is the value;
+    /// `old_format` while one of them does not know it. It takes an administrator's token.
     pub async fn upgrade(&self) -> Outcome<u32> {
         let done = self.call(Method::POST, "/v1/admin/upgrade", None, 0, None);
         done.await.map(|done: Upgraded| done.format)

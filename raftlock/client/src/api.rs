@@ -1,5 +1,5 @@
-//! Single calls to the HTTP API. No retries but one: a node that answers "not the leader" did nothing, so the same
-//! request goes to the leader that it names.
+//! Single calls to the HTTP API. No retries but one: a node that answers "not the leader" did
+//! nothing, so the same request goes to the leader that it names.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,7 +140,8 @@ impl Api {
         if let Some(lock) = lock {
             body["lock"] = json!(lock);
         }
-        // With the map the request goes to the group's leader; without, to whom the present node names.
+        // With the map the request goes to the group's leader; without, to whom the present node
+        // names.
         let group = match lock {
             Some(lock) => self.map().await.ok().and_then(|map| map.group_of(lock)),
             None => Some(0),
@@ -154,7 +155,8 @@ impl Api {
         opened
     }
 
-    /// `POST /v1/sessions/{id}:keepalive`. On `Ok` the session lives for `ttl_ms` from the moment this was called.
+    /// `POST /v1/sessions/{id}:keepalive`. On `Ok` the session lives for `ttl_ms` from the moment
+    /// this was called.
     pub async fn keepalive(&self, session: &str) -> Outcome<Alive> {
         self.call(
             Method::POST,
@@ -193,8 +195,8 @@ impl Api {
             .await
     }
 
-    /// `POST /v1/locks/{name}:release`; the value is the re-entrant count that remains. A definite `not_held` means
-    /// that this session does not hold the token (any more).
+    /// `POST /v1/locks/{name}:release`; the value is the re-entrant count that remains. A definite
+    /// `not_held` means that this session does not hold the token (any more).
     pub async fn release(
         &self,
         name: &str,
@@ -213,8 +215,8 @@ impl Api {
         done.map(|value| value["remaining"].as_u64().unwrap_or(0) as u32)
     }
 
-    /// `POST /v1/locks/{name}:withdraw`: undoes the acquire with this request id, whatever became of it; sent again or on
-    /// its way still, it is refused (`withdrawn`).
+    /// `POST /v1/locks/{name}:withdraw`: undoes the acquire with this request id, whatever became
+    /// of it; sent again or on its way still, it is refused (`withdrawn`).
     pub async fn withdraw(&self, name: &str, session: &str, request_id: u64) -> Outcome<Undone> {
         let body = json!({ "session": session, "request_id": request_id });
         let group = self.group_for(name, session);
@@ -240,8 +242,8 @@ impl Api {
         self.on_lock(Method::GET, name, "", None, 0, group).await
     }
 
-    /// `POST /v1/admin/break`: takes a lock from its holders, or from the one with this token; the value is from how many. `by` is told
-    /// in the events. It takes an administrator's token.
+    /// `POST /v1/admin/break`: takes a lock from its holders, or from the one with this token; the
+    /// value is from how many. `by` is told in the events. It takes an administrator's token.
     pub async fn break_lock(&self, name: &str, token: Option<u64>, by: &str) -> Outcome<u64> {
         let mut body = json!({ "lock": name, "by": by });
         if let Some(token) = token {
@@ -375,7 +377,8 @@ impl Api {
     fn transport<T>(&self, error: &reqwest::Error, group: Option<u32>) -> Outcome<T> {
         self.routes().failed(group);
         let why = explain(error);
-        // No handshake, no request; what came back where there was none to be made may be anybody's.
+        // No handshake, no request; what came back where there was none to be made may be
+        // anybody's.
         let unsent = error.is_connect();
         if tls_hint(&why).is_some() {
             let error = CallError::local("tls", why, Retry::OtherNode);

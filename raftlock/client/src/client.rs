@@ -43,7 +43,8 @@ impl Client {
             api,
             options,
             sessions: Sessions::default(),
-            // Ids need to be unique within a session only; a random start keeps two clients' logs apart.
+            // Ids need to be unique within a session only; a random start keeps two clients' logs
+            // apart.
             request: AtomicU64::new(rand::random::<u64>() >> 12),
         };
         Ok(Client {
@@ -51,14 +52,16 @@ impl Client {
         })
     }
 
-    /// Takes a lock, waiting at most `wait` (zero: try only; a node takes 5 minutes at most). If this is dropped or fails before
-    /// it is known what became of the request, it is withdrawn in the background: it leaves the queue, or gives the lock back.
+    /// Takes a lock, waiting at most `wait` (zero: try only; a node takes 5 minutes at most). If
+    /// this is dropped or fails before it is known what became of the request, it is withdrawn
+    /// in the background: it leaves the queue, or gives the lock back.
     pub async fn lock(&self, name: &str, mode: Mode, wait: Duration) -> Result<Guard, CallError> {
         self.take(name, mode, None, wait).await
     }
 
-    /// [`Client::lock`], re-entrant: while this client holds the lock under this owner's name (128 bytes at most), the owner gets
-    /// it again at once, in the same mode and with the same fence. Others get it after as many releases.
+    /// [`Client::lock`], re-entrant: while this client holds the lock under this owner's name (128
+    /// bytes at most), the owner gets it again at once, in the same mode and with the same
+    /// fence. Others get it after as many releases.
     pub async fn lock_as(
         &self,
         owner: &str,
@@ -134,7 +137,8 @@ impl Client {
         self.inner.request.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The session for a lock. Where no node serves, all are asked once, and again until the time is over.
+    /// The session for a lock. Where no node serves, all are asked once, and again until the time
+    /// is over.
     async fn session_until(
         &self,
         name: &str,
@@ -166,7 +170,8 @@ impl Client {
         }
     }
 
-    /// Closes all sessions, which frees their locks at once. Where no leader answers within the timeout, they end with their TTL.
+    /// Closes all sessions, which frees their locks at once. Where no leader answers within the
+    /// timeout, they end with their TTL.
     pub async fn close(&self) {
         let limit = self.inner.options.timeout;
         let sessions = self.inner.sessions.drain();
@@ -182,8 +187,8 @@ impl Client {
     }
 }
 
-/// A lock held. Dropping it releases in the background; [`Guard::release`] waits for the answer. A process that ends at once
-/// has no background: there the lock is free after the TTL.
+/// A lock held. Dropping it releases in the background; [`Guard::release`] waits for the answer. A
+/// process that ends at once has no background: there the lock is free after the TTL.
 #[derive(Debug)]
 pub struct Guard {
     client: Client,
@@ -201,7 +206,8 @@ impl Guard {
         self.token
     }
 
-    /// May the holder still act? Ask before every write; false for good once the deadline has passed.
+    /// May the holder still act? Ask before every write; false for good once the deadline has
+    /// passed.
     pub fn is_valid(&self) -> bool {
         self.session.is_valid() && !self.is_broken()
     }
@@ -211,7 +217,8 @@ impl Guard {
         self.session.grants.is_broken(self.token)
     }
 
-    /// The local deadline: last answered keepalive's send time + TTL − margin, as far as the system's clock is right.
+    /// The local deadline: last answered keepalive's send time + TTL − margin, as far as the
+    /// system's clock is right.
     pub fn deadline(&self) -> Instant {
         Instant::now() + self.session.deadline().left()
     }
@@ -224,8 +231,8 @@ impl Guard {
         }
     }
 
-    /// Gives the lock back, asking until it is answered or the session is lost. `Ok(false)`: it was not held any more. If this
-    /// is dropped before, it goes on in the background.
+    /// Gives the lock back, asking until it is answered or the session is lost. `Ok(false)`: it was
+    /// not held any more. If this is dropped before, it goes on in the background.
     pub async fn release(mut self) -> Result<bool, CallError> {
         let id = self.release_id;
         let released = release(&self.client, &self.name, &self.session, self.token, id).await;
@@ -234,8 +241,9 @@ impl Guard {
     }
 }
 
-/// One acquire: it is sent again under the same request id while nobody answers it. Until it is decided it may be in the queue,
-/// or granted to a session that lives on; dropped before, it is withdrawn in the background.
+/// One acquire: it is sent again under the same request id while nobody answers it. Until it is
+/// decided it may be in the queue, or granted to a session that lives on; dropped before, it is
+/// withdrawn in the background.
 struct Asked {
     client: Client,
     session: Arc<LiveSession>,
@@ -255,7 +263,8 @@ struct Failed {
 }
 
 impl Asked {
-    /// Asks until the lock is had, `until` has passed or, where an answer was lost or the lock moves, `give_up` has.
+    /// Asks until the lock is had, `until` has passed or, where an answer was lost or the lock
+    /// moves, `give_up` has.
     async fn run(&self, give_up: Moment) -> Result<u64, Failed> {
         let mut pause = Pause::default();
         // Nothing that a node refuses later says that the request of a lost answer did nothing.
@@ -387,7 +396,8 @@ async fn release(
         let asked = api.release(name, &session.info.session, token, Some(request_id));
         let error = match asked.await {
             Outcome::Ok(_) => return Ok(true),
-            // Nobody else gives this grant back: the answer was lost, and is not remembered any more.
+            // Nobody else gives this grant back: the answer was lost, and is not remembered any
+            // more.
             Outcome::DefiniteFail(error) if matches!(&*error.code, "not_held" | "wrong_group") => {
                 return Ok(unknown);
             }

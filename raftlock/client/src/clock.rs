@@ -1,7 +1,8 @@
 //! The time by which a client counts its leases, and waits.
 //!
-//! It goes on while the machine sleeps, which the clock of [`std::time::Instant`] does not, and never runs back: where the system's
-//! clock is set back (a virtual machine that moved), it goes on from where it was. A lease ends too early rather than too late.
+//! It goes on while the machine sleeps, which the clock of [`std::time::Instant`] does not, and
+//! never runs back: where the system's clock is set back (a virtual machine that moved), it goes on
+//! from where it was. A lease ends too early rather than too late.
 
 use std::future::Future;
 use std::sync::LazyLock;
@@ -10,9 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// How often the clock is looked at. So much is lost when it is set back: less than the margin of leases from 1 s on.
+/// How often the clock is looked at. So much is lost when it is set back: less than the margin of
+/// leases from 1 s on.
 const LOOK: Duration = Duration::from_millis(50);
-/// The same while tokio's timers are of no use: they take every time that they have seen for past until the clock has caught up.
+/// The same while tokio's timers are of no use: they take every time that they have seen for past
+/// until the clock has caught up.
 const TICK: Duration = Duration::from_millis(5);
 
 static CLOCK: Mutex<Clock> = Mutex::new(Clock::new());
@@ -41,7 +44,8 @@ impl Clock {
         }
     }
 
-    /// The time where the system's clock shows this. A leap forward is always believed: it may be time that nobody looked at.
+    /// The time where the system's clock shows this. A leap forward is always believed: it may be
+    /// time that nobody looked at.
     fn read(&mut self, shown: Duration) -> Duration {
         let now = shown + self.ahead;
         self.ahead += self.latest.saturating_sub(now);
@@ -146,7 +150,8 @@ fn watch() {
 mod tests {
     use super::*;
 
-    /// What it says where the system's clock shows these, seconds, and when its timers are of no use.
+    /// What it says where the system's clock shows these, seconds, and when its timers are of no
+    /// use.
     fn seen<const N: usize>(shown: [u64; N]) -> [(u64, bool); N] {
         let mut clock = Clock::new();
         shown.map(|s| (clock.read(Duration::from_secs(s)).as_secs(), clock.behind))

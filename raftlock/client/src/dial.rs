@@ -12,7 +12,8 @@ use crate::error::{CallError, Retry};
 use crate::secure::Security;
 use crate::trouble::{explain, tls_hint};
 
-/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain buffer lies under it.
+/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain
+/// buffer lies under it.
 const READ_BUFFER: usize = 512;
 
 /// Either kind of connection.

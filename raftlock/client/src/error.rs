@@ -24,8 +24,9 @@ pub enum Retry {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct CallError {
-    /// The server's word (`busy`, `wait_timeout`, `session_unknown`, …), or `connect`, `timeout`, `transport`, `protocol`, `tls`
-    /// (this client and the node do not agree on TLS, or it does not trust its certificate).
+    /// The server's word (`busy`, `wait_timeout`, `session_unknown`, …), or `connect`, `timeout`,
+    /// `transport`, `protocol`, `tls` (this client and the node do not agree on TLS, or it
+    /// does not trust its certificate).
     pub code: String,
     /// A sentence.
     pub message: String,

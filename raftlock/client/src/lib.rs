@@ -1,7 +1,8 @@
 //! Client library of the raftlock service.
 //!
-//! [`Api`] makes single calls, each with its outcome (done, surely not done, unknown) and without hidden retries: for
-//! harnesses and for people who build their own. [`Client`] keeps sessions alive, finds the leader and hands out guards.
+//! [`Api`] makes single calls, each with its outcome (done, surely not done, unknown) and without
+//! hidden retries: for harnesses and for people who build their own. [`Client`] keeps sessions
+//! alive, finds the leader and hands out guards.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -27,11 +28,15 @@
 //! # }
 //! ```
 //!
-//! Dropping the future of a wait leaves the queue; [`Client::lock_as`] is for owners that take a lock which they hold already.
+//! Dropping the future of a wait leaves the queue; [`Client::lock_as`] is for owners that take a
+//! lock which they hold already.
 //!
-//! No lock was had: [`CallError::code`] is `busy` (at once), `wait_timeout`, `queue_full`, `connect` (no node was reached), and so
-//! on, as docs/raftlock-api.md has them. A lease cannot stop a holder that stands still or whose machine sleeps; only the fence
-//! protects the resource then.
+//! No lock was had: [`CallError::code`] is `busy` (at once), `wait_timeout`, `queue_full`,
+//! `connect` (no node was reached), and so on, as docs/raftlock-api.md has them. A lease cannot
+//! stop a holder that stands still or whose machine sleeps; only the fence protects the resource
+//! then.
+
+#![warn(unreachable_pub)]
 
 mod admin;
 mod api;
@@ -52,17 +57,17 @@ mod stream;
 mod trouble;
 mod types;
 
-pub use api::{Api, percent_encode};
-pub use client::{Client, Guard};
 /// A request of [`Security::http`]'s client.
 pub use reqwest::RequestBuilder;
 
-pub use error::{CallError, Outcome, Retry, Taken};
-pub use options::ClientOptions;
-pub use routes::BucketMap;
-pub use secure::Security;
-pub use stream::{Event, Stream};
-pub use trouble::explain;
-pub use types::{
+pub use self::api::{Api, percent_encode};
+pub use self::client::{Client, Guard};
+pub use self::error::{CallError, Outcome, Retry, Taken};
+pub use self::options::ClientOptions;
+pub use self::routes::BucketMap;
+pub use self::secure::Security;
+pub use self::stream::{Event, Stream};
+pub use self::trouble::explain;
+pub use self::types::{
     AcquireOptions, Alive, Buckets, Grant, LockInfo, Member, Members, Mode, SessionInfo, Undone,
 };

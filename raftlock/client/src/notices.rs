@@ -1,4 +1,5 @@
-//! What the leader tells of a session without being asked: its end, and grants that an administrator took.
+//! What the leader tells of a session without being asked: its end, and grants that an
+//! administrator took.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -58,7 +59,8 @@ impl Grants {
         self.attached.load(Ordering::SeqCst)
     }
 
-    /// A grant was had. Where the stream was not there all the time since `attachment`, it may be broken already.
+    /// A grant was had. Where the stream was not there all the time since `attachment`, it may be
+    /// broken already.
     pub(crate) fn hold(&self, token: u64, name: &str, attachment: u64) {
         let mut known = self.known();
         let (_, guards) = known
@@ -129,8 +131,9 @@ impl Grants {
     }
 }
 
-/// Listens to the leader of the session's group, whichever it is, until the session has ended or this is dropped. Keepalives do not
-/// go this way: without a stream a session lives on, and only hears later of what was broken.
+/// Listens to the leader of the session's group, whichever it is, until the session has ended or
+/// this is dropped. Keepalives do not go this way: without a stream a session lives on, and only
+/// hears later of what was broken.
 pub(crate) async fn listen(
     api: Api,
     session: String,

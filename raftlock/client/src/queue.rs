@@ -11,9 +11,9 @@ use crate::stream::{Event, Stream};
 use crate::types::{AcquireOptions, Grant};
 
 impl Api {
-    /// As [`Api::acquire`], over a stream of its own, since only a stream tells that a request is in the queue: `queued`
-    /// is called then with the number of those ahead. Like every single call it repeats nothing; a node that names the
-    /// leader did nothing.
+    /// As [`Api::acquire`], over a stream of its own, since only a stream tells that a request is
+    /// in the queue: `queued` is called then with the number of those ahead. Like every single
+    /// call it repeats nothing; a node that names the leader did nothing.
     pub async fn acquire_queued(
         &self,
         name: &str,

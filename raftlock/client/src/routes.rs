@@ -1,4 +1,5 @@
-//! Which node leads which group, as far as a client has learned: the bucket map and a leader for each group.
+//! Which node leads which group, as far as a client has learned: the bucket map and a leader for
+//! each group.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -35,8 +36,8 @@ pub(crate) fn group_of_session(session: &str) -> Option<u32> {
     u32::from_str_radix(session.get(..2)?, 16).ok()
 }
 
-/// How often a client with a session looks who the nodes are, and after each change of a leader: they may all be replaced while it
-/// lives.
+/// How often a client with a session looks who the nodes are, and after each change of a leader:
+/// they may all be replaced while it lives.
 const LOOK: Duration = Duration::from_secs(60);
 
 /// Where requests go: to the known leader of their group, else to the present node.
@@ -107,13 +108,15 @@ impl Routes {
         &self.nodes[leader.unwrap_or(self.current) % self.nodes.len()]
     }
 
-    /// The node did not serve a request of this group: its leader is not known any more, and the next node is tried.
+    /// The node did not serve a request of this group: its leader is not known any more, and the
+    /// next node is tried.
     pub(crate) fn failed(&mut self, group: Option<u32>) {
         let at = group.and_then(|group| self.leaders.remove(&group));
         self.current = (at.unwrap_or(self.current) + 1) % self.nodes.len();
     }
 
-    /// A node told which version of the map it goes by: an older copy is read anew before the next use.
+    /// A node told which version of the map it goes by: an older copy is read anew before the next
+    /// use.
     pub(crate) fn told_of_map(&mut self, version: u64) {
         if self.map.as_ref().is_some_and(|map| map.version < version) {
             self.map = None;

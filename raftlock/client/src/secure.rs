@@ -15,7 +15,8 @@ use crate::pem;
 pub struct Security {
     /// Bearer token of the namespace.
     pub token: Option<String>,
-    /// Authority that signed the nodes' certificates, PEM. With one, endpoints without a scheme are `https`.
+    /// Authority that signed the nodes' certificates, PEM. With one, endpoints without a scheme
+    /// are `https`.
     pub ca: Option<PathBuf>,
 }
 

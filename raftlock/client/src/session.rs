@@ -32,7 +32,8 @@ pub(crate) struct LiveSession {
     ended: watch::Sender<bool>,
     upkeep: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) grants: Arc<Grants>,
-    /// Where it is kept alive, and where what is dropped is given back: guards are dropped anywhere.
+    /// Where it is kept alive, and where what is dropped is given back: guards are dropped
+    /// anywhere.
     pub(crate) runtime: Handle,
 }
 
@@ -170,7 +171,8 @@ async fn keep_alive(
         // A hung call must not outlive the deadline: the next attempt goes elsewhere.
         let outcome = timeout(ttl / 3, api.keepalive(&session)).await;
         match outcome {
-            // Who asked after the deadline was told that it is lost, and must not hear otherwise later.
+            // Who asked after the deadline was told that it is lost, and must not hear otherwise
+            // later.
             Some(Outcome::Ok(_)) if clock::now() >= *deadline.borrow() => {
                 let _ = ended.send_replace(true);
                 return;

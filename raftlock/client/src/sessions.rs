@@ -1,4 +1,5 @@
-//! A client's sessions: one in each namespace and group that it uses, opened when it is needed first.
+//! A client's sessions: one in each namespace and group that it uses, opened when it is needed
+//! first.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use crate::session::LiveSession;
 /// Namespace and group.
 type Key = (String, u32);
 type Opened = Result<Arc<LiveSession>, CallError>;
-/// One opens a session and all that need it wait for the outcome: a group that does not answer keeps nobody from the others.
+/// One opens a session and all that need it wait for the outcome: a group that does not answer
+/// keeps nobody from the others.
 type Opening = Shared<BoxFuture<'static, Opened>>;
 
 #[derive(Debug, Default)]
@@ -95,7 +97,8 @@ impl Sessions {
     }
 }
 
-/// In a task of its own, so that a session that was opened is known though nobody waits for it any more.
+/// In a task of its own, so that a session that was opened is known though nobody waits for it any
+/// more.
 fn open(api: &Api, options: &ClientOptions, name: &str) -> Opening {
     let (api, options, name) = (api.clone(), options.clone(), name.to_owned());
     let opening =

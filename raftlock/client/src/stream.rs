@@ -1,7 +1,8 @@
 //! One WebSocket to one node: many calls on the way at once, wake-ups and lost notices pushed.
 //!
-//! Like [`crate::Api`] it repeats nothing. A call on a stream that breaks is unknown; a node that does not lead says so
-//! and names the leader. No call has a time limit of its own: wrap it in [`tokio::time::timeout`].
+//! Like [`crate::Api`] it repeats nothing. A call on a stream that breaks is unknown; a node that
+//! does not lead says so and names the leader. No call has a time limit of its own: wrap it in
+//! [`tokio::time::timeout`].
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -18,18 +19,18 @@ use tokio::task::JoinHandle;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::clock;
-use crate::dial;
 use crate::error::{CallError, Outcome, Retry, WireError};
 use crate::secure::Security;
 use crate::types::{AcquireOptions, Alive, Grant, Mode, SessionInfo, Undone};
+use crate::{clock, dial};
 
 /// What a stream says without being asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The acquire with this number (see [`Stream::acquire_numbered`]) is in the queue.
     Queued { call: u64, ahead: u64 },
-    /// A session ended with these grants; where the reason is `lock_broken`, it lost these and lives on.
+    /// A session ended with these grants; where the reason is `lock_broken`, it lost these and
+    /// lives on.
     Lost {
         session: String,
         reason: String,
@@ -231,7 +232,8 @@ impl Stream {
             .await
     }
 
-    /// Takes a lock under a number from [`Stream::number`], by which [`Event::Queued`] can be told apart.
+    /// Takes a lock under a number from [`Stream::number`], by which [`Event::Queued`] can be told
+    /// apart.
     pub async fn acquire_numbered(
         &self,
         number: u64,
@@ -303,7 +305,8 @@ impl Stream {
     }
 }
 
-/// Reads and writes in one task: whatever comes wakes both halves of a socket, and two tasks would wake two threads.
+/// Reads and writes in one task: whatever comes wakes both halves of a socket, and two tasks would
+/// wake two threads.
 async fn talk(
     socket: WebSocketStream<Box<dyn dial::Io>>,
     weak: Weak<Inner>,
@@ -334,7 +337,8 @@ async fn talk(
         let mut lines = lines;
         let mut batch = Vec::new();
         while lines.recv_many(&mut batch, GATHER).await > 0 {
-            // Whoever else was woken by the same answers asks now, and goes along: one send for all.
+            // Whoever else was woken by the same answers asks now, and goes along: one send for
+            // all.
             if batch.len() < heard.swap(0, Ordering::Relaxed) {
                 tokio::task::yield_now().await;
                 let room = GATHER - batch.len();

@@ -87,7 +87,8 @@ pub struct LockInfo {
     pub group: u32,
     /// Is it held?
     pub held: bool,
-    /// Grants: `client`, `owner`, `session`, `token`, `mode`, `count`, `held_for_ms`; not more than the node shows.
+    /// Grants: `client`, `owner`, `session`, `token`, `mode`, `count`, `held_for_ms`; not more
+    /// than the node shows.
     pub holders: Vec<Value>,
     /// How many there are.
     pub holder_count: u64,

@@ -22,10 +22,11 @@ pub struct SnapshotArgs {
     out: Option<PathBuf>,
 }
 
-/// Make a new replica's directory from a backup; do it alike for every replica of the new cluster, before its first start
+/// Make a new replica's directory from a backup; do it alike for every replica of the new cluster,
+/// before its first start
 ///
-/// Start the cluster no sooner than the longest TTL after the old one stopped: until then clients may hold what was
-/// granted after the backup.
+/// Start the cluster no sooner than the longest TTL after the old one stopped: until then clients
+/// may hold what was granted after the backup.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
     /// The backup
@@ -36,8 +37,8 @@ pub struct RestoreArgs {
     /// Top 16 bits of all tokens from now on: above that of every earlier restore, 1 at the first
     #[arg(long)]
     restore_epoch: u16,
-    /// Begin without sessions and locks: a client that gave a lock back after the backup would still seem to hold it for
-    /// as long as it keeps its session alive
+    /// Begin without sessions and locks: a client that gave a lock back after the backup would
+    /// still seem to hold it for as long as it keeps its session alive
     #[arg(long)]
     without_sessions: bool,
 }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 /// How long processes may take to die: one in the kernel's hands does not hear.
 const DYING: Duration = Duration::from_secs(5);
 
-/// From now on descendants whose parent has ended are this process's children, so that none gets lost.
+/// From now on descendants whose parent has ended are this process's children, so that none gets
+/// lost.
 pub fn adopt_orphans() {
     let on: libc::c_ulong = 1;
     // SAFETY: it takes a flag and touches no memory.
@@ -37,7 +38,8 @@ pub fn signal(pid: u32, signal: i32) {
 /// Buries the children that were adopted; the one that is awaited is left to who awaits it.
 pub fn bury_orphans(awaited: u32) {
     loop {
-        // SAFETY: `info` is a valid place for what the call says; with WNOWAIT nothing is taken from anybody.
+        // SAFETY: `info` is a valid place for what the call says; with WNOWAIT nothing is taken
+        // from anybody.
         let found = unsafe {
             let mut info: libc::siginfo_t = std::mem::zeroed();
             let how = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;

@@ -123,12 +123,14 @@ fn start(args: &LockArgs, fence: u64) -> std::io::Result<Child> {
         .env("RAFTLOCK_NAME", &args.name)
         .kill_on_drop(true);
     let parent = std::process::id();
-    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a thread could hold.
+    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a
+    // thread could hold.
     unsafe { command.pre_exec(move || family::die_with(parent)) };
     command.spawn()
 }
 
-/// Waits for the command's end; nothing if the lock was lost before, and then nothing of it runs any more.
+/// Waits for the command's end; nothing if the lock was lost before, and then nothing of it runs
+/// any more.
 async fn watch(
     mut child: Child,
     guard: &Guard,

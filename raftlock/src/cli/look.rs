@@ -38,8 +38,10 @@ pub struct LocksArgs {
 
 /// Take a lock from its holders, or end a session: takes an administrator's token
 ///
-/// They are told at once where they listen, and `raftlock lock` kills its command; one that is paused or cut off does not hear it. Until the
-/// next holder's fencing token has reached the resource, or where the resource checks none, nothing keeps it from acting: make sure that it is dead.
+/// They are told at once where they listen, and `raftlock lock` kills its command; one that is
+/// paused or cut off does not hear it. Until the next holder's fencing token has reached the
+/// resource, or where the resource checks none, nothing keeps it from acting: make sure that it is
+/// dead.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit code: 0 if it was broken, 1 if there was nothing to break or it was refused, 69 if no node was reached."

@@ -27,7 +27,8 @@ enum Verb {
         #[arg(long)]
         json: bool,
     },
-    /// Add replicas that wait for it: each was started with --join, an empty directory and a number that was never used
+    /// Add replicas that wait for it: each was started with --join, an empty directory and a number
+    /// that was never used
     Add {
         /// Their numbers and peer addresses
         #[arg(required = true, value_name = "ID=HOST:PORT", value_parser = parse_peer)]
@@ -43,7 +44,8 @@ enum Verb {
         #[command(flatten)]
         rest: Rest,
     },
-    /// Replace a replica that is dead, or lost its directory, by a new one that waits for it (see `add`)
+    /// Replace a replica that is dead, or lost its directory, by a new one that waits for it (see
+    /// `add`)
     Replace {
         /// Number of the old one
         #[arg(value_name = "OLD")]

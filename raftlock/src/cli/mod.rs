@@ -95,8 +95,8 @@ impl Endpoints {
         Api::secured(&self.endpoints, Duration::from_secs(5), security)
     }
 
-    /// Asks every node, and goes on through an election: until it is over, the living name a leader that is dead. What may have been
-    /// done is not repeated.
+    /// Asks every node, and goes on through an election: until it is over, the living name a leader
+    /// that is dead. What may have been done is not repeated.
     async fn ask<T>(&self, call: impl AsyncFn(&Api) -> Outcome<T>) -> Result<T, CallError> {
         let (api, began) = (self.api()?, Instant::now());
         let mut untried = self.endpoints.len();

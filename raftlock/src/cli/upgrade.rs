@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use super::{Endpoints, told};
 
-/// Put the new release's format in force, once every replica runs it; the release before cannot be gone back to afterwards
+/// Put the new release's format in force, once every replica runs it; the release before cannot be
+/// gone back to afterwards
 #[derive(Debug, clap::Args)]
 pub struct UpgradeArgs {
     #[command(flatten)]

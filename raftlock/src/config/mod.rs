@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use file::{ClientTls, ConfigFile, PeerTls, resolve};
-pub use namespace::{Limits, Namespace, Safety};
+pub use self::file::{ClientTls, ConfigFile, PeerTls, resolve};
+pub use self::namespace::{Limits, Namespace, Safety};
 
 /// Shortest bearer token taken: a guessable one is no secret.
 const TOKEN_MIN: usize = 16;
@@ -25,8 +25,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Directory of this node's state; created if missing.
     pub data: PathBuf,
-    /// Peer address of every replica, this one too; empty for a lone node. Once the members were changed, only this node's own counts,
-    /// and those of others where they have moved.
+    /// Peer address of every replica, this one too; empty for a lone node. Once the members were
+    /// changed, only this node's own counts, and those of others where they have moved.
     pub peers: BTreeMap<u64, String>,
     /// With a new directory this node waits to be added to a cluster, and forms none.
     pub join: bool,
@@ -34,7 +34,8 @@ pub struct Config {
     pub cluster: String,
     /// Base URL under which clients reach this node; made from `listen` if empty.
     pub client_url: String,
-    /// Heartbeat interval between replicas. An election begins 8 to 10 of them after the last one heard.
+    /// Heartbeat interval between replicas. An election begins 8 to 10 of them after the last one
+    /// heard.
     pub heartbeat: Duration,
     /// Bytes of log after which a group takes a snapshot.
     pub snapshot_bytes: usize,
@@ -54,9 +55,11 @@ pub struct Config {
     pub max_sessions: u32,
     /// A stream whose client has not read for so long is dropped.
     pub slow_reader: Duration,
-    /// Connections of clients before more are refused; never more than the system's limit of open files leaves room for.
+    /// Connections of clients before more are refused; never more than the system's limit of open
+    /// files leaves room for.
     pub max_connections: u32,
-    /// A request whose first byte has come is all there so much later, or its connection is closed.
+    /// A request whose first byte has come is all there so much later, or its connection is
+    /// closed.
     pub request_timeout: Duration,
     /// Longest wait for a lock.
     pub max_wait: Duration,
@@ -172,8 +175,9 @@ impl Config {
         self.check_exposure()
     }
 
-    /// May a running node take over what this other configuration says? Names what would need a restart.
-    pub fn check_reload(&self, other: &Config) -> Result<(), String> {
+    /// May a running node take over what this other configuration says? Names what would need a
+    /// restart.
+    pub(crate) fn check_reload(&self, other: &Config) -> Result<(), String> {
         let differs = [
             ("id", self.id != other.id),
             ("listen", self.listen != other.listen),
@@ -254,7 +258,7 @@ impl Config {
     }
 
     /// Must clients show a bearer token?
-    pub fn has_tokens(&self) -> bool {
+    pub(crate) fn has_tokens(&self) -> bool {
         self.tokens().next().is_some()
     }
 

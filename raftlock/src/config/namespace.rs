@@ -123,7 +123,7 @@ impl Limits {
     }
 
     /// The TTL granted to one who asks for `ttl_ms`, ms.
-    pub fn grant_ttl(&self, ttl_ms: Option<u64>) -> u32 {
+    pub(crate) fn grant_ttl(&self, ttl_ms: Option<u64>) -> u32 {
         let asked = ttl_ms.map_or(self.default_ttl, Duration::from_millis);
         let granted = asked.clamp(self.min_ttl, self.max_ttl.max(self.min_ttl));
         u32::try_from(granted.as_millis()).unwrap_or(u32::MAX)

@@ -6,14 +6,15 @@ use super::log::Log;
 use super::state::{AGAIN, Raft, SOON};
 use super::types::{Body, LogId, length};
 
-/// Heartbeats for which a leader that was heard is stood by. Less than any follower waits, so that the first to ask finds the
-/// others willing.
+/// Heartbeats for which a leader that was heard is stood by. Less than any follower waits, so that
+/// the first to ask finds the others willing.
 const LOYAL: u32 = 6;
 
 impl Raft {
-    /// A replica hung up, as the system does for a process that ends. If it led, its silence is not waited for. A mistake does
-    /// no harm: a majority must think the same, and the leader's next word ends it.
-    pub fn hung_up(&mut self, peer: u64) {
+    /// A replica hung up, as the system does for a process that ends. If it led, its silence is not
+    /// waited for. A mistake does no harm: a majority must think the same, and the leader's
+    /// next word ends it.
+    pub(crate) fn hung_up(&mut self, peer: u64) {
         if self.followed.is_some_and(|(leader, _)| leader == peer) {
             self.stand_down(SOON);
         }
@@ -22,7 +23,8 @@ impl Raft {
     pub(super) fn time_out(&mut self) {
         self.followed = None;
         self.wait(AGAIN);
-        // Who lost its vote by an entry that is not committed may be the only one whose log can win (section 4.2.2).
+        // Who lost its vote by an entry that is not committed may be the only one whose log can win
+        // (section 4.2.2).
         let changed = length(self.log.configuration().at);
         let before = self.log.configuration_of(changed.saturating_sub(1));
         let may_lead = self.members().votes(self.id)

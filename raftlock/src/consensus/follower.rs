@@ -62,13 +62,13 @@ impl Raft {
     }
 
     /// The leader of `term` has sent a snapshot. True if it is to be saved; see [`Raft::may_save`].
-    pub fn offer(&mut self, from: u64, term: u64, meta: &SnapshotMeta) -> bool {
+    pub(crate) fn offer(&mut self, from: u64, term: u64, meta: &SnapshotMeta) -> bool {
         if !self.is_current(term) {
             return false;
         }
         self.follow(from);
-        // What contradicts it goes first, or after a crash it would seem to follow it. Entries before its last must stay until it
-        // is saved: a majority may count on them.
+        // What contradicts it goes first, or after a crash it would seem to follow it. Entries
+        // before its last must stay until it is saved: a majority may count on them.
         let lacking = meta.last_log_id.filter(|last| !self.log.has(Some(*last)));
         lacking.is_some_and(|last| self.truncate(last.index))
     }

@@ -1,4 +1,5 @@
-//! What a leader does: replication, commits, rounds for reads, changes of the members, handing over.
+//! What a leader does: replication, commits, rounds for reads, changes of the members, handing
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,14 +11,17 @@ use crate::flaw::{self, Flaw};
 
 /// Appends on the way to one follower at once.
 const WINDOW: usize = 16;
-/// Heartbeats after which a member that has not answered counts as away; without a majority the leader stands down.
+/// Heartbeats after which a member that has not answered counts as away; without a majority the
+/// leader stands down.
 const AWAY: u32 = 12;
 /// Heartbeats after which a transfer is given up.
 const TRANSFER: u32 = 5;
-/// How long a commit waits for entries to take it along. A hand-over is then one message to each follower, not two.
+/// How long a commit waits for entries to take it along. A hand-over is then one message to each
+/// follower, not two.
 const LINGER: Duration = Duration::from_millis(5);
-/// A follower that the last commit did without gets entries only so often, many for one message and one sync. If a quicker one
-/// stalls, one commit is that much later, and the two have changed places.
+/// A follower that the last commit did without gets entries only so often, many for one message and
+/// one sync. If a quicker one stalls, one commit is that much later, and the two have changed
+/// places.
 pub(super) const GATHER: Duration = Duration::from_millis(2);
 
 impl Raft {
@@ -25,7 +29,7 @@ impl Raft {
     ///
     /// # Errors
     /// Who leads or is about to, if it is known; nothing was done.
-    pub fn propose(&mut self, command: Blob) -> Result<LogId, Option<u64>> {
+    pub(crate) fn propose(&mut self, command: Blob) -> Result<LogId, Option<u64>> {
         match self.leading.as_ref().map(|leading| leading.transfer) {
             None => Err(self.leader()),
             Some(Some((heir, _))) => Err(Some(heir)),
@@ -33,9 +37,10 @@ impl Raft {
         }
     }
 
-    /// Changes the members: other voters come by joint consensus. Who votes until now goes on to get the log, and so does the leader.
-    /// False, and nothing is done, unless it leads, has committed in its term, and no change or transfer is under way.
-    pub fn change(&mut self, voters: BTreeSet<u64>, mut nodes: BTreeSet<u64>) -> bool {
+    /// Changes the members: other voters come by joint consensus. Who votes until now goes on to
+    /// get the log, and so does the leader. False, and nothing is done, unless it leads, has
+    /// committed in its term, and no change or transfer is under way.
+    pub(crate) fn change(&mut self, voters: BTreeSet<u64>, mut nodes: BTreeSet<u64>) -> bool {
         let mut configs = self.members().configs.clone();
         if !self.may_change() || configs.len() != 1 || voters.is_empty() {
             return false;
@@ -54,8 +59,9 @@ impl Raft {
             && length(self.log.configuration().at) <= self.commit
     }
 
-    /// Takes no more proposals, and has this other voter elected once it has the whole log. False where that cannot be.
-    pub fn transfer(&mut self, heir: u64) -> bool {
+    /// Takes no more proposals, and has this other voter elected once it has the whole log. False
+    /// where that cannot be.
+    pub(crate) fn transfer(&mut self, heir: u64) -> bool {
         let fits = heir != self.id && self.members().votes(heir);
         let Some(leading) = self.leading.as_mut().filter(|_| fits) else {
             return false;
@@ -67,9 +73,10 @@ impl Raft {
         true
     }
 
-    /// Begins a round of heartbeats and gives its number; nothing unless it leads. Once it is [`Raft::confirmed`] in this term,
-    /// the commit has all that was committed anywhere before this call.
-    pub fn read(&mut self) -> Option<u64> {
+    /// Begins a round of heartbeats and gives its number; nothing unless it leads. Once it is
+    /// [`Raft::confirmed`] in this term, the commit has all that was committed anywhere before
+    /// this call.
+    pub(crate) fn read(&mut self) -> Option<u64> {
         let leading = self.leading.as_mut()?;
         leading.round += 1;
         let round = leading.round;
@@ -79,7 +86,7 @@ impl Raft {
     }
 
     /// The last round that a majority has answered; 0 before an entry of this term is committed.
-    pub fn confirmed(&self) -> u64 {
+    pub(crate) fn confirmed(&self) -> u64 {
         match &self.leading {
             Some(leading) if self.commit > leading.first => self.reached(|peer| peer.round),
             _ => 0,
@@ -87,7 +94,7 @@ impl Raft {
     }
 
     /// At the leader, how many entries each other member lacks that is not away.
-    pub fn behind(&self) -> BTreeMap<u64, u64> {
+    pub(crate) fn behind(&self) -> BTreeMap<u64, u64> {
         let is_recent = |heard| self.now < heard + AWAY * self.heartbeat;
         self.peers()
             .filter(|(id, peer)| **id != self.id && peer.heard.is_some_and(is_recent))
@@ -96,12 +103,13 @@ impl Raft {
     }
 
     /// Is the snapshot on its way to anybody?
-    pub fn sends_snapshot(&self) -> bool {
+    pub(crate) fn sends_snapshot(&self) -> bool {
         self.peers().any(|(_, peer)| peer.flow == Flow::Snapshot)
     }
 
-    /// The snapshot that was asked for in `term` has arrived, and covers this length; or it has not.
-    pub fn snapshot_sent(&mut self, to: u64, term: u64, covered: Option<u64>) {
+    /// The snapshot that was asked for in `term` has arrived, and covers this length; or it has
+    /// not.
+    pub(crate) fn snapshot_sent(&mut self, to: u64, term: u64, covered: Option<u64>) {
         let is_current = term == self.vote.term;
         let Some(peer) = self
             .peer(to)
@@ -216,7 +224,8 @@ impl Raft {
         }
     }
 
-    /// Asks whether a follower has all before its next entry; if that is purged, it gets the snapshot.
+    /// Asks whether a follower has all before its next entry; if that is purged, it gets the
+    /// snapshot.
     fn probe(&mut self, to: u64) {
         let (first, commit) = (self.log.first(), self.commit);
         let Some(peer) = self.peer(to) else { return };

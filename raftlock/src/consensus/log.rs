@@ -7,7 +7,7 @@ use super::types::{Configuration, Entry, LogId, Payload, SnapshotMeta, Vote, Wri
 
 /// Entries without a gap, and the memberships among them.
 #[derive(Debug, Default)]
-pub struct Log {
+pub(crate) struct Log {
     purged: Option<LogId>,
     entries: VecDeque<Entry>,
     bytes: usize,
@@ -22,14 +22,18 @@ impl Log {
     ///
     /// # Errors
     /// A sentence, where entries are missing that the snapshot does not cover.
-    pub fn recover(writes: Vec<Write>, snapshot: SnapshotMeta) -> Result<(Log, Vote), String> {
+    pub(crate) fn recover(
+        writes: Vec<Write>,
+        snapshot: SnapshotMeta,
+    ) -> Result<(Log, Vote), String> {
         let (mut found, mut purged, mut vote) = (BTreeMap::new(), None, Vote::default());
         for write in writes {
             match write {
                 Write::Vote(cast) => vote = cast,
                 Write::Entry(entry) => drop(found.insert(entry.id.index, entry)),
                 Write::Truncate(from) => drop(found.split_off(&from)),
-                // A segment begins with the purge that is in force, also before entries that the purge covers.
+                // A segment begins with the purge that is in force, also before entries that the
+                // purge covers.
                 Write::Purge(upto) => purged = purged.max(Some(upto)),
             }
         }
@@ -40,8 +44,9 @@ impl Log {
                 "the log begins at entry {first}, and the snapshot covers {covered}"
             ));
         }
-        // A snapshot was received, and the process ended before the log was purged to it. Entries after it may be there
-        // already, and a later snapshot of this replica's own: then the log has a gap below that.
+        // A snapshot was received, and the process ended before the log was purged to it. Entries
+        // after it may be there already, and a later snapshot of this replica's own: then
+        // the log has a gap below that.
         let mut below = found.range(first..covered);
         if below.clone().count() as u64 != covered - first
             || below.next_back().map(|(_, entry)| entry.id) != last
@@ -63,32 +68,32 @@ impl Log {
     }
 
     /// Index of the first entry that is not purged.
-    pub fn first(&self) -> u64 {
+    pub(crate) fn first(&self) -> u64 {
         length(self.purged)
     }
 
     /// Entries, with those that are purged.
-    pub fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.first() + self.entries.len() as u64
     }
 
     /// Its last entry.
-    pub fn last(&self) -> Option<LogId> {
+    pub(crate) fn last(&self) -> Option<LogId> {
         self.end_of(self.length())
     }
 
     /// About how many bytes the entries take that are not purged.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The length that the snapshot on disk covers.
-    pub fn covered(&self) -> u64 {
+    pub(crate) fn covered(&self) -> u64 {
         length(self.snapshot.last_log_id)
     }
 
     /// The membership in force.
-    pub fn configuration(&self) -> &Configuration {
+    pub(crate) fn configuration(&self) -> &Configuration {
         self.configuration_of(u64::MAX)
     }
 
@@ -164,8 +169,9 @@ impl Log {
         self.purged = Some(upto);
     }
 
-    /// Writes that make void all earlier ones of the log, and say it again. They must reach the disk all or none.
-    pub fn rewritten(&self) -> Vec<Write> {
+    /// Writes that make void all earlier ones of the log, and say it again. They must reach the
+    /// disk all or none.
+    pub(crate) fn rewritten(&self) -> Vec<Write> {
         let purge = self.purged.map(Write::Purge).into_iter();
         let entries = self.entries.iter().cloned().map(Write::Entry);
         purge

@@ -1,13 +1,15 @@
-//! Raft for one group, pure: no clock, no I/O, no randomness but its seed. Messages, elapsed time and finished syncs go in;
-//! messages, writes and committed entries come out.
+//! Raft for one group, pure: no clock, no I/O, no randomness but its seed. Messages, elapsed time
+//! and finished syncs go in; messages, writes and committed entries come out.
 //!
-//! After Ongaro, "Consensus: Bridging Theory and Practice" (2014): elections and replication (3), leadership transfer (3.10), learners
-//! and joint consensus (4.2.1, 4.3), snapshots (5), check-quorum (6.2), read index (6.4), pre-vote (9.6), the leader's write beside
-//! replication, and pipelining (10.2).
+//! After Ongaro, "Consensus: Bridging Theory and Practice" (2014): elections and replication (3),
+//! leadership transfer (3.10), learners and joint consensus (4.2.1, 4.3), snapshots (5),
+//! check-quorum (6.2), read index (6.4), pre-vote (9.6), the leader's write beside replication, and
+//! pipelining (10.2).
 //!
-//! Indices begin at 0, and how far something goes is a *length*: a commit of 3 means that entries 0, 1 and 2 are committed.
-//! One rule orders disk and network: what promises something leaves only once all writes before it are durable. A replica's
-//! own vote and a leader's own copy of an entry count by the same rule, as messages to itself.
+//! Indices begin at 0, and how far something goes is a *length*: a commit of 3 means that entries
+//! 0, 1 and 2 are committed. One rule orders disk and network: what promises something leaves only
+//! once all writes before it are durable. A replica's own vote and a leader's own copy of an entry
+//! count by the same rule, as messages to itself.
 
 mod election;
 mod follower;
@@ -20,8 +22,10 @@ mod tests;
 mod tests_random;
 mod types;
 
-pub use log::Log;
-pub use state::Raft;
-pub use types::{Blob, Entry, LogId, Message, Payload, SnapshotMeta, Vote, Write, length};
+pub(crate) use self::log::Log;
+pub(crate) use self::state::Raft;
+pub(crate) use self::types::{
+    Blob, Entry, LogId, Message, Payload, SnapshotMeta, Vote, Write, length,
+};
 #[cfg(test)]
-pub use types::{Body, Membership};
+pub(crate) use self::types::{Body, Membership};

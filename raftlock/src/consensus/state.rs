@@ -22,7 +22,7 @@ pub(super) const SOON: (f64, f64) = (0.25, 1.25);
 
 /// What is to be done for a replica.
 #[derive(Debug, Default)]
-pub struct Output {
+pub(crate) struct Output {
     /// To be sent now, with their receivers.
     pub messages: Vec<(u64, Message)>,
     /// To be made durable; [`Raft::synced`] is told of it.
@@ -85,7 +85,7 @@ pub(super) struct Leading {
 
 /// One replica of one group.
 #[derive(Debug)]
-pub struct Raft {
+pub(crate) struct Raft {
     pub(super) id: u64,
     pub(super) heartbeat: Duration,
     /// Bytes of entries after which an append takes no more.
@@ -118,7 +118,7 @@ pub struct Raft {
 
 impl Raft {
     /// A follower with what it has on disk; the machine is that of the log's snapshot.
-    pub fn new(id: u64, log: Log, vote: Vote, heartbeat: Duration, seed: u64) -> Self {
+    pub(crate) fn new(id: u64, log: Log, vote: Vote, heartbeat: Duration, seed: u64) -> Self {
         let mut raft = Raft {
             id,
             heartbeat,
@@ -145,8 +145,9 @@ impl Raft {
         raft
     }
 
-    /// Writes the first membership, which all who form a group must do alike. False where it has a log or a term already.
-    pub fn found(&mut self, voters: BTreeSet<u64>) -> bool {
+    /// Writes the first membership, which all who form a group must do alike. False where it has a
+    /// log or a term already.
+    pub(crate) fn found(&mut self, voters: BTreeSet<u64>) -> bool {
         let is_new = self.log.length() == 0 && self.vote.term == 0;
         if is_new {
             let (configs, nodes) = (vec![voters.clone()], voters);
@@ -165,13 +166,14 @@ impl Raft {
         }
     }
 
-    /// Time has passed. Of a long while only two heartbeats count: this replica stood still, and says nothing about others.
-    pub fn advance(&mut self, elapsed: Duration) {
+    /// Time has passed. Of a long while only two heartbeats count: this replica stood still, and
+    /// says nothing about others.
+    pub(crate) fn advance(&mut self, elapsed: Duration) {
         self.now += elapsed.min(2 * self.heartbeat);
     }
 
     /// How long until [`Raft::output`] is wanted again if nothing happens; a heartbeat at most.
-    pub fn idle_for(&self) -> Duration {
+    pub(crate) fn idle_for(&self) -> Duration {
         let due = self
             .leading
             .iter()
@@ -184,7 +186,7 @@ impl Raft {
     ///
     /// # Errors
     /// A sentence, for good, where this replica's log is not what it or others promised.
-    pub fn output(&mut self) -> Result<Output, String> {
+    pub(crate) fn output(&mut self) -> Result<Output, String> {
         if self.now >= self.deadline {
             match self.leading {
                 Some(_) => self.beat(),
@@ -199,7 +201,7 @@ impl Raft {
     }
 
     /// Takes a message.
-    pub fn step(&mut self, from: u64, Message { term, body }: Message) {
+    pub(crate) fn step(&mut self, from: u64, Message { term, body }: Message) {
         if !self.is_current(term) {
             if !body.is_answer() {
                 self.send(from, Body::Stale);
@@ -226,7 +228,7 @@ impl Raft {
     }
 
     /// The next `count` writes are durable.
-    pub fn synced(&mut self, count: usize) {
+    pub(crate) fn synced(&mut self, count: usize) {
         self.durable += count as u64;
         let durable = self.durable;
         while let Some((_, to, message)) = self.held.pop_front_if(|held| held.0 <= durable) {
@@ -235,29 +237,30 @@ impl Raft {
     }
 
     /// The next committed entries, until they are `bytes` large. They count as applied.
-    pub fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
+    pub(crate) fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
         let entries = self.log.read(self.applied, self.commit, bytes);
         self.applied += entries.len() as u64;
         entries
     }
 
-    /// May a snapshot be saved now? Otherwise once all writes so far are durable: after a crash, no term and no entry on disk may
-    /// contradict it.
-    pub fn may_save(&self) -> bool {
+    /// May a snapshot be saved now? Otherwise once all writes so far are durable: after a crash, no
+    /// term and no entry on disk may contradict it.
+    pub(crate) fn may_save(&self) -> bool {
         self.durable >= self.revised
     }
 
     /// What a snapshot of the machine would cover now.
-    pub fn snapshot_meta(&self) -> SnapshotMeta {
+    pub(crate) fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.log.end_of(self.applied),
             configuration: self.log.configuration_of(self.applied).clone(),
         }
     }
 
-    /// A snapshot is on disk, made here or [offered](Raft::offer): the log is purged, but for `keep` entries. True where it goes
-    /// further than the machine, which must then be replaced by it.
-    pub fn snapshot_saved(&mut self, meta: SnapshotMeta, keep: u64) -> bool {
+    /// A snapshot is on disk, made here or [offered](Raft::offer): the log is purged, but for
+    /// `keep` entries. True where it goes further than the machine, which must then be replaced
+    /// by it.
+    pub(crate) fn snapshot_saved(&mut self, meta: SnapshotMeta, keep: u64) -> bool {
         let (last, covered) = (meta.last_log_id, length(meta.last_log_id));
         if covered <= self.log.covered() {
             return false;
@@ -278,38 +281,38 @@ impl Raft {
     }
 
     /// This replica.
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
     /// The current term.
-    pub fn term(&self) -> u64 {
+    pub(crate) fn term(&self) -> u64 {
         self.vote.term
     }
 
     /// The log.
-    pub fn log(&self) -> &Log {
+    pub(crate) fn log(&self) -> &Log {
         &self.log
     }
 
     /// The length that is known here to be committed.
-    pub fn commit(&self) -> u64 {
+    pub(crate) fn commit(&self) -> u64 {
         self.commit
     }
 
     /// The length that was given to the machine.
-    pub fn applied(&self) -> u64 {
+    pub(crate) fn applied(&self) -> u64 {
         self.applied
     }
 
     /// Who leads, unless it has gone silent, or hears no majority.
-    pub fn leader(&self) -> Option<u64> {
+    pub(crate) fn leader(&self) -> Option<u64> {
         let itself = self.leading.as_ref().map(|_| self.id);
         itself.or(self.followed.map(|(leader, _)| leader))
     }
 
     /// `Leader`, `Candidate`, `Follower` or `Learner`.
-    pub fn role(&self) -> &'static str {
+    pub(crate) fn role(&self) -> &'static str {
         match (&self.leading, &self.votes) {
             (Some(_), _) => "Leader",
             (_, Some(_)) => "Candidate",
@@ -319,12 +322,12 @@ impl Raft {
     }
 
     /// The membership in force.
-    pub fn members(&self) -> &Arc<Membership> {
+    pub(crate) fn members(&self) -> &Arc<Membership> {
         &self.log.configuration().members
     }
 
     /// The last membership that is known here to be committed.
-    pub fn committed_configuration(&self) -> &Configuration {
+    pub(crate) fn committed_configuration(&self) -> &Configuration {
         self.log.configuration_of(self.commit)
     }
 

@@ -1,4 +1,5 @@
-//! What the guarantees do not say: when leaders change and when they must not, and what waits for what.
+//! What the guarantees do not say: when leaders change and when they must not, and what waits for
+//! what.
 #![allow(clippy::unwrap_used)]
 
 use super::leader::GATHER;

@@ -1,5 +1,6 @@
-//! Five replicas under a seed, far rougher than a network: any message may be lost, repeated or overtaken, disks lag and lose
-//! their tail, members change at random. Raft's guarantees (figure 3.2 of the dissertation) are checked at every step.
+//! Five replicas under a seed, far rougher than a network: any message may be lost, repeated or
+//! overtaken, disks lag and lose their tail, members change at random. Raft's guarantees (figure
+//! 3.2 of the dissertation) are checked at every step.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,7 +51,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Replicas 0 to 2 vote; the others may be added.
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut cluster = Cluster {
             rng: SmallRng::seed_from_u64(seed),
             rafts: Vec::new(),
@@ -79,12 +80,12 @@ impl Cluster {
         raft
     }
 
-    pub fn raft(&mut self, id: u64) -> &mut Raft {
+    pub(crate) fn raft(&mut self, id: u64) -> &mut Raft {
         &mut self.rafts[id as usize]
     }
 
     /// That of the highest term.
-    pub fn leader(&self) -> Option<u64> {
+    pub(crate) fn leader(&self) -> Option<u64> {
         let leaders = self.rafts.iter().filter(|raft| raft.leading.is_some());
         leaders.max_by_key(|raft| raft.term()).map(Raft::id)
     }
@@ -186,7 +187,7 @@ impl Cluster {
     }
 
     /// So many heartbeats pass, in which messages and syncs take a tenth of one at most.
-    pub fn run(&mut self, beats: u32) {
+    pub(crate) fn run(&mut self, beats: u32) {
         for id in (0..10 * beats).flat_map(|_| 0..NODES) {
             self.raft(id).advance(BEAT / 10);
             self.turn(id);
@@ -248,7 +249,8 @@ impl Cluster {
         self.turn(id);
     }
 
-    /// Faults, of which each seed leaves some kinds out; then none, and all members must come to have one more entry.
+    /// Faults, of which each seed leaves some kinds out; then none, and all members must come to
+    /// have one more entry.
     fn suffer(&mut self) {
         let spared: Vec<u32> = (0..12).filter(|_| self.rng.random_ratio(1, 3)).collect();
         let calm = self.rng.random_range(1..6);

@@ -1,4 +1,5 @@
-//! What replicas keep and tell each other. The order of fields and variants is their form on disk and on the wire.
+//! What replicas keep and tell each other. The order of fields and variants is their form on disk
+//! and on the wire.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A position in a log. Of two logs, that with the greater last one is more up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LogId {
+pub(crate) struct LogId {
     /// In which the entry was made.
     pub term: u64,
     /// From 0.
@@ -15,13 +16,13 @@ pub struct LogId {
 }
 
 /// The length of a log that ends with `last`.
-pub fn length(last: Option<LogId>) -> u64 {
+pub(crate) fn length(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index.saturating_add(1))
 }
 
 /// The current term, and who has this replica's vote in it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Vote {
+pub(crate) struct Vote {
     /// The term.
     pub term: u64,
     /// The candidate.
@@ -30,7 +31,7 @@ pub struct Vote {
 
 /// Who votes, and who gets the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Membership {
+pub(crate) struct Membership {
     /// The voters; two sets while they change, the new ones last.
     pub configs: Vec<BTreeSet<u64>>,
     /// Voters and learners.
@@ -39,7 +40,7 @@ pub struct Membership {
 
 impl Membership {
     /// Is it a voter of any set?
-    pub fn votes(&self, id: u64) -> bool {
+    pub(crate) fn votes(&self, id: u64) -> bool {
         self.configs.iter().any(|voters| voters.contains(&id))
     }
 
@@ -61,7 +62,7 @@ impl Membership {
 
 /// A membership, and the entry that says it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Configuration {
+pub(crate) struct Configuration {
     /// Nothing before the first.
     pub at: Option<LogId>,
     /// The membership.
@@ -70,7 +71,7 @@ pub struct Configuration {
 
 /// What a snapshot covers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotMeta {
+pub(crate) struct SnapshotMeta {
     /// Its last entry.
     pub last_log_id: Option<LogId>,
     /// In force there.
@@ -79,7 +80,7 @@ pub struct SnapshotMeta {
 
 /// Bytes that are shared, and encoded at once rather than one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blob(pub Arc<[u8]>);
+pub(crate) struct Blob(pub Arc<[u8]>);
 
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -95,7 +96,7 @@ impl<'de> Deserialize<'de> for Blob {
 
 /// What an entry holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Payload {
+pub(crate) enum Payload {
     /// The first of a term, by which those of earlier terms are committed.
     Blank,
     /// For the machine.
@@ -106,7 +107,7 @@ pub enum Payload {
 
 /// A log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Where it stands.
     pub id: LogId,
     /// What it holds.
@@ -125,7 +126,7 @@ impl Entry {
 
 /// For the disk, which must keep their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Write {
+pub(crate) enum Write {
     /// Term and vote.
     Vote(Vote),
     /// One more entry.
@@ -138,7 +139,7 @@ pub enum Write {
 
 /// From one replica to another. It may be lost, late, repeated or overtaken.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Message {
+pub(crate) struct Message {
     /// The sender's.
     pub term: u64,
     /// What it says.
@@ -147,7 +148,7 @@ pub struct Message {
 
 /// What a message says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Body {
+pub(crate) enum Body {
     /// Would a log that ends so get the vote in the next term?
     PreVote(Option<LogId>),
     /// It would.
@@ -178,7 +179,7 @@ pub enum Body {
 
 impl Body {
     /// Is it said in return for another?
-    pub fn is_answer(&self) -> bool {
+    pub(crate) fn is_answer(&self) -> bool {
         !matches!(
             self,
             Body::PreVote(_)

@@ -11,7 +11,7 @@ use crate::host;
 use crate::machine::{Effect, Op, Reply};
 
 /// What the driver hears from the applier, in log order.
-pub enum Applied {
+pub(crate) enum Applied {
     /// Effects of one entry.
     Effects(Vec<Effect>),
     /// A `Lead` entry of this term was applied.
@@ -19,7 +19,7 @@ pub enum Applied {
 }
 
 /// Applies committed batches of one group on one node.
-pub struct Applier {
+pub(crate) struct Applier {
     shared: Arc<Shared>,
     node: u64,
     boot: u64,
@@ -30,7 +30,7 @@ pub struct Applier {
 
 impl Applier {
     /// `boot` is the number this run of the node writes into its batches.
-    pub fn new(
+    pub(crate) fn new(
         shared: Arc<Shared>,
         node: u64,
         boot: u64,
@@ -50,7 +50,7 @@ impl Applier {
     }
 
     /// Applies one committed batch.
-    pub fn apply(&self, position: u64, batch: &Batch) {
+    pub(crate) fn apply(&self, position: u64, batch: &Batch) {
         #[cfg(test)]
         let flawed = self.flawed.apply(batch);
         #[cfg(test)]
@@ -59,7 +59,8 @@ impl Applier {
         let mut effects = Vec::new();
         let (who, replies) = {
             let mut machine = self.shared.machine();
-            // Whoever asks from within this entry was known before it: the ids in it were drawn by this node, and told.
+            // Whoever asks from within this entry was known before it: the ids in it were drawn by
+            // this node, and told.
             let who = (own && self.shared.watch.is_watched())
                 .then(|| batch.ops.iter().map(|op| machine.who(op)).collect());
             let replies = machine.apply(position, batch.at_ms, &batch.ops, &mut effects);

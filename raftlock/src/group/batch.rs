@@ -8,10 +8,11 @@ use crate::machine::Op;
 
 /// The content of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// The node that proposed it.
     pub origin: u64,
-    /// Drawn when that node started, so that a batch from before a restart is not taken for a new one.
+    /// Drawn when that node started, so that a batch from before a restart is not taken for a new
+    /// one.
     pub boot: u64,
     /// The proposer's number of the batch.
     pub sequence: u64,

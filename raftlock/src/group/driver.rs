@@ -1,7 +1,7 @@
 //! The driver: one task for each group and node.
 //!
-//! It proposes what clients ask in batches, confirms the leadership for keepalives and reads in shared rounds, and
-//! while it leads it measures time and proposes what is due.
+//! It proposes what clients ask in batches, confirms the leadership for keepalives and reads in
+//! shared rounds, and while it leads it measures time and proposes what is due.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -27,15 +27,16 @@ const IN_FLIGHT: usize = 4;
 /// A timer this late means that the process stood still.
 const STALL: Duration = Duration::from_millis(60);
 const TICK: Duration = Duration::from_millis(20);
-/// How long requests that will only join a queue may wait for one that brings something about: a hand-over is then one
-/// entry, not two.
+/// How long requests that will only join a queue may wait for one that brings something about: a
+/// hand-over is then one entry, not two.
 const LINGER: Duration = Duration::from_millis(1);
-/// How long keepalives wait for others, so that thousands a second share a round. A lease counts from the receipt all the same.
+/// How long keepalives wait for others, so that thousands a second share a round. A lease counts
+/// from the receipt all the same.
 const GATHER: Duration = Duration::from_millis(20);
 
 /// Why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProposeError {
+pub(crate) enum ProposeError {
     /// It was not taken; nothing happens.
     NotLeader(Option<u64>),
     /// It may still be committed.
@@ -47,7 +48,7 @@ type Job<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 type Proposed = (u64, usize, Result<(), ProposeError>);
 
 /// What puts batches into a log and tells who leads.
-pub trait Backend: Send + Sync + 'static {
+pub(crate) trait Backend: Send + Sync + 'static {
     /// Proposes; resolves once the batch is applied here.
     fn propose(&self, batch: Batch) -> Job<Result<(), ProposeError>>;
     /// Confirms the leadership by a round begun now.
@@ -64,7 +65,7 @@ enum Asked {
 }
 
 /// The driver's state.
-pub struct Driver<B> {
+pub(crate) struct Driver<B> {
     backend: Arc<B>,
     shared: Arc<Shared>,
     group: u32,
@@ -77,8 +78,8 @@ pub struct Driver<B> {
     announced: Option<u64>,
     /// Requests that came after this node began to lead and before its `Lead` entry was applied.
     early: Vec<Cmd>,
-    /// What time demanded and is on its way to the log, by batch. A leader that hears no majority refuses for a
-    /// while and goes on to lead: what it refused is proposed again.
+    /// What time demanded and is on its way to the log, by batch. A leader that hears no majority
+    /// refuses for a while and goes on to lead: what it refused is proposed again.
     demanded: BTreeMap<u64, Vec<Op>>,
     again: Vec<Op>,
     queue: Vec<(Op, ReplyTo)>,
@@ -96,7 +97,13 @@ pub struct Driver<B> {
 
 impl<B: Backend> Driver<B> {
     /// A driver that has not started.
-    pub fn new(backend: Arc<B>, shared: Arc<Shared>, group: u32, node: u64, boot: u64) -> Self {
+    pub(crate) fn new(
+        backend: Arc<B>,
+        shared: Arc<Shared>,
+        group: u32,
+        node: u64,
+        boot: u64,
+    ) -> Self {
         Driver {
             backend,
             shared,
@@ -122,7 +129,7 @@ impl<B: Backend> Driver<B> {
     }
 
     /// Runs until the group's handles are dropped.
-    pub async fn run(
+    pub(crate) async fn run(
         mut self,
         mut inbox: mpsc::Receiver<Cmd>,
         mut applied: mpsc::UnboundedReceiver<Applied>,
@@ -135,7 +142,8 @@ impl<B: Backend> Driver<B> {
         let mut alarm = pin!(host::sleep_until(set_to));
         loop {
             let wake = self.next_wake(tick);
-            // An alarm that is too early is left as it is: to set one costs more than a turn for nothing.
+            // An alarm that is too early is left as it is: to set one costs more than a turn for
+            // nothing.
             if std::mem::take(&mut rang) || wake < set_to {
                 set_to = wake;
                 alarm.set(host::sleep_until(wake));
@@ -261,7 +269,8 @@ impl<B: Backend> Driver<B> {
                 self.asked.push(Asked::Read(to));
             }
             Cmd::Keepalive { session, to } => {
-                // Also "no such session" is told only after the round: a deposed leader does not know.
+                // Also "no such session" is told only after the round: a deposed leader does not
+                // know.
                 let now = host::now();
                 timers.prolong(session, now);
                 if self.asked.is_empty() {
@@ -333,7 +342,8 @@ impl<B: Backend> Driver<B> {
         }
     }
 
-    /// Beside entries that are on the way goes only one that is not much smaller: the few wait, and more join them.
+    /// Beside entries that are on the way goes only one that is not much smaller: the few wait, and
+    /// more join them.
     fn worth_an_entry(&self) -> bool {
         self.queue.len() * 2 >= self.on_the_way
     }
@@ -346,14 +356,15 @@ impl<B: Backend> Driver<B> {
                 ProposeError::Unknown(why) => Answer::Unknown(why),
             });
         }
-        // A Lead entry that was lost must be proposed again, or this leader would never serve; the next tick does it,
-        // since a replica that is stopping refuses at once and for ever.
+        // A Lead entry that was lost must be proposed again, or this leader would never serve; the
+        // next tick does it, since a replica that is stopping refuses at once and for ever.
         if self.timers.is_none() && self.announced == self.leading {
             self.announced = None;
         }
     }
 
-    /// One round at a time: those who ask during a round wait for the next, which begins after their request.
+    /// One round at a time: those who ask during a round wait for the next, which begins after
+    /// their request.
     fn begin_round(&mut self) {
         let gathers = self.gathering.is_some_and(|until| host::now() < until);
         if self.round.is_none() && !self.asked.is_empty() && !gathers {

@@ -11,7 +11,7 @@ use crate::machine::{Effect, Ended, Lost, Name, Op, Refusal, Reply, RequestId, S
 
 /// What a session's stream is told without asking.
 #[derive(Debug, Clone)]
-pub enum Notice {
+pub(crate) enum Notice {
     /// The session ended with these grants.
     Ended {
         session: SessionId,
@@ -30,7 +30,7 @@ pub enum Notice {
 
 /// Those who wait for something on this node.
 #[derive(Default)]
-pub struct Hub {
+pub(crate) struct Hub {
     pending: BTreeMap<u64, (Instant, Vec<ReplyTo>)>,
     pub(super) wakes: BTreeMap<(SessionId, RequestId), Vec<ReplyTo>>,
     sessions: BTreeMap<SessionId, Vec<mpsc::UnboundedSender<Notice>>>,
@@ -38,8 +38,9 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// A batch is about to be proposed: its replies go to these, and so do the wake-ups of its waits.
-    pub fn proposed(&mut self, sequence: u64, ops: &[Op], to: Vec<ReplyTo>) {
+    /// A batch is about to be proposed: its replies go to these, and so do the wake-ups of its
+    /// waits.
+    pub(crate) fn proposed(&mut self, sequence: u64, ops: &[Op], to: Vec<ReplyTo>) {
         for (op, to) in ops.iter().zip(&to) {
             if let Op::Acquire(ask) = op
                 && ask.wait_ms > 0
@@ -51,7 +52,7 @@ impl Hub {
     }
 
     /// Takes the callers of a batch.
-    pub fn take(&mut self, sequence: u64) -> Vec<ReplyTo> {
+    pub(crate) fn take(&mut self, sequence: u64) -> Vec<ReplyTo> {
         self.take_timed(sequence).1
     }
 
@@ -61,8 +62,8 @@ impl Hub {
         taken.map_or((None, Vec::new()), |(since, to)| (Some(since), to))
     }
 
-    /// The acquire did not queue: its caller is not woken. Others may wait under that id: what was refused may have been a reuse
-    /// of it.
+    /// The acquire did not queue: its caller is not woken. Others may wait under that id: what was
+    /// refused may have been a reuse of it.
     pub(super) fn forget(&mut self, session: SessionId, request: RequestId, to: &ReplyTo) {
         let ReplyTo::Many(tx, id) = to else { return };
         if let Some(waiting) = self.wakes.get_mut(&(session, request)) {
@@ -85,7 +86,7 @@ impl Hub {
     }
 
     /// Tells `tx` when the session ends; false if it would have been told already.
-    pub fn watch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) -> bool {
+    pub(crate) fn watch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) -> bool {
         let watchers = self.sessions.entry(session).or_default();
         watchers.retain(|other| !other.is_closed());
         let new = !watchers.iter().any(|other| other.same_channel(tx));
@@ -96,7 +97,7 @@ impl Hub {
     }
 
     /// Tells `tx` nothing of this session any more.
-    pub fn unwatch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) {
+    pub(crate) fn unwatch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) {
         if let Some(watchers) = self.sessions.get_mut(&session) {
             watchers.retain(|other| !other.same_channel(tx));
             if watchers.is_empty() {
@@ -106,19 +107,19 @@ impl Hub {
     }
 
     /// Tells those who watch a session.
-    pub fn tell(&self, session: SessionId, notice: &Notice) {
+    pub(crate) fn tell(&self, session: SessionId, notice: &Notice) {
         for tx in self.sessions.get(&session).into_iter().flatten() {
             let _ = tx.send(notice.clone());
         }
     }
 
     /// Takes the notices of broken grants whose sessions nobody watches here.
-    pub fn unheard(&mut self) -> Vec<(SessionId, Notice)> {
+    pub(crate) fn unheard(&mut self) -> Vec<(SessionId, Notice)> {
         std::mem::take(&mut self.unheard)
     }
 
     /// The leadership is gone: all that wait learn that their outcome is unknown.
-    pub fn deposed(&mut self) {
+    pub(crate) fn deposed(&mut self) {
         let pending = std::mem::take(&mut self.pending).into_values();
         let pending = pending.map(|(_, to)| to);
         let wakes = std::mem::take(&mut self.wakes).into_values();

@@ -9,12 +9,13 @@ use super::shared::Shared;
 use crate::machine::{Op, SessionId};
 
 /// A request to the driver.
-pub enum Cmd {
+pub(crate) enum Cmd {
     /// Put an operation in the log and answer with the machine's reply.
     Propose { op: Op, to: ReplyTo },
     /// Prolong a session; answered after the leadership was confirmed.
     Keepalive { session: SessionId, to: ReplyTo },
-    /// Answer once the leadership is confirmed by a round begun after this request: a linearizable read follows.
+    /// Answer once the leadership is confirmed by a round begun after this request: a linearizable
+    /// read follows.
     Confirm { to: ReplyTo },
 }
 
@@ -28,7 +29,7 @@ impl Cmd {
 
 /// The way into a group.
 #[derive(Clone)]
-pub struct Group {
+pub(crate) struct Group {
     /// Its number.
     pub id: u32,
     /// The shared state.
@@ -41,13 +42,13 @@ const INBOX: usize = 65_536;
 
 impl Group {
     /// A handle and the inbox for the driver.
-    pub fn new(id: u32, shared: Arc<Shared>) -> (Self, mpsc::Receiver<Cmd>) {
+    pub(crate) fn new(id: u32, shared: Arc<Shared>) -> (Self, mpsc::Receiver<Cmd>) {
         let (tx, rx) = mpsc::channel(INBOX);
         (Group { id, shared, tx }, rx)
     }
 
     /// Hands a request to the driver. A full inbox or a stopped driver is answered at once.
-    pub fn send(&self, cmd: Cmd) {
+    pub(crate) fn send(&self, cmd: Cmd) {
         if let Err(error) = self.tx.try_send(cmd) {
             let (cmd, answer) = match error {
                 mpsc::error::TrySendError::Full(cmd) => (cmd, Answer::Overloaded),
@@ -58,7 +59,7 @@ impl Group {
     }
 
     /// Sends a request built around a one-shot reply and awaits the answer.
-    pub async fn call(&self, build: impl FnOnce(ReplyTo) -> Cmd) -> Answer {
+    pub(crate) async fn call(&self, build: impl FnOnce(ReplyTo) -> Cmd) -> Answer {
         let (tx, rx) = oneshot::channel();
         self.send(build(ReplyTo::One(tx)));
         rx.await.unwrap_or(Answer::Unknown("the node is stopping"))

@@ -1,5 +1,5 @@
-//! One group on one node: the driver that turns requests into log entries and timers into expiries, and the
-//! applier that feeds committed entries to the machine and its outputs to clients.
+//! One group on one node: the driver that turns requests into log entries and timers into expiries,
+//! and the applier that feeds committed entries to the machine and its outputs to clients.
 
 mod applier;
 mod batch;
@@ -15,11 +15,11 @@ mod shared;
 mod timers;
 mod watch;
 
-pub use applier::Applier;
-pub use batch::Batch;
-pub use driver::{Backend, Driver, ProposeError};
-pub use hub::Notice;
-pub use inbox::{Cmd, Group};
-pub use reply::{Answer, ReplyTo};
-pub use shared::Shared;
-pub use watch::Happened;
+pub(crate) use self::applier::Applier;
+pub(crate) use self::batch::Batch;
+pub(crate) use self::driver::{Backend, Driver, ProposeError};
+pub(crate) use self::hub::Notice;
+pub(crate) use self::inbox::{Cmd, Group};
+pub(crate) use self::reply::{Answer, ReplyTo};
+pub(crate) use self::shared::Shared;
+pub(crate) use self::watch::Happened;

@@ -12,11 +12,11 @@ use crate::machine::{Op, SessionId};
 
 /// For [`Flaw::ClockInApply`]: when this process applied each session's opening, and its TTL.
 #[derive(Default)]
-pub struct OwnClock(Mutex<BTreeMap<SessionId, (Instant, u32)>>);
+pub(crate) struct OwnClock(Mutex<BTreeMap<SessionId, (Instant, u32)>>);
 
 impl OwnClock {
     /// The batch, without the expiries for which it is too early by this process's own clock.
-    pub fn apply(&self, batch: &Batch) -> Batch {
+    pub(crate) fn apply(&self, batch: &Batch) -> Batch {
         let mut batch = batch.clone();
         let mut opened = self.0.lock();
         let now = host::now();

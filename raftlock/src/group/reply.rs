@@ -6,7 +6,7 @@ use crate::machine::{Reply, Token};
 
 /// What a request got.
 #[derive(Debug, Clone)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// The machine's reply, committed.
     Reply(Reply),
     /// The session lives, prolonged from the receipt of the request.
@@ -30,7 +30,7 @@ pub enum Answer {
 }
 
 /// Where an answer goes.
-pub enum ReplyTo {
+pub(crate) enum ReplyTo {
     /// One caller.
     One(oneshot::Sender<Answer>),
     /// A stream, with the id that its client gave the request.
@@ -41,7 +41,7 @@ pub enum ReplyTo {
 
 impl ReplyTo {
     /// Delivers; a caller that went away is no error.
-    pub fn send(self, answer: Answer) {
+    pub(crate) fn send(self, answer: Answer) {
         match self {
             ReplyTo::One(tx) => drop(tx.send(answer)),
             ReplyTo::Many(tx, id) => drop(tx.send((id, answer))),

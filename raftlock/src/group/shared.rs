@@ -9,7 +9,7 @@ use super::watch::Watch;
 use crate::machine::Machine;
 
 /// What the driver, the applier and readers share.
-pub struct Shared {
+pub(crate) struct Shared {
     machine: Mutex<Machine>,
     hub: Mutex<Hub>,
     /// What happens, for metrics and watchers.
@@ -18,7 +18,7 @@ pub struct Shared {
 
 impl Shared {
     /// Shares a recovered machine.
-    pub fn new(machine: Machine) -> Arc<Self> {
+    pub(crate) fn new(machine: Machine) -> Arc<Self> {
         Arc::new(Shared {
             machine: Mutex::new(machine),
             hub: Mutex::new(Hub::default()),
@@ -27,12 +27,12 @@ impl Shared {
     }
 
     /// The machine. Held briefly; never across an await.
-    pub fn machine(&self) -> MutexGuard<'_, Machine> {
+    pub(crate) fn machine(&self) -> MutexGuard<'_, Machine> {
         self.machine.lock()
     }
 
     /// Those who wait for answers. Never locked together with the machine.
-    pub fn hub(&self) -> MutexGuard<'_, Hub> {
+    pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
         self.hub.lock()
     }
 }

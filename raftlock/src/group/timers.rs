@@ -25,18 +25,19 @@ struct Lease {
 
 /// Timers of a group while this node leads it.
 #[derive(Default)]
-pub struct Timers {
+pub(crate) struct Timers {
     all: BTreeSet<(Instant, Due)>,
-    /// Deadlines of the waits that go on. That of one which is over would cost a log entry for nothing.
+    /// Deadlines of the waits that go on. That of one which is over would cost a log entry for
+    /// nothing.
     waits: HashMap<(SessionId, RequestId), Instant>,
     leases: HashMap<SessionId, Lease>,
     expiring: HashSet<SessionId>,
 }
 
 impl Timers {
-    /// A new leader's timers: every session, wait and delay starts anew at its full length, since how much of it the
-    /// old leader saw pass is not known here.
-    pub fn of(machine: &Machine, now: Instant) -> Self {
+    /// A new leader's timers: every session, wait and delay starts anew at its full length, since
+    /// how much of it the old leader saw pass is not known here.
+    pub(crate) fn of(machine: &Machine, now: Instant) -> Self {
         let mut timers = Timers::default();
         for (id, session) in machine.sessions() {
             let ttl_ms = if flaw::active(Flaw::NoExtension) {
@@ -58,7 +59,7 @@ impl Timers {
     }
 
     /// Follows what was applied.
-    pub fn effects(&mut self, effects: &[Effect], now: Instant) {
+    pub(crate) fn effects(&mut self, effects: &[Effect], now: Instant) {
         for effect in effects {
             match effect {
                 Effect::SessionOpened { session, ttl_ms } => self.open(*session, *ttl_ms, now),
@@ -120,7 +121,7 @@ impl Timers {
     }
 
     /// Prolongs a session from now; `None` if it is unknown or its expiry was already proposed.
-    pub fn prolong(&mut self, id: SessionId, now: Instant) -> Option<u32> {
+    pub(crate) fn prolong(&mut self, id: SessionId, now: Instant) -> Option<u32> {
         if self.expiring.contains(&id) {
             return None;
         }
@@ -131,7 +132,7 @@ impl Timers {
     }
 
     /// The session's TTL in ms if it still lives and its expiry was not proposed.
-    pub fn alive(&self, id: SessionId) -> Option<u32> {
+    pub(crate) fn alive(&self, id: SessionId) -> Option<u32> {
         let lease = self
             .leases
             .get(&id)
@@ -139,10 +140,11 @@ impl Timers {
         Some(u32::try_from(lease.ttl.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// This process stood still for `gap`: keepalives that arrived meanwhile are still unread, so every lease is
-    /// lengthened by as much. A leader may always grant more time, never less. Past half a TTL that ends: a starved
-    /// leader is always late, has read in between, and would keep a dead holder's lock for many leases.
-    pub fn lengthen(&mut self, gap: Duration) {
+    /// This process stood still for `gap`: keepalives that arrived meanwhile are still unread, so
+    /// every lease is lengthened by as much. A leader may always grant more time, never less.
+    /// Past half a TTL that ends: a starved leader is always late, has read in between, and
+    /// would keep a dead holder's lock for many leases.
+    pub(crate) fn lengthen(&mut self, gap: Duration) {
         for lease in self.leases.values_mut() {
             if lease.lengthened < lease.ttl / 2 {
                 lease.until += gap;
@@ -152,12 +154,12 @@ impl Timers {
     }
 
     /// When the next timer is due.
-    pub fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.all.first().map(|(at, _)| *at)
     }
 
     /// The operations that are due now.
-    pub fn due(&mut self, now: Instant, epoch: u64) -> Vec<Op> {
+    pub(crate) fn due(&mut self, now: Instant, epoch: u64) -> Vec<Op> {
         let mut ops = Vec::new();
         while let Some((at, due)) = self.all.first().copied() {
             if at > now {

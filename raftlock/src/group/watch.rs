@@ -1,5 +1,5 @@
-//! What happens to a group's locks, counted and told to those who watch. Counted by the node that proposed it, so that
-//! the sum over all replicas counts everything once.
+//! What happens to a group's locks, counted and told to those who watch. Counted by the node that
+//! proposed it, so that the sum over all replicas counts everything once.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const BACKLOG: usize = 8192;
 /// What happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub(crate) enum What {
     /// A lock was granted.
     Granted,
     /// A grant was given back.
@@ -38,7 +38,7 @@ pub enum What {
 
 /// One event.
 #[derive(Debug, Clone)]
-pub struct Happened {
+pub(crate) struct Happened {
     /// What.
     pub what: What,
     /// The leader's wall clock, ms since the Unix epoch.
@@ -74,7 +74,7 @@ impl Happened {
 
 /// Counts of a group on this node.
 #[derive(Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     /// Grants.
     pub grants: Counter,
     /// Releases.
@@ -106,7 +106,7 @@ impl Default for Watch {
 
 impl Watch {
     /// Events from now on.
-    pub fn subscribe(&self) -> broadcast::Receiver<Arc<Happened>> {
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Arc<Happened>> {
         self.events.subscribe()
     }
 
@@ -115,7 +115,8 @@ impl Watch {
         self.events.receiver_count() > 0
     }
 
-    /// Follows one entry that this node proposed. `who` asked for each of its operations, where anybody watches.
+    /// Follows one entry that this node proposed. `who` asked for each of its operations, where
+    /// anybody watches.
     pub(super) fn applied(
         &self,
         batch: &Batch,

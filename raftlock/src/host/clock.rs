@@ -1,5 +1,6 @@
-//! The monotonic clock of this machine. Where the system's steps back all the same (a virtual machine that moved, an injected
-//! fault), this one goes on: Raft may not see time run back, and leases and waits are as long as they were.
+//! The monotonic clock of this machine. Where the system's steps back all the same (a virtual
+//! machine that moved, an injected fault), this one goes on: Raft may not see time run back, and
+//! leases and waits are as long as they were.
 
 #[cfg(not(test))]
 use std::sync::LazyLock;
@@ -14,7 +15,7 @@ use super::steady::Steady;
 use crate::sim::process;
 
 /// The system's clock may be set back to before this process began.
-pub const BEFORE: Duration = Duration::from_secs(86_400 * 365);
+pub(crate) const BEFORE: Duration = Duration::from_secs(86_400 * 365);
 
 static SET: Notify = Notify::const_new();
 
@@ -57,15 +58,16 @@ impl Clock {
 }
 
 /// Now.
-pub fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     #[cfg(test)]
     return process::now().unwrap_or_else(|| CLOCK.with(Clock::now));
     #[cfg(not(test))]
     CLOCK.now()
 }
 
-/// What the system's clock, by which tokio goes, will show at `at`, unless it is set until then; see [`set`].
-pub fn shown_at(at: Instant) -> Instant {
+/// What the system's clock, by which tokio goes, will show at `at`, unless it is set until then;
+/// see [`set`].
+pub(crate) fn shown_at(at: Instant) -> Instant {
     #[cfg(test)]
     return process::true_time(at).unwrap_or_else(|| CLOCK.with(|clock| clock.shown_at(at)));
     #[cfg(not(test))]
@@ -73,6 +75,6 @@ pub fn shown_at(at: Instant) -> Instant {
 }
 
 /// Resolves when the system's clock was set after this call.
-pub fn set() -> Notified<'static> {
+pub(crate) fn set() -> Notified<'static> {
     SET.notified()
 }

@@ -1,5 +1,5 @@
-//! Timers for when tokio has none: it takes every time that it has already seen for past, and after the system's clock was
-//! set back that is all time until the clock has caught up.
+//! Timers for when tokio has none: it takes every time that it has already seen for past, and after
+//! the system's clock was set back that is all time until the clock has caught up.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use super::clock;
 
-/// How often the clock is looked at, so that one that was set is noticed where nothing else happens.
+/// How often the clock is looked at, so that one that was set is noticed where nothing else
+/// happens.
 const LOOK: Duration = Duration::from_millis(20);
 /// The same while somebody waits here.
 const TICK: Duration = Duration::from_millis(1);
@@ -23,17 +24,17 @@ static WAITING: LazyLock<Option<&'static Waiting>> = LazyLock::new(start);
 
 /// Who waits here.
 #[derive(Debug, Clone, Copy)]
-pub struct Ticket(u64);
+pub(crate) struct Ticket(u64);
 
 impl Ticket {
     /// A new one.
-    pub fn draw() -> Self {
+    pub(crate) fn draw() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Ticket(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Wakes it at `at`, once. False if nobody looks at the clock.
-    pub fn wake_at(self, at: Instant, waker: &Waker) -> bool {
+    pub(crate) fn wake_at(self, at: Instant, waker: &Waker) -> bool {
         let Some(waiting) = *WAITING else {
             return false;
         };
@@ -43,7 +44,7 @@ impl Ticket {
 }
 
 /// Looks at the clock from now on.
-pub fn watch() {
+pub(crate) fn watch() {
     LazyLock::force(&WAITING);
 }
 

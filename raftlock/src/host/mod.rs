@@ -1,4 +1,5 @@
-//! What a process has from the system under it: its clocks, and the tasks that end with it. A simulation takes hold here.
+//! What a process has from the system under it: its clocks, and the tasks that end with it. A
+//! simulation takes hold here.
 
 mod clock;
 mod late;
@@ -9,17 +10,16 @@ mod thread;
 use std::future::Future;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use clock::now;
-pub use sleep::{Sleep, sleep, sleep_until, timeout};
-pub use thread::{between_tasks, run};
+pub(crate) use self::clock::now;
+pub(crate) use self::sleep::{Sleep, sleep, sleep_until, timeout};
+pub(crate) use self::thread::{between_tasks, run};
 #[cfg(test)]
-pub use {clock::BEFORE, steady::Steady};
-
+pub(crate) use self::{clock::BEFORE, steady::Steady};
 #[cfg(test)]
 use crate::sim::process;
 
 /// The wall clock, ms since the Unix epoch: for display, never compared.
-pub fn wall_ms() -> u64 {
+pub(crate) fn wall_ms() -> u64 {
     #[cfg(test)]
     if let Some(ms) = process::wall_ms() {
         return ms;
@@ -31,18 +31,18 @@ pub fn wall_ms() -> u64 {
 
 /// The future, as a part of this process: in a simulation it stands still or dies with it.
 #[cfg(not(test))]
-pub fn scoped<F: Future>(future: F) -> F {
+pub(crate) fn scoped<F: Future>(future: F) -> F {
     future
 }
 
 /// The future, as a part of the simulated process that runs now.
 #[cfg(test)]
-pub fn scoped<F: Future>(future: F) -> process::Scoped<F> {
+pub(crate) fn scoped<F: Future>(future: F) -> process::Scoped<F> {
     process::Scoped::new(future)
 }
 
 /// A task that nobody awaits was started: in a simulation it ends with the process.
 #[cfg(test)]
-pub fn spawned<T>(task: &tokio::task::JoinHandle<T>) {
+pub(crate) fn spawned<T>(task: &tokio::task::JoinHandle<T>) {
     process::spawned(task.abort_handle());
 }

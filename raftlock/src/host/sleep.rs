@@ -54,7 +54,7 @@ impl Future for Sleep {
 }
 
 /// Sleeps until this machine's monotonic clock says `at`.
-pub fn sleep_until(at: Instant) -> Sleep {
+pub(crate) fn sleep_until(at: Instant) -> Sleep {
     if cfg!(not(test)) {
         late::watch();
     }
@@ -70,7 +70,7 @@ pub fn sleep_until(at: Instant) -> Sleep {
 }
 
 /// Sleeps so long by this machine's monotonic clock.
-pub fn sleep(duration: Duration) -> Sleep {
+pub(crate) fn sleep(duration: Duration) -> Sleep {
     sleep_until(after(duration))
 }
 
@@ -111,13 +111,13 @@ impl<F: Future> Future for Timeout<F> {
 }
 
 /// The future, until this machine's monotonic clock says `at`.
-pub fn timeout_at<F: Future>(at: Instant, future: F) -> Timeout<F> {
+pub(crate) fn timeout_at<F: Future>(at: Instant, future: F) -> Timeout<F> {
     let limit = sleep_until(at);
     Timeout { future, limit }
 }
 
 /// The future, for so long at most.
-pub fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
+pub(crate) fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     timeout_at(after(duration), future)
 }
 

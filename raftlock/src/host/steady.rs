@@ -3,32 +3,34 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Less than this is waited out: what processor cores differ by, and small corrections. It is more than what passes unseen
-/// between two readings, so that a larger leap forward is one.
+/// Less than this is waited out: what processor cores differ by, and small corrections. It is more
+/// than what passes unseen between two readings, so that a larger leap forward is one.
 const STEP: u64 = 100_000_000;
 
 /// Time that goes on where the system's clock is set back. Nanoseconds.
 #[derive(Debug, Default)]
-pub struct Steady {
+pub(crate) struct Steady {
     latest: AtomicU64,
     /// How far it is ahead of what the system's clock shows.
     ahead: AtomicU64,
 }
 
 impl Steady {
-    /// The time now: never less than an earlier answer. `show` reads the system's clock; true is said where that was
-    /// set since it was last read.
-    pub fn read(&self, show: impl Fn() -> Duration) -> (Duration, bool) {
+    /// The time now: never less than an earlier answer. `show` reads the system's clock; true is
+    /// said where that was set since it was last read.
+    pub(crate) fn read(&self, show: impl Fn() -> Duration) -> (Duration, bool) {
         let mut set = false;
         loop {
-            // Read before the clock is: then a clock that is right shows no less, however long this thread stands still here.
+            // Read before the clock is: then a clock that is right shows no less, however long this
+            // thread stands still here.
             let earlier = self.latest.load(Ordering::SeqCst);
             let ahead = self.ahead.load(Ordering::SeqCst);
             let now = nanos(show()).saturating_add(ahead);
             let right = if now.saturating_add(STEP) < earlier {
                 ahead + (earlier - now)
             } else if ahead > 0 && now > earlier.saturating_add(STEP) {
-                // It is taken for given back. If it was not, but nobody read it, leases end that much later.
+                // It is taken for given back. If it was not, but nobody read it, leases end that
+                // much later.
                 ahead - ahead.min(now - earlier)
             } else {
                 let latest = match now > earlier {
@@ -46,7 +48,7 @@ impl Steady {
     }
 
     /// How far it is ahead of what the system's clock shows.
-    pub fn ahead(&self) -> Duration {
+    pub(crate) fn ahead(&self) -> Duration {
         Duration::from_nanos(self.ahead.load(Ordering::SeqCst))
     }
 }

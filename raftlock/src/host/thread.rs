@@ -1,7 +1,8 @@
-//! A node on one thread: sockets, Raft, machines and short syncs take turns, and nobody has to be woken between them.
+//! A node on one thread: sockets, Raft, machines and short syncs take turns, and nobody has to be
+//! woken between them.
 //!
-//! The thread leaves its runtime for a sync. A disk may stall at any time, and heartbeats must not: a stand-in then runs the
-//! runtime until the thread is back.
+//! The thread leaves its runtime for a sync. A disk may stall at any time, and heartbeats must not:
+//! a stand-in then runs the runtime until the thread is back.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -18,8 +19,9 @@ use tokio::sync::Notify;
 /// How often the stand-in looks; it steps in where it finds the same work twice.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Blocks, and gives what is to be done within the runtime afterwards: to wake a task is cheaper there.
-pub type Work = Box<dyn FnOnce() -> Box<dyn FnOnce()>>;
+/// Blocks, and gives what is to be done within the runtime afterwards: to wake a task is cheaper
+/// there.
+pub(crate) type Work = Box<dyn FnOnce() -> Box<dyn FnOnce()>>;
 
 thread_local! {
     /// There while this thread would take work.
@@ -27,9 +29,9 @@ thread_local! {
     static TAKEN: RefCell<Option<Work>> = const { RefCell::new(None) };
 }
 
-/// Has this thread do the work once the tasks have run that are ready. False, and it is dropped, unless this is the thread
-/// of [`run`] and has no other.
-pub fn between_tasks(work: Work) -> bool {
+/// Has this thread do the work once the tasks have run that are ready. False, and it is dropped,
+/// unless this is the thread of [`run`] and has no other.
+pub(crate) fn between_tasks(work: Work) -> bool {
     let Some(waker) = WILLING.take() else {
         return false;
     };
@@ -75,7 +77,7 @@ impl Drop for Over<'_> {
 ///
 /// # Errors
 /// Where the system gives no thread, or the future panics.
-pub fn run<T: Send + 'static>(
+pub(crate) fn run<T: Send + 'static>(
     threads: usize,
     future: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<T> {

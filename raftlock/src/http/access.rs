@@ -57,7 +57,8 @@ fn fingerprint(token: &str) -> Fingerprint {
     out
 }
 
-/// Who asked, for the audit: what they call themselves, and the beginning of the SHA-256 of the token that they showed, if any.
+/// Who asked, for the audit: what they call themselves, and the beginning of the SHA-256 of the
+/// token that they showed, if any.
 pub(super) fn badge(name: &str, header: Option<&str>) -> String {
     let name = if name.is_empty() { "unnamed" } else { name };
     let token = header.and_then(|text| text.split_once(' '));

@@ -66,7 +66,8 @@ pub(super) struct List {
     prefix: String,
 }
 
-/// `GET /v1/locks?prefix=`: locks of the groups that this node leads, as it sees them; not linearizable.
+/// `GET /v1/locks?prefix=`: locks of the groups that this node leads, as it sees them; not
+/// linearizable.
 pub(super) async fn list(
     State(app): State<Arc<App>>,
     caller: Caller,

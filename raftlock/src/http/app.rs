@@ -15,15 +15,14 @@ use super::ids::group_of;
 use super::names;
 use super::spaces::Spaces;
 use super::tally::{self, Tally};
-use crate::Config;
 use crate::buckets::{BucketMap, StoredMap};
 use crate::group::{Answer, Cmd, Group};
 use crate::machine::{Machine, Op, Reply, SessionId, namespace_of};
 use crate::raft::{Node, PeerBook, Replica, Tender};
-use crate::{format, host};
+use crate::{Config, format, host};
 
 /// What the handlers share.
-pub struct App {
+pub(crate) struct App {
     /// The node's configuration.
     pub config: Config,
     /// The groups of locks by number.
@@ -66,8 +65,9 @@ impl Policy {
 }
 
 impl App {
-    /// What the handlers of a node share. The last group keeps the bucket map, those before it keep locks.
-    pub fn new(config: Config, node: &Node, book: Arc<PeerBook>) -> Arc<Self> {
+    /// What the handlers of a node share. The last group keeps the bucket map, those before it keep
+    /// locks.
+    pub(crate) fn new(config: Config, node: &Node, book: Arc<PeerBook>) -> Arc<Self> {
         let mut groups = node.groups.clone();
         let map_group = groups
             .pop()
@@ -100,8 +100,9 @@ impl App {
         !self.policy().access.is_open() && Access::of(config).is_open() && !config.trust_network
     }
 
-    /// Takes tokens, namespaces and limits of a configuration from now on. Streams whose token is none any more are closed.
-    pub fn reload(&self, config: &Config) {
+    /// Takes tokens, namespaces and limits of a configuration from now on. Streams whose token is
+    /// none any more are closed.
+    pub(crate) fn reload(&self, config: &Config) {
         *self.policy.write() = Policy::of(config);
         self.reloads.send_modify(|count| *count += 1);
     }
@@ -137,7 +138,8 @@ impl App {
         Ok(group)
     }
 
-    /// The group of a session that this caller may use. One that this node does not know is for the group to refuse.
+    /// The group of a session that this caller may use. One that this node does not know is for the
+    /// group to refuse.
     pub(super) fn enter_session(
         &self,
         caller: &Caller,
@@ -173,7 +175,8 @@ impl App {
         groups.map(|group| group.shared.machine().clone()).collect()
     }
 
-    /// The groups have stopped: who waits for them learns that the outcome is not known, and streams end.
+    /// The groups have stopped: who waits for them learns that the outcome is not known, and
+    /// streams end.
     pub(crate) fn stopped(&self) {
         for group in self.groups.iter().chain([&self.map_group]) {
             group.shared.hub().deposed();

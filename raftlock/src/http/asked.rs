@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::{StatusCode, header, request::Parts};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
 
 use super::access::Caller;
 use super::app::App;
@@ -25,8 +26,9 @@ impl FromRequestParts<Arc<App>> for Caller {
 }
 
 impl ApiError {
-    /// [`ApiError::of`] what a session asked of a lock of `group`. Only the group's log can say that the session has no business
-    /// there: this node's map may be old, and a grant may have come with its bucket.
+    /// [`ApiError::of`] what a session asked of a lock of `group`. Only the group's log can say
+    /// that the session has no business there: this node's map may be old, and a grant may have
+    /// come with its bucket.
     pub(super) fn of_lock(answer: &Answer, app: &App, group: u32, session: SessionId) -> Self {
         match answer {
             Answer::Reply(Reply::Refused(Refusal::SessionUnknown | Refusal::Guest))
@@ -41,7 +43,7 @@ impl ApiError {
     }
 
     /// An answer that is no success.
-    pub fn of(answer: &Answer, app: &App) -> Self {
+    pub(crate) fn of(answer: &Answer, app: &App) -> Self {
         match answer {
             Answer::Reply(Reply::Refused(refusal)) => Self::refused(*refusal),
             Answer::NoSession | Answer::WaitEnded { expired: true } => Self::no_session(),

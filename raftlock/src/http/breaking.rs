@@ -1,4 +1,5 @@
-//! `POST /v1/admin/break`: an administrator takes a lock from its holders, or ends a session of another's.
+//! `POST /v1/admin/break`: an administrator takes a lock from its holders, or ends a session of
+//! another's.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ struct Body {
     by: String,
 }
 
-/// It is pushed to the holders' streams, and told in the events with who asked and which token they showed.
+/// It is pushed to the holders' streams, and told in the events with who asked and which token they
+/// showed.
 pub(super) async fn break_it(
     State(app): State<Arc<App>>,
     caller: Caller,

@@ -1,4 +1,5 @@
-//! `GET /v1/buckets` and `POST /v1/admin/buckets`: how the buckets are dealt out, and otherwise instead.
+//! `GET /v1/buckets` and `POST /v1/admin/buckets`: how the buckets are dealt out, and otherwise
+//! instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +44,8 @@ fn shown(app: &App) -> Result<Json<Value>, ApiError> {
     ))
 }
 
-/// `POST /v1/admin/buckets`: the cluster agrees where they are to be; the groups follow, which `GET /v1/buckets` shows.
+/// `POST /v1/admin/buckets`: the cluster agrees where they are to be; the groups follow, which `GET
+/// /v1/buckets` shows.
 pub(super) async fn ask_spread(
     State(app): State<Arc<App>>,
     caller: Caller,

@@ -14,7 +14,7 @@ const QUOTE_LIMIT: usize = 300;
 /// What a client may do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Retry {
+pub(crate) enum Retry {
     /// Nothing: the request itself is wrong or was refused for good.
     No,
     /// The same again after a while.
@@ -29,7 +29,7 @@ pub enum Retry {
 
 /// One error, as JSON under `error`.
 #[derive(Debug, Clone, Serialize)]
-pub struct ApiError {
+pub(crate) struct ApiError {
     #[serde(skip)]
     status: StatusCode,
     /// It is in the metrics.
@@ -62,7 +62,7 @@ pub struct ApiError {
 
 /// What a lock that was not had looked like when that was answered, for people who look.
 #[derive(Debug, Clone, Serialize)]
-pub struct Taken {
+pub(crate) struct Taken {
     /// Its first holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<ShownHolder>,
@@ -79,8 +79,9 @@ fn cut(mut message: String) -> Box<str> {
 }
 
 impl ApiError {
-    /// An error that changed nothing and should not be repeated. What the message quotes of a request is cut.
-    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+    /// An error that changed nothing and should not be repeated. What the message quotes of a
+    /// request is cut.
+    pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         ApiError {
             status,
             counted: false,
@@ -142,12 +143,12 @@ impl ApiError {
     }
 
     /// The request is malformed.
-    pub fn bad_request(message: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message)
     }
 
     /// The cluster is new, and nobody has made its bucket map yet.
-    pub fn no_map() -> Self {
+    pub(crate) fn no_map() -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_map",
@@ -174,7 +175,7 @@ impl ApiError {
     }
 
     /// This replica has stopped.
-    pub fn stopped(why: &dyn std::fmt::Display) -> Self {
+    pub(crate) fn stopped(why: &dyn std::fmt::Display) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "stopping",
@@ -195,7 +196,7 @@ impl ApiError {
     }
 
     /// The session is unknown.
-    pub fn no_session() -> Self {
+    pub(crate) fn no_session() -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
             "session_unknown",
@@ -205,7 +206,7 @@ impl ApiError {
     }
 
     /// The wait's deadline passed.
-    pub fn wait_timeout() -> Self {
+    pub(crate) fn wait_timeout() -> Self {
         Self::new(
             StatusCode::CONFLICT,
             "wait_timeout",
@@ -304,7 +305,7 @@ impl ApiError {
     }
 
     /// The error as the JSON of an answer's body.
-    pub fn json(&self) -> serde_json::Value {
+    pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::json!({ "error": self })
     }
 }

@@ -1,5 +1,6 @@
-//! A task that awaits several things asks all of them whenever one wakes it. Behind a gate, a thing is asked only after it woke the
-//! task itself: to ask a WebSocket zeroes its buffer, and to ask a cancellation takes two locks.
+//! A task that awaits several things asks all of them whenever one wakes it. Behind a gate, a thing
+//! is asked only after it woke the task itself: to ask a WebSocket zeroes its buffer, and to ask a
+//! cancellation takes two locks.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -29,14 +30,14 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let latch = Arc::<Latch>::default();
         let waker = Waker::from(Arc::clone(&latch));
         Gate { latch, waker }
     }
 
     /// Asks, unless the thing was pending the last time and has not stirred since.
-    pub fn poll<T>(
+    pub(crate) fn poll<T>(
         &self,
         cx: &Context<'_>,
         ask: impl FnOnce(&mut Context<'_>) -> Poll<T>,

@@ -1,5 +1,6 @@
-//! A connection's bytes, where the HTTP library by itself is not enough: what it refuses without a request (an address or headers too
-//! long, no HTTP at all) is answered by a bare status line, and a request that never gets whole is waited for without end.
+//! A connection's bytes, where the HTTP library by itself is not enough: what it refuses without a
+//! request (an address or headers too long, no HTTP at all) is answered by a bare status line, and
+//! a request that never gets whole is waited for without end.
 
 use std::future::Future;
 use std::io;
@@ -17,7 +18,8 @@ use super::places::Place;
 use super::tally::{Known, Tally};
 use crate::host::{Sleep, sleep};
 
-/// How long, and how much of it, is read on of what was refused: who still sends would be reset before it has read why.
+/// How long, and how much of it, is read on of what was refused: who still sends would be reset
+/// before it has read why.
 const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: usize = 4 << 20;
 

@@ -4,12 +4,12 @@ use super::error::ApiError;
 use crate::machine::SessionId;
 
 /// The group in a session's id.
-pub fn group_of(session: SessionId) -> u32 {
+pub(crate) fn group_of(session: SessionId) -> u32 {
     (session >> 56) as u32
 }
 
 /// A session's id as clients see it.
-pub fn session_text(session: SessionId) -> String {
+pub(crate) fn session_text(session: SessionId) -> String {
     format!("{session:016x}")
 }
 

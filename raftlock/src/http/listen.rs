@@ -1,4 +1,5 @@
-//! The connections of clients: accepted within their bound, served, and closed in order when the node stops.
+//! The connections of clients: accepted within their bound, served, and closed in order when the
+//! node stops.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
@@ -24,9 +25,10 @@ use super::places::{Places, Seat, room};
 use super::routes::router;
 use super::{App, typed};
 
-/// Serves clients, at most so many connections at once, until the node stops; then lets the requests on the way end. A request is all
-/// there within its time after its first byte, or its connection is closed.
-pub async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
+/// Serves clients, at most so many connections at once, until the node stops; then lets the
+/// requests on the way end. A request is all there within its time after its first byte, or its
+/// connection is closed.
+pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
     let places = Places::new(room(app.config.max_connections));
     let (router, stopping) = (router(Arc::clone(&app)), app.stopping.clone());
     let mut connections = JoinSet::new();

@@ -51,8 +51,8 @@ fn shown(app: &App, members: &Members) -> Value {
     })
 }
 
-/// `POST /v1/admin/members`: the cluster agrees on other members; its groups follow one step after the other, which
-/// `GET /v1/members` shows.
+/// `POST /v1/admin/members`: the cluster agrees on other members; its groups follow one step after
+/// the other, which `GET /v1/members` shows.
 pub(super) async fn ask_change(
     State(app): State<Arc<App>>,
     caller: Caller,

@@ -29,18 +29,17 @@ mod upgrade;
 mod uri;
 mod watching;
 
-pub(crate) use access::Caller;
-pub use app::App;
-pub(crate) use app::keep_map;
-pub use error::ApiError;
-pub use ids::group_of;
-pub use listen::serve_clients;
-#[cfg(test)]
-pub(crate) use members::{Change, change};
-
 #[cfg(test)]
 pub(crate) use {
     buckets::{Spread, spread},
     stream::Lines,
     upgrade::upgrade,
 };
+
+pub(crate) use self::access::Caller;
+pub(crate) use self::app::{App, keep_map};
+pub(crate) use self::error::ApiError;
+pub(crate) use self::ids::group_of;
+pub(crate) use self::listen::serve_clients;
+#[cfg(test)]
+pub(crate) use self::members::{Change, change};

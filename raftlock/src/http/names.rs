@@ -1,4 +1,5 @@
-//! Names that clients give: two that look alike are the same, and none draws over what stands beside it on a screen.
+//! Names that clients give: two that look alike are the same, and none draws over what stands
+//! beside it on a screen.
 
 use super::ApiError;
 
@@ -52,7 +53,8 @@ pub(super) fn check_label(what: &str, label: &str) -> Result<(), ApiError> {
     }
 }
 
-/// What is wrong with a text that has characters which nobody sees, or which turn those after them around.
+/// What is wrong with a text that has characters which nobody sees, or which turn those after them
+/// around.
 fn unseen(text: &str) -> Option<String> {
     // Nearly all names are of these.
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
@@ -72,7 +74,8 @@ fn unseen(text: &str) -> Option<String> {
     ))
 }
 
-/// Controls, the separators of lines, and what Unicode lets a screen leave out (Default_Ignorable_Code_Point).
+/// Controls, the separators of lines, and what Unicode lets a screen leave out
+/// (Default_Ignorable_Code_Point).
 fn is_unseen(char: char) -> bool {
     char.is_control()
         || matches!(

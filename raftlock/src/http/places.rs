@@ -1,6 +1,7 @@
-//! A bound on the connections of clients: without one, whoever opens enough of them takes the file descriptors that the log
-//! needs. Where all places are taken, the connection that has asked for nothing for the longest time gives way to a new one, so
-//! that those who connect and say nothing keep nobody out.
+//! A bound on the connections of clients: without one, whoever opens enough of them takes the file
+//! descriptors that the log needs. Where all places are taken, the connection that has asked for
+//! nothing for the longest time gives way to a new one, so that those who connect and say nothing
+//! keep nobody out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +13,9 @@ use tokio_util::sync::CancellationToken;
 /// Open files left to the log, snapshots and peers.
 const RESERVED: u64 = 512;
 
-/// Raises the process's limit of open files as far as it may, and says how many connections of clients it leaves room for.
-pub fn room(wanted: u32) -> usize {
+/// Raises the process's limit of open files as far as it may, and says how many connections of
+/// clients it leaves room for.
+pub(crate) fn room(wanted: u32) -> usize {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
         rlim_max: 0,
@@ -42,7 +44,7 @@ pub fn room(wanted: u32) -> usize {
 }
 
 /// So many connections at once.
-pub struct Places {
+pub(crate) struct Places {
     limit: usize,
     now: Mutex<Now>,
 }
@@ -58,7 +60,7 @@ struct Now {
 
 impl Places {
     /// All free.
-    pub fn new(limit: usize) -> Arc<Self> {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Places {
             limit,
             now: Mutex::default(),
@@ -69,8 +71,9 @@ impl Places {
         self.now.lock()
     }
 
-    /// A place for one more connection, which has no request yet. None if all are taken by connections with requests.
-    pub fn enter(self: &Arc<Self>) -> Option<(Place, Arc<Seat>)> {
+    /// A place for one more connection, which has no request yet. None if all are taken by
+    /// connections with requests.
+    pub(crate) fn enter(self: &Arc<Self>) -> Option<(Place, Arc<Seat>)> {
         let seat = Seat {
             places: Arc::clone(self),
             turn: AtomicU64::new(0),
@@ -91,7 +94,7 @@ impl Places {
 }
 
 /// A connection's place, until it is dropped.
-pub struct Place(Arc<Places>);
+pub(crate) struct Place(Arc<Places>);
 
 impl Drop for Place {
     fn drop(&mut self) {
@@ -100,7 +103,7 @@ impl Drop for Place {
 }
 
 /// Whether a connection has a request.
-pub struct Seat {
+pub(crate) struct Seat {
     places: Arc<Places>,
     turn: AtomicU64,
     /// Cancelled when it has to close.
@@ -109,7 +112,7 @@ pub struct Seat {
 
 impl Seat {
     /// Its request is answered.
-    pub fn idle(&self) {
+    pub(crate) fn idle(&self) {
         let mut now = self.places.now();
         now.turns += 1;
         let turn = now.turns;
@@ -119,7 +122,7 @@ impl Seat {
     }
 
     /// It has a whole request.
-    pub fn busy(&self) {
+    pub(crate) fn busy(&self) {
         let turn = self.turn.load(Ordering::Relaxed);
         self.places.now().idle.remove(&turn);
     }

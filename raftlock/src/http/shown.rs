@@ -53,7 +53,7 @@ impl<'a> ShownLock<'a> {
 
 /// One who has a lock.
 #[derive(Debug, Clone, Serialize)]
-pub struct ShownHolder {
+pub(crate) struct ShownHolder {
     pub(super) client: Arc<str>,
     #[serde(serialize_with = "as_text")]
     session: SessionId,

@@ -1,7 +1,9 @@
-//! The stream's socket: whole messages in and out, and clients that do not read what they asked for.
+//! The stream's socket: whole messages in and out, and clients that do not read what they asked
+//! for.
 //!
-//! Nothing grows with what a client sends: no message is read before the last one's lines are taken, no line is taken while
-//! 4,096 requests are unanswered or the answers have not left. A client that does not read is told so and dropped.
+//! Nothing grows with what a client sends: no message is read before the last one's lines are
+//! taken, no line is taken while 4,096 requests are unanswered or the answers have not left. A
+//! client that does not read is told so and dropped.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,13 +26,16 @@ use crate::group::Answer;
 use crate::host::{sleep, timeout};
 
 const MESSAGE_LIMIT: usize = 256 << 10;
-/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain buffer lies under it.
+/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain
+/// buffer lies under it.
 const READ_BUFFER: usize = 512;
 /// Answers are sent once they are so many bytes, before more lines are taken.
 const OUT_LIMIT: usize = 64 << 10;
-/// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives must pass a flood.
+/// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives
+/// must pass a flood.
 const TURN: usize = 32 << 10;
-/// How often a client is looked for that sends nothing: it is asked twice whether it is there, and then it is gone.
+/// How often a client is looked for that sends nothing: it is asked twice whether it is there, and
+/// then it is gone.
 const QUIET: Duration = match cfg!(test) {
     false => Duration::from_secs(30),
     true => Duration::from_millis(300),
@@ -92,7 +97,8 @@ async fn run(app: Arc<App>, caller: Caller, shown: Option<HeaderValue>, socket: 
         let farewell = async {
             let frame = CloseFrame { code, reason };
             socket.send(Message::Close(Some(frame))).await?;
-            // What it still sends is read, or the system would answer it with a reset before it has read why.
+            // What it still sends is read, or the system would answer it with a reset before it has
+            // read why.
             while let Some(Ok(_)) = socket.recv().await {}
             Ok::<_, axum::Error>(())
         };

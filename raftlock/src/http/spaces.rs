@@ -8,9 +8,8 @@ use tokio::time::Instant;
 
 use super::ApiError;
 use super::tally::Known;
-use crate::Config;
 use crate::config::Limits;
-use crate::host;
+use crate::{Config, host};
 
 /// The namespaces of a node.
 #[derive(Debug)]

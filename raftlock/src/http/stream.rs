@@ -1,6 +1,7 @@
 //! The stream's lines: many operations pipelined, wake-ups and lost notices pushed.
 //!
-//! A message holds one or more JSON objects, one a line. Requests carry an `id`; every answer repeats it.
+//! A message holds one or more JSON objects, one a line. Requests carry an `id`; every answer
+//! repeats it.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -245,7 +246,8 @@ impl Lines {
             let _ = writeln!(self.out, r#"{{"id":{id},"queued":{ahead}}}"#);
             return;
         }
-        // A wait that was answered already may be woken once more by a repeated request's registration.
+        // A wait that was answered already may be woken once more by a repeated request's
+        // registration.
         let Some(asked) = self.asked.remove(&id) else {
             return;
         };

@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 
-/// Where no namespaces are configured, so many are told apart: clients may make up any number of them.
+/// Where no namespaces are configured, so many are told apart: clients may make up any number of
+/// them.
 const TOLD_APART: usize = 64;
 /// The rest of them, and those that there are not; no namespace is called so.
 const OTHER: &str = "/other";

@@ -1,5 +1,6 @@
-//! Around every answer: what the framework refuses by itself (a path that is no UTF-8, a body too long, a method that is none of
-//! the path's) gets the words of every other error, and who is sent to the leader is told where the same path is there.
+//! Around every answer: what the framework refuses by itself (a path that is no UTF-8, a body too
+//! long, a method that is none of the path's) gets the words of every other error, and who is sent
+//! to the leader is told where the same path is there.
 
 use axum::Router;
 use axum::body::to_bytes;

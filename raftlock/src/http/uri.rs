@@ -1,4 +1,5 @@
-//! What a request's address may say: whole escapes, and the parameters that its path has. What is misspelt would be left out otherwise.
+//! What a request's address may say: whole escapes, and the parameters that its path has. What is
+//! misspelt would be left out otherwise.
 
 use axum::http::Uri;
 

@@ -11,7 +11,8 @@ use futures_util::future;
 use futures_util::stream::{self, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::broadcast::{Receiver, error::RecvError};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
 
 use super::ids::session_text;
 use super::{ApiError, App, Caller};
@@ -24,7 +25,8 @@ pub(super) async fn health(State(app): State<Arc<App>>) -> axum::Json<Value> {
     axum::Json(json!({ "status": "ok", "node": app.config.id, "groups": app.groups.len() }))
 }
 
-/// `GET /readyz`: every group has a leader that this node has heard of lately, and the bucket map is known; 503 otherwise.
+/// `GET /readyz`: every group has a leader that this node has heard of lately, and the bucket map
+/// is known; 503 otherwise.
 pub(super) async fn ready(State(app): State<Arc<App>>) -> Response {
     let all = status(&app.replicas);
     let mapped = app.map().is_ok();
@@ -49,8 +51,8 @@ pub(super) struct Ask {
     prefix: String,
 }
 
-/// `GET /v1/events?prefix=`: one JSON object a line, of the groups that this node leads, from now on. It ends when its token
-/// is withdrawn or may see other namespaces.
+/// `GET /v1/events?prefix=`: one JSON object a line, of the groups that this node leads, from now
+/// on. It ends when its token is withdrawn or may see other namespaces.
 pub(super) async fn events(
     State(app): State<Arc<App>>,
     caller: Caller,

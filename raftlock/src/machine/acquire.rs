@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::flaw::{self, Flaw};
-
+use super::session::Asked;
 use super::{
     Acquire, DRAWN, Effect, Holder, Lock, Machine, Mode, Name, Refusal, Reply, RequestId,
-    SessionId, Token, Waiter, Who, namespace_of, session::Asked,
+    SessionId, Token, Waiter, Who, namespace_of,
 };
+use crate::flaw::{self, Flaw};
 
 impl Machine {
     pub(super) fn acquire(&mut self, ask: &Acquire, effects: &mut Vec<Effect>) -> Reply {
@@ -48,8 +48,9 @@ impl Machine {
         reply
     }
 
-    /// Would this acquire join a queue, were it applied after so many other operations? Each is taken to hand the lock on once.
-    pub fn would_queue(&self, ask: &Acquire, after: usize) -> bool {
+    /// Would this acquire join a queue, were it applied after so many other operations? Each is
+    /// taken to hand the lock on once.
+    pub(crate) fn would_queue(&self, ask: &Acquire, after: usize) -> bool {
         let stays_taken = |lock: &Lock| match after {
             0 => !lock.queue.is_empty() || !lock.admits(ask.mode),
             _ => ask.mode == Mode::Exclusive && lock.queue.len() >= after,
@@ -134,8 +135,8 @@ impl Machine {
         token
     }
 
-    /// Hands the lock to those at the head of the queue that fit. Strictly in order: the first that does not fit
-    /// stops it, so that a writer is not starved by readers that came later.
+    /// Hands the lock to those at the head of the queue that fit. Strictly in order: the first that
+    /// does not fit stops it, so that a writer is not starved by readers that came later.
     pub(super) fn grant_waiters(&mut self, name: &Name, effects: &mut Vec<Effect>) {
         loop {
             let Some(lock) = self.locks.get_mut(name) else {
@@ -146,7 +147,8 @@ impl Machine {
             };
             self.waiting -= 1;
             let (session, request) = (waiter.session, waiter.request);
-            // Ended sessions leave their queues at once; this holds the rule even if one were left behind.
+            // Ended sessions leave their queues at once; this holds the rule even if one were left
+            // behind.
             let Some(state) = self.sessions.get_mut(&session) else {
                 if flaw::active(Flaw::GrantToDead) {
                     self.hold(name, waiter);

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::flaw::{self, Flaw};
-
 use super::{Effect, Ended, Lost, Machine, Refusal, Reply, Session, SessionId, Who};
+use crate::flaw::{self, Flaw};
 
 impl Machine {
     pub(super) fn open(
@@ -46,7 +45,8 @@ impl Machine {
         Some(session)
     }
 
-    /// Ends a session: leaves its queues first, so that none of its own waits is granted what it frees.
+    /// Ends a session: leaves its queues first, so that none of its own waits is granted what it
+    /// frees.
     pub(super) fn end_session(
         &mut self,
         id: SessionId,

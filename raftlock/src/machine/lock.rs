@@ -58,7 +58,7 @@ pub struct Lock {
 
 impl Lock {
     /// May `mode` be granted beside the present holders?
-    pub fn admits(&self, mode: Mode) -> bool {
+    pub(crate) fn admits(&self, mode: Mode) -> bool {
         if self.delay.is_some() {
             return false;
         }
@@ -76,7 +76,7 @@ impl Lock {
     }
 
     /// Is a semaphore of another size in use?
-    pub fn mismatches(&self, mode: Mode) -> bool {
+    pub(crate) fn mismatches(&self, mode: Mode) -> bool {
         let Mode::Semaphore(permits) = mode else {
             return false;
         };
@@ -91,7 +91,7 @@ impl Lock {
     }
 
     /// Nobody holds it, awaits it or is kept from it.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.holders.is_empty() && self.queue.is_empty() && self.delay.is_none()
     }
 }

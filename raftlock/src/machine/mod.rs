@@ -2,10 +2,12 @@
 //!
 //! It has no clock, no I/O and no randomness. Time enters as entries: the node that leads measures
 //! the time and proposes `Expire`, `Cancel` and `EndDelay`; every replica applies them at
-//! the same place in the log. That is why a replica that replays the log years later reaches the same state.
+//! the same place in the log. That is why a replica that replays the log years later reaches the
+//! same state.
 //!
-//! Fencing tokens: `max(previous + 1, log position)`, with `previous` the highest token of the whole group, not of
-//! the one name. A name without holders can therefore be forgotten and its next token is still higher.
+//! Fencing tokens: `max(previous + 1, log position)`, with `previous` the highest token of the
+//! whole group, not of the one name. A name without holders can therefore be forgotten and its next
+//! token is still higher.
 
 mod acquire;
 mod breaking;
@@ -40,17 +42,16 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
+pub use self::lock::{Holder, Lock, Waiter};
+use self::moves::Moves;
+pub use self::moves::{Move, Part, Step};
+pub use self::op::Op;
+pub use self::session::Session;
+use self::shards::Shards;
+pub use self::types::*;
 use crate::buckets::{BucketMap, StoredMap};
 use crate::flaw::{self, Flaw};
 use crate::format::UNNAMED;
-
-pub use lock::{Holder, Lock, Waiter};
-use moves::Moves;
-pub use moves::{Move, Part, Step};
-pub use op::Op;
-pub use session::Session;
-use shards::Shards;
-pub use types::*;
 
 /// One group's locks and sessions. A clone is made at once, whatever the size.
 #[derive(Debug, Default, Clone, PartialEq)]
@@ -59,7 +60,8 @@ pub struct Machine {
     sessions: Shards<SessionId, Session>,
     /// How many of them each namespace has.
     counts: HashMap<Name, u32>,
-    /// Locks kept back because their holder failed: token of the failed grant → (name, delay in ms).
+    /// Locks kept back because their holder failed: token of the failed grant → (name, delay in
+    /// ms).
     delayed: BTreeMap<Token, (Name, u32)>,
     /// Waits with a deadline are re-armed by a new leader; the queue order is this counter.
     next_wait: u64,
@@ -71,7 +73,8 @@ pub struct Machine {
     restore_epoch: u16,
     /// Log position of the entry being applied.
     position: u64,
-    /// Wall time of the entry being applied, as the leader wrote it into the entry; for display only.
+    /// Wall time of the entry being applied, as the leader wrote it into the entry; for display
+    /// only.
     at_ms: u64,
     /// Locks with at least one holder.
     held: u64,
@@ -93,9 +96,9 @@ impl Machine {
         Self::default()
     }
 
-    /// Applies one log entry: `position` is its index in the log, `at_ms` the leader's wall clock when it was
-    /// proposed (stored for display, never compared). Returns one reply for each operation, in order;
-    /// what happens to others is added to `effects`.
+    /// Applies one log entry: `position` is its index in the log, `at_ms` the leader's wall clock
+    /// when it was proposed (stored for display, never compared). Returns one reply for each
+    /// operation, in order; what happens to others is added to `effects`.
     pub fn apply(
         &mut self,
         position: u64,
@@ -173,13 +176,14 @@ impl Machine {
         self.format.unwrap_or(UNNAMED)
     }
 
-    /// Did the leader change since a client learned this epoch? A guest knows that of its own group only.
+    /// Did the leader change since a client learned this epoch? A guest knows that of its own group
+    /// only.
     fn is_stale(&self, session: SessionId, epoch: Option<u64>) -> bool {
         epoch.is_some_and(|epoch| epoch != self.epoch && !self.is_guest(session))
     }
 
     /// The map as it is stored.
-    pub fn stored_map(&self) -> Option<&StoredMap> {
+    pub(crate) fn stored_map(&self) -> Option<&StoredMap> {
         self.map.as_ref()
     }
 
@@ -195,8 +199,9 @@ impl Machine {
         self.high
     }
 
-    /// Makes it the beginning of a cluster restored from a backup: its tokens are above all of the lost history. Terms
-    /// begin anew, so the epoch does. What is kept of sessions lives for a full TTL under the first leader.
+    /// Makes it the beginning of a cluster restored from a backup: its tokens are above all of the
+    /// lost history. Terms begin anew, so the epoch does. What is kept of sessions lives for a
+    /// full TTL under the first leader.
     pub fn restore(&mut self, restore_epoch: u16, keep_sessions: bool) {
         if !flaw::active(Flaw::RestoreWithoutEpoch) {
             self.restore_epoch = restore_epoch;
@@ -227,11 +232,6 @@ impl Machine {
         self.epoch
     }
 
-    /// The highest fencing token handed out so far.
-    pub fn highest_token(&self) -> Token {
-        self.high
-    }
-
     /// The lock of that name, if it has holders, waiters or a delay.
     pub fn lock(&self, name: &str) -> Option<&Lock> {
         self.locks.get(name)
@@ -242,7 +242,8 @@ impl Machine {
         self.sessions.get(&id)
     }
 
-    /// Who asks for this, and for which owner, as it is before it is applied; nobody where time asks.
+    /// Who asks for this, and for which owner, as it is before it is applied; nobody where time
+    /// asks.
     pub fn who(&self, op: &Op) -> Who {
         let holder = |name: &Name, fits: &dyn Fn(&Holder) -> bool| {
             let held = self
@@ -299,7 +300,7 @@ impl Machine {
     }
 
     /// Is `token` a current grant of `name`? (Chubby's sequencer check.)
-    pub fn token_is_current(&self, name: &str, token: Token) -> bool {
+    pub(crate) fn token_is_current(&self, name: &str, token: Token) -> bool {
         self.locks
             .get(name)
             .is_some_and(|lock| lock.holders.iter().any(|holder| holder.token == token))
@@ -312,7 +313,8 @@ impl Machine {
         }
     }
 
-    /// The one shared copy of a name, so that a million locks do not store it thrice. A short one has its place in every copy.
+    /// The one shared copy of a name, so that a million locks do not store it thrice. A short one
+    /// has its place in every copy.
     fn intern(&self, name: &Name) -> Name {
         let known = name
             .is_heap_allocated()

@@ -23,7 +23,8 @@ pub struct Move {
     pub buckets: BTreeSet<Bucket>,
 }
 
-/// One step, in the log of the group that it is for. All but the first may be applied any number of times.
+/// One step, in the log of the group that it is for. All but the first may be applied any number of
+/// times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// The map's group: these buckets are to be at these groups.

@@ -1,8 +1,9 @@
 //! The part of a group of locks in moving buckets.
 //!
-//! Grants go along, but a lease stays where it is kept alive: at the taker the holder's session is a *guest*, which has no timer
-//! and is dismissed once the session has ended in its own group. A guest gets no new grant, so all tokens of a session are of one
-//! group and tell its grants apart. That is why waiters do not go along; they are told to ask again.
+//! Grants go along, but a lease stays where it is kept alive: at the taker the holder's session is
+//! a *guest*, which has no timer and is dismissed once the session has ended in its own group. A
+//! guest gets no new grant, so all tokens of a session are of one group and tell its grants apart.
+//! That is why waiters do not go along; they are told to ask again.
 
 use std::sync::Arc;
 
@@ -22,12 +23,12 @@ impl Machine {
     }
 
     /// Has this group done its part of that move?
-    pub fn has_done(&self, number: u64) -> bool {
+    pub(crate) fn has_done(&self, number: u64) -> bool {
         self.moves.done >= number
     }
 
     /// How many items this group has unpacked of the move under way.
-    pub fn unpacked(&self) -> usize {
+    pub(crate) fn unpacked(&self) -> usize {
         self.moves.unpacked
     }
 
@@ -49,11 +50,12 @@ impl Machine {
     }
 
     /// Its guests, each with the move to ask [`Machine::has_ended`] of its own group with.
-    pub fn guests(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
+    pub(crate) fn guests(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         self.moves.guests.iter().map(|(id, left)| (*id, *left))
     }
 
-    /// Has a session of this group ended that lived at move `left`? A replica that is behind may not know it yet.
+    /// Has a session of this group ended that lived at move `left`? A replica that is behind may
+    /// not know it yet.
     pub fn has_ended(&self, id: SessionId, left: u64) -> bool {
         // A grant that comes home after its session's end makes a guest, too.
         self.has_done(left) && (!self.sessions.contains_key(&id) || self.is_guest(id))
@@ -179,9 +181,10 @@ impl Machine {
         }
     }
 
-    /// For a restore, as the machine of `group`. A backup has each group at a moment of its own, so that they may disagree about a
-    /// move: the map decides, and what it does not have yet is called off.
-    pub fn settle_moves(&mut self, map: &BucketMap, group: u32) {
+    /// For a restore, as the machine of `group`. A backup has each group at a moment of its own, so
+    /// that they may disagree about a move: the map decides, and what it does not have yet is
+    /// called off.
+    pub(crate) fn settle_moves(&mut self, map: &BucketMap, group: u32) {
         let (foreign, unheard) = (|name: &str| map.group_of(name) != group, &mut Vec::new());
         self.pack(foreign, unheard);
         let packed = self.moves.packed.take().unwrap_or_default();

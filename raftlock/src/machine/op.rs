@@ -1,4 +1,5 @@
-//! The operations of log entries. Logs keep them by their place here: a new one goes last, under a new format (`format.rs`).
+//! The operations of log entries. Logs keep them by their place here: a new one goes last, under a
+//! new format (`format.rs`).
 
 use std::sync::Arc;
 
@@ -64,8 +65,9 @@ impl Op {
         }
     }
 
-    /// Does the leader propose it by itself because a time has passed? All of these may be applied twice.
-    pub fn is_demanded_by_time(&self) -> bool {
+    /// Does the leader propose it by itself because a time has passed? All of these may be applied
+    /// twice.
+    pub(crate) fn is_demanded_by_time(&self) -> bool {
         matches!(
             self,
             Op::Expire { .. } | Op::Cancel { .. } | Op::EndDelay { .. }

@@ -11,12 +11,12 @@ const AT_ONCE: usize = 64;
 
 impl Machine {
     /// The move under way.
-    pub fn current_move(&self) -> Option<&Move> {
+    pub(crate) fn current_move(&self) -> Option<&Move> {
         self.moves.current.as_ref()
     }
 
     /// How many buckets are on their way or wait for it.
-    pub fn buckets_to_move(&self) -> usize {
+    pub(crate) fn buckets_to_move(&self) -> usize {
         let current = self.current_move().into_iter().flat_map(|now| &now.buckets);
         let planned = &self.moves.planned;
         planned.len()

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::session::Asked;
+use super::{Effect, Machine, Name, Refusal, Release, Reply, SessionId, Token};
 use crate::flaw::{self, Flaw};
-
-use super::{Effect, Machine, Name, Refusal, Release, Reply, SessionId, Token, session::Asked};
 
 impl Machine {
     /// Only the session that holds this very token frees it; anything else changes nothing.
@@ -81,8 +81,8 @@ impl Machine {
         })
     }
 
-    /// Takes one grant off its lock. If the holder failed and asked for a lock-delay, the lock is kept back. Returns the owner that
-    /// the holder named.
+    /// Takes one grant off its lock. If the holder failed and asked for a lock-delay, the lock is
+    /// kept back. Returns the owner that the holder named.
     pub(super) fn drop_holder(
         &mut self,
         name: &Name,

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::flaw::{self, Flaw};
-
 use super::types::{DRAWN, Name, Refusal, Reply, RequestId, Token};
+use crate::flaw::{self, Flaw};
 
 /// Answers remembered for each session, so that a repeated request gets the same one.
 const REMEMBERED: usize = 128;
@@ -50,7 +49,8 @@ pub struct Session {
     pub held: BTreeMap<Token, Name>,
     /// Its places in queues: request → (lock, place).
     pub waits: BTreeMap<RequestId, (Name, u64)>,
-    /// The requests of its grants: they are answered as long as they are held, however many others were since.
+    /// The requests of its grants: they are answered as long as they are held, however many others
+    /// were since.
     pub(super) granted: BTreeMap<RequestId, Token>,
     answered: VecDeque<Answered>,
 }
@@ -105,7 +105,8 @@ impl Session {
         known.map(|one| one.reply)
     }
 
-    /// This grant was taken away: whoever asks again for what it was the answer to is not told that it is held.
+    /// This grant was taken away: whoever asks again for what it was the answer to is not told that
+    /// it is held.
     pub(super) fn overrule(&mut self, request: RequestId, asked: Asked, broken: Token) {
         let reply = Reply::Refused(Refusal::Broken);
         let mut known = false;

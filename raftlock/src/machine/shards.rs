@@ -1,5 +1,6 @@
-//! A map in parts that its copies share: a snapshot's copy is made at once, and what changes while it is written copies its own
-//! part only. With a million locks under one map, nothing else could be done for as long as they are written out.
+//! A map in parts that its copies share: a snapshot's copy is made at once, and what changes while
+//! it is written copies its own part only. With a million locks under one map, nothing else could
+//! be done for as long as they are written out.
 
 use std::borrow::Borrow;
 use std::collections::hash_map::Entry;
@@ -9,14 +10,15 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use foldhash::{HashMap, HashMapExt};
 
-/// So many that a part of a large map is copied in well under a millisecond. The simulation copies small ones all the time.
+/// So many that a part of a large map is copied in well under a millisecond. The simulation copies
+/// small ones all the time.
 const PARTS: usize = if cfg!(test) { 4 } else { 1024 };
 /// For the choice of the part alone: within it, the map's own hash is another.
 const CHOICE: FixedState = FixedState::with_seed(0);
 
 /// A hash map that is cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Shards<K, V> {
+pub(crate) struct Shards<K, V> {
     parts: Vec<Arc<HashMap<K, V>>>,
     len: usize,
 }
@@ -34,24 +36,24 @@ fn part_of<Q: Hash + ?Sized>(key: &Q) -> usize {
 
 impl<K, V> Shards<K, V> {
     /// How many.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// All, in no order.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.parts.iter().flat_map(|part| part.iter())
     }
 
     /// None any more.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     /// The value of a key.
-    pub fn get<Q>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ?Sized,
@@ -60,7 +62,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// The value of a key, with the key as it is kept.
-    pub fn get_key_value<Q>(&self, key: &Q) -> Option<(&K, &V)>
+    pub(crate) fn get_key_value<Q>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ?Sized,
@@ -69,7 +71,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// Is there such a key?
-    pub fn contains_key<Q>(&self, key: &Q) -> bool
+    pub(crate) fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ?Sized,
@@ -89,7 +91,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// The value of a key, to be changed.
-    pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
+    pub(crate) fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ?Sized,
@@ -98,7 +100,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// The value of a key, made if there is none.
-    pub fn or_default(&mut self, key: &K) -> &mut V
+    pub(crate) fn or_default(&mut self, key: &K) -> &mut V
     where
         V: Default,
     {
@@ -113,7 +115,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// Sets the value of a key.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let part = Arc::make_mut(&mut self.parts[part_of(&key)]);
         let before = part.insert(key, value);
         self.len += usize::from(before.is_none());
@@ -121,7 +123,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// Takes a key out.
-    pub fn remove<Q>(&mut self, key: &Q) -> Option<V>
+    pub(crate) fn remove<Q>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ?Sized,
@@ -132,7 +134,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
     }
 
     /// All values, to be changed.
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         let parts = self.parts.iter_mut();
         parts.flat_map(|part| Arc::make_mut(part).values_mut())
     }

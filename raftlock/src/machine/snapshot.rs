@@ -1,18 +1,19 @@
-//! The machine as bytes and back: [`NAMED`], the format, the moves, the image. Of format 3, the image alone.
+//! The machine as bytes and back: [`NAMED`], the format, the moves, the image. Of format 3, the
+//! image alone.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use super::moves::Moves;
+use super::{Lock, Machine, Name, Session, SessionId, Token};
 use crate::buckets::StoredMap;
 use crate::flaw::{self, Flaw};
 use crate::format;
 
-use super::moves::Moves;
-use super::{Lock, Machine, Name, Session, SessionId, Token};
-
-/// No number begins so: a release that knows of no formats refuses what follows, and does not misread it.
+/// No number begins so: a release that knows of no formats refuses what follows, and does not
+/// misread it.
 const NAMED: [u8; 10] = [0xFF; 10];
 
 /// Everything a replica needs to go on from here.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::*;
 
 /// Applies one operation an entry and keeps the effects.
-pub struct Rig {
+pub(crate) struct Rig {
     pub machine: Machine,
     pub index: u64,
     pub effects: Vec<Effect>,
@@ -13,7 +13,7 @@ pub struct Rig {
 }
 
 impl Rig {
-    pub fn new(sessions: &[u64]) -> Self {
+    pub(crate) fn new(sessions: &[u64]) -> Self {
         let mut rig = Rig {
             machine: Machine::new(),
             index: 0,
@@ -33,14 +33,14 @@ impl Rig {
         rig
     }
 
-    pub fn run(&mut self, op: Op) -> Reply {
+    pub(crate) fn run(&mut self, op: Op) -> Reply {
         self.index += 1;
         self.machine
             .apply(self.index, 7, &[op], &mut self.effects)
             .remove(0)
     }
 
-    pub fn ask(&mut self, session: u64, name: &str, mode: Mode, wait_ms: u32) -> Acquire {
+    pub(crate) fn ask(&mut self, session: u64, name: &str, mode: Mode, wait_ms: u32) -> Acquire {
         self.request += 1;
         Acquire {
             session,
@@ -55,12 +55,12 @@ impl Rig {
         }
     }
 
-    pub fn take(&mut self, session: u64, name: &str, mode: Mode, wait_ms: u32) -> Reply {
+    pub(crate) fn take(&mut self, session: u64, name: &str, mode: Mode, wait_ms: u32) -> Reply {
         let ask = self.ask(session, name, mode, wait_ms);
         self.run(Op::Acquire(ask))
     }
 
-    pub fn give(&mut self, session: u64, name: &str, token: Token) -> Reply {
+    pub(crate) fn give(&mut self, session: u64, name: &str, token: Token) -> Reply {
         self.request += 1;
         let request = self.request;
         self.run(Op::Release(Release {
@@ -72,7 +72,7 @@ impl Rig {
         }))
     }
 
-    pub fn woken(&mut self) -> Vec<(u64, Token)> {
+    pub(crate) fn woken(&mut self) -> Vec<(u64, Token)> {
         let all = std::mem::take(&mut self.effects);
         all.into_iter()
             .filter_map(|effect| match effect {
@@ -83,7 +83,7 @@ impl Rig {
     }
 }
 
-pub fn token(reply: Reply) -> Token {
+pub(crate) fn token(reply: Reply) -> Token {
     match reply {
         Reply::Granted { token, .. } => token,
         other => panic!("not granted: {other:?}"),

@@ -13,15 +13,15 @@ pub type Token = u64;
 /// The client's number of a request, unique within its session.
 pub type RequestId = u64;
 
-/// From here on request ids are drawn by the node, for requests that named none. Nobody can ask again under them, so that what
-/// became of them is not remembered.
-pub const DRAWN: RequestId = 1 << 63;
+/// From here on request ids are drawn by the node, for requests that named none. Nobody can ask
+/// again under them, so that what became of them is not remembered.
+pub(crate) const DRAWN: RequestId = 1 << 63;
 
 /// Namespace of names without a `/`.
-pub const DEFAULT_NAMESPACE: &str = "default";
+pub(crate) const DEFAULT_NAMESPACE: &str = "default";
 
 /// The namespace of a lock's name: what stands before the first `/`.
-pub fn namespace_of(name: &str) -> &str {
+pub(crate) fn namespace_of(name: &str) -> &str {
     name.split_once('/')
         .map_or(DEFAULT_NAMESPACE, |(first, _)| first)
 }
@@ -37,7 +37,8 @@ pub enum Mode {
     Semaphore(u32),
 }
 
-/// An acquire, with the limits that the leader read from the namespace (so that all replicas use the same).
+/// An acquire, with the limits that the leader read from the namespace (so that all replicas use
+/// the same).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquire {
     /// Session that asks.
@@ -130,7 +131,8 @@ pub enum Refusal {
     Broken,
     /// The lock's bucket has left this group.
     Moving,
-    /// The session is of another group, and may only use the grants that came here with their buckets.
+    /// The session is of another group, and may only use the grants that came here with their
+    /// buckets.
     Guest,
 }
 

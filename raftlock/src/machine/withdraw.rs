@@ -1,9 +1,12 @@
-//! Undoing an acquire whose client gave it up, so that it neither waits nor holds anything for nobody.
+//! Undoing an acquire whose client gave it up, so that it neither waits nor holds anything for
+//! nobody.
 
-use super::{Effect, Machine, Refusal, Reply, Undone, Withdrawal, session::Asked};
+use super::session::Asked;
+use super::{Effect, Machine, Refusal, Reply, Undone, Withdrawal};
 
 impl Machine {
-    /// Whatever became of the acquire is undone and remembered: an acquire that is still on its way, or sent again, is refused.
+    /// Whatever became of the acquire is undone and remembered: an acquire that is still on its
+    /// way, or sent again, is refused.
     pub(super) fn withdraw(&mut self, ask: &Withdrawal, effects: &mut Vec<Effect>) -> Reply {
         let is_guest = self.is_guest(ask.session);
         let Some(session) = self.sessions.get_mut(&ask.session) else {

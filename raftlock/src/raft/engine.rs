@@ -1,5 +1,6 @@
-//! The task that runs a group's Raft. In one turn it takes all that has come, sends, hands writes to the log, applies what is
-//! committed, and answers. It waits for nothing in between; what takes long, which is snapshots, goes on beside.
+//! The task that runs a group's Raft. In one turn it takes all that has come, sends, hands writes
+//! to the log, applies what is committed, and answers. It waits for nothing in between; what takes
+//! long, which is snapshots, goes on beside.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,10 +23,12 @@ use crate::host;
 use crate::machine::Machine;
 use crate::wal::{Flusher, Job, RESTORE};
 
-/// Inputs, and bytes of entries applied, in one turn: heartbeats must pass while a long log is caught up with.
+/// Inputs, and bytes of entries applied, in one turn: heartbeats must pass while a long log is
+/// caught up with.
 const INPUTS: usize = 256;
 const APPLY: usize = 128 << 10;
-/// A follower applies only so often: no grant waits for its machine, but they do for its disk, and many entries at once cost less.
+/// A follower applies only so often: no grant waits for its machine, but they do for its disk, and
+/// many entries at once cost less.
 const REST: Duration = Duration::from_millis(10);
 /// How often it is looked whether the log is to be made smaller.
 const HOUSE: Duration = Duration::from_millis(250);
@@ -60,14 +63,15 @@ pub(super) struct Engine {
     /// When a follower may apply again.
     rested: Instant,
     wants_snapshot: bool,
-    /// Closed once the log that was written again is durable. A stalled disk must not get one copy after another.
+    /// Closed once the log that was written again is durable. A stalled disk must not get one copy
+    /// after another.
     rewriting: oneshot::Sender<()>,
     saving: JoinSet<io::Result<Saved>>,
     chores: JoinSet<io::Result<()>>,
 }
 
 impl Engine {
-    pub fn new(parts: Parts, links: Links) -> Self {
+    pub(crate) fn new(parts: Parts, links: Links) -> Self {
         Engine {
             parts,
             links,
@@ -86,7 +90,7 @@ impl Engine {
     ///
     /// # Errors
     /// Why the group cannot go on.
-    pub async fn run(mut self) -> io::Result<()> {
+    pub(crate) async fn run(mut self) -> io::Result<()> {
         let ended = self.turns().await;
         self.parts.ends.leading.send_replace(None);
         // Nothing uses the directory afterwards.
@@ -127,7 +131,8 @@ impl Engine {
                 house = now + HOUSE;
                 self.keep_house()?;
             }
-            // An alarm that is too early is left as it is: to set one costs more than a turn for nothing.
+            // An alarm that is too early is left as it is: to set one costs more than a turn for
+            // nothing.
             let idle = self.parts.replica.raft().idle_for();
             let wake = more_at.unwrap_or(house).min(house).min(now + idle);
             let wake = wake.max(now + Duration::from_millis(1));
@@ -260,7 +265,8 @@ impl Engine {
         Ok((applied < commit).then_some(now))
     }
 
-    /// Tells who leads, and answers reads. What was asked of an earlier leadership is dropped, which its askers notice.
+    /// Tells who leads, and answers reads. What was asked of an earlier leadership is dropped,
+    /// which its askers notice.
     fn answer(&mut self) {
         let raft = self.parts.replica.raft();
         let leading = (raft.leader() == Some(raft.id())).then(|| raft.term());
@@ -287,8 +293,9 @@ impl Engine {
         }
     }
 
-    /// Takes a snapshot where the group's log is large. Where the node's log is, and this group keeps its oldest segment:
-    /// a snapshot if that helps much, and otherwise the rest is written again, which is little.
+    /// Takes a snapshot where the group's log is large. Where the node's log is, and this group
+    /// keeps its oldest segment: a snapshot if that helps much, and otherwise the rest is
+    /// written again, which is little.
     fn keep_house(&mut self) -> io::Result<()> {
         let Parts {
             group,

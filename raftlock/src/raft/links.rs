@@ -19,12 +19,13 @@ use crate::consensus::{Blob, Message};
 use crate::host::{self, sleep, timeout};
 use crate::transport::{self, Transport};
 
-/// For a part of a snapshot to be taken, and for the whole to be read and saved. A peer that is gone is noticed sooner.
+/// For a part of a snapshot to be taken, and for the whole to be read and saved. A peer that is
+/// gone is noticed sooner.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 const REDIAL: Duration = Duration::from_millis(60);
 const HELLO_TIME: Duration = Duration::from_secs(1);
-/// How often a replica tells each other one how far logs are on disk. Who leads hears it with every answer; the others need it only
-/// where a disk is set back later.
+/// How often a replica tells each other one how far logs are on disk. Who leads hears it with every
+/// answer; the others need it only where a disk is set back later.
 const TELL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -36,7 +37,7 @@ struct Open {
 }
 
 /// The connection to one replica.
-pub struct Link {
+pub(crate) struct Link {
     target: u64,
     open: Mutex<Open>,
     next: AtomicU64,
@@ -77,7 +78,12 @@ impl Link {
     }
 
     /// Sends a snapshot as the leader of `term`, part by part; nothing if it did not arrive.
-    pub async fn send_snapshot(&self, group: u32, term: u64, snapshot: Snapshot) -> Option<()> {
+    pub(crate) async fn send_snapshot(
+        &self,
+        group: u32,
+        term: u64,
+        snapshot: Snapshot,
+    ) -> Option<()> {
         let (transfer, mut crc) = (crate::chance::random(), crc32fast::Hasher::new());
         for part in snapshot.snapshot.chunks(wire::PART) {
             crc.update(part);
@@ -96,7 +102,7 @@ impl Link {
     }
 
     /// The other has dialled; Raft's answers go there from now on.
-    pub fn answer_by(&self, back: mpsc::UnboundedSender<Vec<u8>>) {
+    pub(crate) fn answer_by(&self, back: mpsc::UnboundedSender<Vec<u8>>) {
         self.open().back = Some(back);
     }
 
@@ -125,8 +131,8 @@ impl Link {
         }
     }
 
-    /// Ends where nothing is heard from one telling to the next: under a partition that drops packets, TCP alone would stay
-    /// silent for long after the heal.
+    /// Ends where nothing is heard from one telling to the next: under a partition that drops
+    /// packets, TCP alone would stay silent for long after the heal.
     async fn tell(&self, book: &PeerBook, heard: &AtomicBool) -> io::Result<()> {
         while heard.swap(false, Ordering::Relaxed) {
             self.send(0, 0, Ask::Known(book.told()));
@@ -223,7 +229,7 @@ async fn greet(
 
 /// All links of this node: one to each other member.
 #[derive(Clone)]
-pub struct Links {
+pub(crate) struct Links {
     links: Arc<Mutex<BTreeMap<u64, Arc<Link>>>>,
     book: Arc<PeerBook>,
     transport: Arc<dyn Transport>,
@@ -232,7 +238,7 @@ pub struct Links {
 
 impl Links {
     /// Starts connecting to all members; the tasks run until `tasks` is dropped.
-    pub fn start(
+    pub(crate) fn start(
         book: &Arc<PeerBook>,
         transport: &Arc<dyn Transport>,
         replicas: &Arc<Vec<Replica>>,
@@ -277,7 +283,7 @@ impl Links {
     }
 
     /// The link to a replica. One that is no member yet is connected once it is.
-    pub fn to(&self, target: u64) -> Arc<Link> {
+    pub(crate) fn to(&self, target: u64) -> Arc<Link> {
         let mut links = self.links.lock();
         Arc::clone(
             links
@@ -287,12 +293,18 @@ impl Links {
     }
 
     /// Asks a replica of one group for something.
-    pub async fn ask(&self, target: u64, group: u32, ask: Ask, limit: Duration) -> Option<Tell> {
+    pub(crate) async fn ask(
+        &self,
+        target: u64,
+        group: u32,
+        ask: Ask,
+        limit: Duration,
+    ) -> Option<Tell> {
         self.to(target).call(group, ask, limit).await
     }
 
     /// Sends a message of a group's Raft. Without a connection it is lost, which Raft bears.
-    pub fn send(&self, target: u64, group: u32, message: Message) {
+    pub(crate) fn send(&self, target: u64, group: u32, message: Message) {
         let link = self.to(target);
         if !message.body.is_answer() {
             link.send(0, group, Ask::Raft(message));
@@ -309,8 +321,9 @@ impl Links {
         }
     }
 
-    /// Who answers at an address, before it is a member: a directory that waits to be added to this cluster.
-    pub async fn probe(&self, id: u64, addr: &str) -> Result<Hello, String> {
+    /// Who answers at an address, before it is a member: a directory that waits to be added to this
+    /// cluster.
+    pub(crate) async fn probe(&self, id: u64, addr: &str) -> Result<Hello, String> {
         let (_, hello) = greet(id, addr, &self.book, &*self.transport)
             .await
             .map_err(|error| {

@@ -15,7 +15,7 @@ mod tend;
 mod view;
 pub(crate) mod wire;
 
-pub use node::{Node, NodeError, NodeSetup, transfer_all};
-pub use peers::{Identity, PeerBook};
-pub use replica::{Replica, ReplicaStatus, status};
-pub use tend::Tender;
+pub(crate) use self::node::{Node, NodeError, NodeSetup, transfer_all};
+pub(crate) use self::peers::{Identity, PeerBook};
+pub(crate) use self::replica::{Replica, ReplicaStatus, status};
+pub(crate) use self::tend::Tender;

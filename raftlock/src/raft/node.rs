@@ -58,7 +58,7 @@ pub enum NodeError {
 }
 
 /// What a node is made of.
-pub struct NodeSetup {
+pub(crate) struct NodeSetup {
     /// Peer addresses of all replicas, this one too; empty for a lone node.
     pub peers: BTreeMap<u64, String>,
     /// Groups.
@@ -84,7 +84,7 @@ pub struct NodeSetup {
 }
 
 /// A node's running groups.
-pub struct Node {
+pub(crate) struct Node {
     /// The ways into the groups.
     pub groups: Vec<Group>,
     replicas: Arc<Vec<Replica>>,
@@ -97,7 +97,7 @@ pub struct Node {
 
 impl Node {
     /// Recovers all groups and starts them. `failed` is told when a group can not go on.
-    pub async fn start(
+    pub(crate) async fn start(
         setup: NodeSetup,
         failed: watch::Sender<Option<String>>,
     ) -> Result<Self, NodeError> {
@@ -164,11 +164,13 @@ impl Node {
         })
     }
 
-    /// The first start of a cluster: every replica writes the same first membership. Refused where there is something
-    /// already: at every later start, and where a peer that began earlier has had this replica's vote; that peer's log
-    /// then brings the membership. Asked first, the answer could change before the deed.
+    /// The first start of a cluster: every replica writes the same first membership. Refused where
+    /// there is something already: at every later start, and where a peer that began earlier
+    /// has had this replica's vote; that peer's log then brings the membership. Asked first,
+    /// the answer could change before the deed.
     ///
-    /// A replica that joins writes none, and where the members were changed the log knows better than the configuration.
+    /// A replica that joins writes none, and where the members were changed the log knows better
+    /// than the configuration.
     fn initialize(&self, peers: &BTreeMap<u64, String>, book: &PeerBook) -> Result<(), NodeError> {
         let members: BTreeSet<u64> = if peers.is_empty() {
             [self.id].into()
@@ -190,7 +192,7 @@ impl Node {
     }
 
     /// Waits until every group has a leader, at most so long; false if not.
-    pub async fn wait_ready(&self, limit: Duration) -> bool {
+    pub(crate) async fn wait_ready(&self, limit: Duration) -> bool {
         let all = async {
             while self
                 .replicas
@@ -204,22 +206,22 @@ impl Node {
     }
 
     /// The groups' states.
-    pub fn status(&self) -> Vec<ReplicaStatus> {
+    pub(crate) fn status(&self) -> Vec<ReplicaStatus> {
         replica::status(&self.replicas)
     }
 
     /// A handle for status pages that outlives borrows of the node.
-    pub fn replicas(&self) -> Arc<Vec<Replica>> {
+    pub(crate) fn replicas(&self) -> Arc<Vec<Replica>> {
         Arc::clone(&self.replicas)
     }
 
     /// What keeps the members as the cluster agreed on them.
-    pub fn tender(&self) -> Arc<Tender> {
+    pub(crate) fn tender(&self) -> Arc<Tender> {
         Arc::clone(&self.tender)
     }
 
     /// Hands leaderships to others, then stops.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         transfer_all(&self.replicas).await;
         for replica in self.replicas.iter() {
             replica.tell(Input::Stop);
@@ -296,7 +298,7 @@ async fn run(parts: Parts, links: Links, failed: watch::Sender<Option<String>>) 
 }
 
 /// Hands every leadership to the voter that has most of the log; waits a second at most.
-pub async fn transfer_all(replicas: &[Replica]) {
+pub(crate) async fn transfer_all(replicas: &[Replica]) {
     let mut moving: Vec<&Replica> = replicas.iter().filter(|raft| raft.hand_over()).collect();
     let moved = async {
         while !moving.is_empty() {

@@ -1,8 +1,9 @@
 //! Who the other replicas are, and whether they still are who they were.
 //!
-//! A replica that lost its directory, or whose directory was rolled back, has forgotten votes and entries that it
-//! acknowledged; letting it in could lose grants. Each directory has an incarnation, drawn when it was made, and a flush
-//! count that only rises; peers remember both, tell each other, and refuse one that comes back with less. It refuses itself when it
+//! A replica that lost its directory, or whose directory was rolled back, has forgotten votes and
+//! entries that it acknowledged; letting it in could lose grants. Each directory has an
+//! incarnation, drawn when it was made, and a flush count that only rises; peers remember both,
+//! tell each other, and refuse one that comes back with less. It refuses itself when it
 //! hears of it.
 
 use std::collections::BTreeMap;
@@ -41,7 +42,8 @@ struct Saved {
 }
 
 impl Saved {
-    /// Refuses the directory of another replica: it would vote under two numbers, and its own would seem wiped.
+    /// Refuses the directory of another replica: it would vote under two numbers, and its own would
+    /// seem wiped.
     fn check_owner(&self, id: u64) -> io::Result<()> {
         let other = match self.id {
             Some(owner) if owner != id => format!("it is the directory of replica {owner}"),
@@ -82,10 +84,11 @@ impl Known {
 
 /// Who a node is to the others.
 #[derive(Debug, Clone, Default)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// Its number.
     pub id: u64,
-    /// Peer addresses of all replicas, its own too, as long as the cluster has agreed on no others.
+    /// Peer addresses of all replicas, its own too, as long as the cluster has agreed on no
+    /// others.
     pub peers: BTreeMap<u64, String>,
     /// A new directory waits to be added to a cluster, and forms none.
     pub join: bool,
@@ -96,7 +99,7 @@ pub struct Identity {
 }
 
 /// This node's memory of its peers.
-pub struct PeerBook {
+pub(crate) struct PeerBook {
     /// This node.
     pub id: u64,
     /// Who is a member.
@@ -114,9 +117,10 @@ pub struct PeerBook {
 }
 
 impl PeerBook {
-    /// Opens the book in the node's directory; a new directory draws its incarnation. Only members are ever admitted.
-    /// `failed` is told if the directory turns out to have been set back, or the node to be removed.
-    pub fn open(
+    /// Opens the book in the node's directory; a new directory draws its incarnation. Only members
+    /// are ever admitted. `failed` is told if the directory turns out to have been set back, or
+    /// the node to be removed.
+    pub(crate) fn open(
         identity: Identity,
         dir: Arc<dyn Dir>,
         stats: Arc<FlushStats>,
@@ -176,12 +180,12 @@ impl PeerBook {
     }
 
     /// Was its directory made to join a cluster?
-    pub fn has_joined(&self) -> bool {
+    pub(crate) fn has_joined(&self) -> bool {
         self.known().saved.joined
     }
 
     /// Is there no other replica, and none awaited?
-    pub fn is_lone(&self) -> bool {
+    pub(crate) fn is_lone(&self) -> bool {
         match self.roster.agreed() {
             Some(agreed) => agreed.members.voters() == [self.id].into(),
             None => !self.has_joined() && self.roster.others().is_empty(),
@@ -189,7 +193,7 @@ impl PeerBook {
     }
 
     /// The directory of a replica, if it was met; that of this one.
-    pub fn incarnation(&self, id: u64) -> Option<u64> {
+    pub(crate) fn incarnation(&self, id: u64) -> Option<u64> {
         let known = self.known();
         match id == self.id {
             true => Some(known.saved.incarnation),
@@ -197,8 +201,9 @@ impl PeerBook {
         }
     }
 
-    /// Goes by these members from now on, if they are news. Who is none any more is not listened to.
-    pub fn adopt(&self, told: &Agreed) -> io::Result<()> {
+    /// Goes by these members from now on, if they are news. Who is none any more is not listened
+    /// to.
+    pub(crate) fn adopt(&self, told: &Agreed) -> io::Result<()> {
         if !self.roster.adopt(told)? {
             return Ok(());
         }
@@ -212,12 +217,12 @@ impl PeerBook {
     }
 
     /// How far this node's log is on disk.
-    pub fn sequence(&self) -> u64 {
+    pub(crate) fn sequence(&self) -> u64 {
         self.stats.sequence()
     }
 
     /// Counts of this node's flusher.
-    pub fn flushes(&self) -> &FlushStats {
+    pub(crate) fn flushes(&self) -> &FlushStats {
         &self.stats
     }
 
@@ -231,7 +236,7 @@ impl PeerBook {
     }
 
     /// What this node tells of how far logs are on disk: of its peers', and of its own.
-    pub fn told(&self) -> Vec<Flushed> {
+    pub(crate) fn told(&self) -> Vec<Flushed> {
         let known = self.known();
         let own = Flushed {
             of: self.id,
@@ -241,9 +246,10 @@ impl PeerBook {
         known.of_peers().chain([own]).collect()
     }
 
-    /// Takes what a peer tells of directories that are known here; one that was replaced is none. An error if this node's own
-    /// was further than it is: it forgot what it acknowledged, and must not vote or acknowledge any more.
-    pub fn learn(&self, told: &[Flushed]) -> Result<(), PeerError> {
+    /// Takes what a peer tells of directories that are known here; one that was replaced is none.
+    /// An error if this node's own was further than it is: it forgot what it acknowledged, and
+    /// must not vote or acknowledge any more.
+    pub(crate) fn learn(&self, told: &[Flushed]) -> Result<(), PeerError> {
         let mut known = self.known();
         for Flushed {
             of,
@@ -280,7 +286,7 @@ impl PeerBook {
     }
 
     /// What this node says of itself to `to`.
-    pub fn hello(&self, to: u64, refused: Option<String>) -> Hello {
+    pub(crate) fn hello(&self, to: u64, refused: Option<String>) -> Hello {
         let known = self.known();
         Hello {
             version: self.formats.in_force(),
@@ -301,7 +307,7 @@ impl PeerBook {
     }
 
     /// Is it of this version and cluster, and meant for this node?
-    pub fn is_of_cluster(&self, hello: &Hello) -> Result<(), PeerError> {
+    pub(crate) fn is_of_cluster(&self, hello: &Hello) -> Result<(), PeerError> {
         let from = hello.from;
         let stranger = |what| Err(PeerError::Stranger { from, what });
         if let Some(why) = self.formats.objection(hello.version, hello.more.newest) {
@@ -317,7 +323,7 @@ impl PeerBook {
     }
 
     /// Admits a peer or says why not. A peer met for the first time is remembered for good.
-    pub fn admit(&self, hello: &Hello) -> Result<(), PeerError> {
+    pub(crate) fn admit(&self, hello: &Hello) -> Result<(), PeerError> {
         let from = hello.from;
         self.is_of_cluster(hello)?;
         let stranger = |what| Err(PeerError::Stranger { from, what });
@@ -374,8 +380,9 @@ impl PeerBook {
         Ok(())
     }
 
-    /// Ends this replica if a peer knows another directory under its number. To be refused is not enough: alone in its
-    /// configuration, or with others that were wiped, it would serve as a second cluster.
+    /// Ends this replica if a peer knows another directory under its number. To be refused is not
+    /// enough: alone in its configuration, or with others that were wiped, it would serve as a
+    /// second cluster.
     fn check_own(&self, known: &mut Known, hello: &Hello) -> Result<(), PeerError> {
         let met = hello.known.iter().filter(|told| told.of == self.id);
         let agreed = hello.more.members.iter();
@@ -388,14 +395,14 @@ impl PeerBook {
     }
 
     /// A peer's new connection; the receiver resolves when a newer one of the same peer comes.
-    pub fn take_seat(&self, from: u64) -> oneshot::Receiver<()> {
+    pub(crate) fn take_seat(&self, from: u64) -> oneshot::Receiver<()> {
         let (seat, displaced) = oneshot::channel();
         self.known().seats.insert(from, seat);
         displaced
     }
 
     /// A peer answered in this run: its log is on disk so far.
-    pub fn acknowledged(&self, from: u64, run: u64, sequence: u64) {
+    pub(crate) fn acknowledged(&self, from: u64, run: u64, sequence: u64) {
         let mut known = self.known();
         let seen = known.runs.get_mut(&from);
         if let Some(seen) = seen.filter(|seen| seen.run == run) {
@@ -403,9 +410,9 @@ impl PeerBook {
         }
     }
 
-    /// Writes down what the peers acknowledged, so that one that was rolled back is known also after this node's next start.
-    /// What was acknowledged since the last time is not.
-    pub fn write_down(&self) -> io::Result<()> {
+    /// Writes down what the peers acknowledged, so that one that was rolled back is known also
+    /// after this node's next start. What was acknowledged since the last time is not.
+    pub(crate) fn write_down(&self) -> io::Result<()> {
         let acknowledged = {
             let known = self.known();
             if known.written == known.runs {
@@ -420,7 +427,7 @@ impl PeerBook {
     }
 
     /// Where a node serves clients, as far as known.
-    pub fn url(&self, node: u64) -> Option<String> {
+    pub(crate) fn url(&self, node: u64) -> Option<String> {
         let met = self.known().urls.get(&node).cloned();
         met.or_else(|| self.roster.url(node))
     }

@@ -1,7 +1,7 @@
 //! Raft's writes as records of the node's log, in postcard.
 //!
-//! An entry is its term and index, a byte for its kind, and its content up to the record's end. A vote is the term, the candidate as an option,
-//! and a byte that is no longer read.
+//! An entry is its term and index, a byte for its kind, and its content up to the record's end. A
+//! vote is the term, the candidate as an option, and a byte that is no longer read.
 
 use std::io;
 
@@ -13,9 +13,10 @@ const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
 /// A write of replica `id` in a group.
-pub fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Record> {
+pub(crate) fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Record> {
     let (kind, index, payload) = match write {
-        // The format wants a candidate, so no vote is written as one for itself: after a restart it gives none in that term, which is always safe.
+        // The format wants a candidate, so no vote is written as one for itself: after a restart it
+        // gives none in that term, which is always safe.
         Write::Vote(vote) => {
             let written = (vote.term, vote.voted_for.or(Some(id)), false);
             (RecordKind::Vote, 0, postcard::to_stdvec(&written)?)
@@ -45,7 +46,7 @@ fn entry_bytes(Entry { id, payload }: &Entry) -> postcard::Result<Vec<u8>> {
 }
 
 /// What a group's records say.
-pub fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
+pub(crate) fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
     let one = |record: Record| {
         let write = write_of(&record).map_err(|error| undecodable(record.index, &error));
         write.transpose()
@@ -54,7 +55,7 @@ pub fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
 }
 
 /// What is said of a record whose checksum is right and whose content is not.
-pub fn undecodable(index: u64, error: &postcard::Error) -> io::Error {
+pub(crate) fn undecodable(index: u64, error: &postcard::Error) -> io::Error {
     io::Error::other(format!(
         "record {index} cannot be decoded: {error}; another version wrote it"
     ))

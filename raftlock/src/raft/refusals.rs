@@ -1,4 +1,5 @@
-//! Why peers are refused. One greets some sixteen times a second, and the log tells of it once a minute.
+//! Why peers are refused. One greets some sixteen times a second, and the log tells of it once a
+//! minute.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::host;
 
 /// Why a peer is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PeerError {
+pub(crate) enum PeerError {
     /// Another protocol, cluster or addressee.
     #[error("peer {from} does not belong here: {what}")]
     Stranger {
@@ -76,7 +77,7 @@ pub enum PeerError {
 
 impl PeerError {
     /// Why, in short: the same for as long as it is the same.
-    pub fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         match self {
             PeerError::Stranger { what, .. } => what,
             PeerError::Wiped { .. } => "wiped",
@@ -95,15 +96,15 @@ const EVERY: Duration = Duration::from_secs(60);
 const MOST: usize = 64;
 
 /// When each peer was last told of, for each reason.
-pub struct Refusals(Mutex<HashMap<(u64, &'static str), Instant>>);
+pub(crate) struct Refusals(Mutex<HashMap<(u64, &'static str), Instant>>);
 
 impl Refusals {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Refusals(Mutex::new(HashMap::new()))
     }
 
     /// Tells of a refusal, unless it told of the same in the last minute.
-    pub fn tell(&self, from: u64, error: &PeerError) {
+    pub(crate) fn tell(&self, from: u64, error: &PeerError) {
         if self.is_news(from, error) {
             tracing::warn!(%error, "refused a peer; it greets again and again, which is told of once a minute");
         }

@@ -24,7 +24,8 @@ pub(super) enum Input {
     /// Its connection ended, after all its messages.
     HungUp(u64),
     Propose(Batch, Outcome),
-    /// Answered with the last committed index, once the leadership is confirmed and that is applied; dropped otherwise.
+    /// Answered with the last committed index, once the leadership is confirmed and that is
+    /// applied; dropped otherwise.
     Read(oneshot::Sender<u64>),
     /// So many more writes are durable, or the disk failed.
     Synced(Result<usize, String>),
@@ -43,7 +44,7 @@ pub(super) enum Input {
 
 /// One group's Raft on this node. Cheap to clone.
 #[derive(Clone)]
-pub struct Replica {
+pub(crate) struct Replica {
     raft: Arc<Mutex<Raft>>,
     inputs: mpsc::UnboundedSender<Input>,
     /// The term, while this node leads.
@@ -113,23 +114,23 @@ impl Replica {
     }
 
     /// Does this node lead?
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leading.borrow().is_some()
     }
 
     /// The leader, unless it has gone silent or hears no majority.
-    pub fn leader(&self) -> Option<u64> {
+    pub(crate) fn leader(&self) -> Option<u64> {
         self.raft().leader()
     }
 
     /// Another node that leads.
-    pub fn leader_elsewhere(&self) -> Option<u64> {
+    pub(crate) fn leader_elsewhere(&self) -> Option<u64> {
         let raft = self.raft();
         raft.leader().filter(|leader| *leader != raft.id())
     }
 
     /// The voters that the log names; none before the cluster was formed.
-    pub fn members(&self) -> BTreeSet<u64> {
+    pub(crate) fn members(&self) -> BTreeSet<u64> {
         self.raft()
             .members()
             .configs
@@ -139,21 +140,23 @@ impl Replica {
             .collect()
     }
 
-    /// Were the members changed since the cluster was formed? That wrote the first entry of the log.
-    pub fn has_changed(&self) -> bool {
+    /// Were the members changed since the cluster was formed? That wrote the first entry of the
+    /// log.
+    pub(crate) fn has_changed(&self) -> bool {
         let at = self.raft().log().configuration().at;
         at.is_some_and(|at| at.index > 0)
     }
 
-    /// The voters of each configuration in force, and all who have the log, as far as a majority has agreed to it.
-    pub fn committed(&self) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
+    /// The voters of each configuration in force, and all who have the log, as far as a majority
+    /// has agreed to it.
+    pub(crate) fn committed(&self) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
         let raft = self.raft();
         let members = &raft.committed_configuration().members;
         (members.configs.clone(), members.nodes.clone())
     }
 
     /// Who has the log, and how well, as the leader sees it.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         let raft = self.raft();
         View {
             id: raft.id(),
@@ -163,8 +166,9 @@ impl Replica {
         }
     }
 
-    /// Begins to hand the leadership to the other voter that has most of the log; false if there is none that answers.
-    pub fn hand_over(&self) -> bool {
+    /// Begins to hand the leadership to the other voter that has most of the log; false if there is
+    /// none that answers.
+    pub(crate) fn hand_over(&self) -> bool {
         self.act(|raft| {
             let voters = raft.members().configs.last();
             let votes = |(id, _): &(u64, u64)| voters.is_some_and(|voters| voters.contains(id));
@@ -181,14 +185,14 @@ impl Replica {
     ///
     /// # Errors
     /// Where the group has stopped.
-    pub fn take_snapshot(&self) -> io::Result<()> {
+    pub(crate) fn take_snapshot(&self) -> io::Result<()> {
         let sent = self.inputs.send(Input::TakeSnapshot);
         sent.map_err(|_| io::Error::other("the group has stopped"))
     }
 
-    /// The index that one must have applied to have seen all that is committed now; nothing if this node does not lead. It is
-    /// applied here by then.
-    pub async fn read_index(&self) -> Option<u64> {
+    /// The index that one must have applied to have seen all that is committed now; nothing if this
+    /// node does not lead. It is applied here by then.
+    pub(crate) async fn read_index(&self) -> Option<u64> {
         let (tx, rx) = oneshot::channel();
         self.tell(Input::Read(tx));
         rx.await.ok()
@@ -208,7 +212,7 @@ impl Replica {
     }
 
     /// Waits until the machine has the entry at `index`; nothing if the group stops before.
-    pub async fn wait_applied(&self, index: u64) -> Option<()> {
+    pub(crate) async fn wait_applied(&self, index: u64) -> Option<()> {
         let mut applied = self.applied.clone();
         applied
             .wait_for(|applied| *applied > index)
@@ -247,7 +251,7 @@ impl Backend for Replica {
 }
 
 /// The states of these groups.
-pub fn status(replicas: &[Replica]) -> Vec<ReplicaStatus> {
+pub(crate) fn status(replicas: &[Replica]) -> Vec<ReplicaStatus> {
     let all = (0..).zip(replicas);
     all.map(|(group, replica)| replica.status(group)).collect()
 }

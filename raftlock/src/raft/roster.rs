@@ -1,7 +1,8 @@
 //! Where the other replicas are, and who is one.
 //!
-//! Until the members are changed for the first time, the configuration says it. From then on the members that the cluster agreed on do;
-//! they are kept beside the log, since without addresses nobody could be elected who would tell them. Every greeting carries them.
+//! Until the members are changed for the first time, the configuration says it. From then on the
+//! members that the cluster agreed on do; they are kept beside the log, since without addresses
+//! nobody could be elected who would tell them. Every greeting carries them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,7 +18,7 @@ const FILE: &str = "members.json";
 
 /// What a number is to this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub(crate) enum Standing {
     /// A replica; with its incarnation, if that was agreed on.
     Member(Option<u64>),
     /// One that was removed.
@@ -27,11 +28,12 @@ pub enum Standing {
 }
 
 /// The replicas, as this one knows them.
-pub struct Roster {
+pub(crate) struct Roster {
     id: u64,
     /// Peer addresses by the configuration.
     configured: BTreeMap<u64, String>,
-    /// It waits to be added to a cluster that there is: whoever knows the cluster's secret may do that.
+    /// It waits to be added to a cluster that there is: whoever knows the cluster's secret may do
+    /// that.
     joining: bool,
     dir: Arc<dyn Dir>,
     agreed: watch::Sender<Option<Arc<Agreed>>>,
@@ -40,7 +42,7 @@ pub struct Roster {
 
 impl Roster {
     /// As it was written down last.
-    pub fn open(
+    pub(crate) fn open(
         id: u64,
         configured: BTreeMap<u64, String>,
         joining: bool,
@@ -58,17 +60,18 @@ impl Roster {
     }
 
     /// The members, if they were ever changed.
-    pub fn agreed(&self) -> Option<Arc<Agreed>> {
+    pub(crate) fn agreed(&self) -> Option<Arc<Agreed>> {
         self.agreed.borrow().clone()
     }
 
     /// Changes with the members.
-    pub fn changes(&self) -> watch::Receiver<Option<Arc<Agreed>>> {
+    pub(crate) fn changes(&self) -> watch::Receiver<Option<Arc<Agreed>>> {
         self.agreed.subscribe()
     }
 
-    /// Takes members that the cluster agreed on; true if they are news. They are on disk before anybody here goes by them.
-    pub fn adopt(&self, told: &Agreed) -> io::Result<bool> {
+    /// Takes members that the cluster agreed on; true if they are news. They are on disk before
+    /// anybody here goes by them.
+    pub(crate) fn adopt(&self, told: &Agreed) -> io::Result<bool> {
         let _adopting = self.adopting.lock();
         let known = self.agreed().map(|known| known.version);
         let (list, spent) = (&told.members.list, told.members.is_spent(self.id));
@@ -82,7 +85,7 @@ impl Roster {
     }
 
     /// What a replica of this number is.
-    pub fn standing(&self, id: u64) -> Standing {
+    pub(crate) fn standing(&self, id: u64) -> Standing {
         match self.agreed() {
             Some(agreed) => match agreed.members.list.get(&id) {
                 Some(member) => Standing::Member(member.incarnation),
@@ -95,7 +98,7 @@ impl Roster {
     }
 
     /// The other replicas.
-    pub fn others(&self) -> BTreeSet<u64> {
+    pub(crate) fn others(&self) -> BTreeSet<u64> {
         let mut all: BTreeSet<u64> = match self.agreed() {
             Some(agreed) => agreed.members.list.keys().copied().collect(),
             None => self.configured.keys().copied().collect(),
@@ -104,8 +107,9 @@ impl Roster {
         all
     }
 
-    /// Where a replica may be: as agreed, and as the configuration has it, where it has moved since.
-    pub fn addresses(&self, id: u64) -> Vec<String> {
+    /// Where a replica may be: as agreed, and as the configuration has it, where it has moved
+    /// since.
+    pub(crate) fn addresses(&self, id: u64) -> Vec<String> {
         let agreed = self.agreed();
         let member = agreed
             .as_ref()
@@ -119,7 +123,7 @@ impl Roster {
     }
 
     /// Base URL under which clients reach a replica that was not met in this run.
-    pub fn url(&self, id: u64) -> Option<String> {
+    pub(crate) fn url(&self, id: u64) -> Option<String> {
         let agreed = self.agreed()?;
         let url = &agreed.members.list.get(&id)?.url;
         (!url.is_empty()).then(|| url.clone())

@@ -1,11 +1,12 @@
-//! How far a replica's log is on disk, by runs of its process. Flushes only rise within a run, and the next goes on where the one before
-//! left off: two runs that overlap prove that the directory was set back between them.
+//! How far a replica's log is on disk, by runs of its process. Flushes only rise within a run, and
+//! the next goes on where the one before left off: two runs that overlap prove that the directory
+//! was set back between them.
 
 use serde::{Deserialize, Serialize};
 
 /// A run of a replica's process on one directory, as others were told of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Run {
+pub(crate) struct Run {
     /// Drawn when it began.
     pub run: u64,
     /// Its last durable flush when it began.
@@ -18,7 +19,7 @@ pub struct Run {
 
 /// What one replica tells of another's run, or of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Flushed {
+pub(crate) struct Flushed {
     /// The replica.
     pub of: u64,
     /// Its directory.
@@ -29,12 +30,13 @@ pub struct Flushed {
 
 impl Run {
     /// Did another run get further than this one began? Then the directory was set back in between.
-    pub fn began_behind(&self, other: &Run) -> bool {
+    pub(crate) fn began_behind(&self, other: &Run) -> bool {
         self.run != other.run && other.sequence > self.began
     }
 
-    /// What is known of a directory by both: of its last run, and whether any overlapped. Its order does not matter.
-    pub fn merge(self, other: Run) -> Run {
+    /// What is known of a directory by both: of its last run, and whether any overlapped. Its order
+    /// does not matter.
+    pub(crate) fn merge(self, other: Run) -> Run {
         let same = self.run == other.run;
         let overlap = !same && self.began < other.sequence && other.began < self.sequence;
         let later = match other.sequence.cmp(&self.sequence) {

@@ -24,7 +24,7 @@ const STRANGERS: usize = 64;
 const SNAPSHOT_LIMIT: usize = 4 << 30;
 
 /// Serves the peer port for good.
-pub async fn accept(
+pub(crate) async fn accept(
     mut listener: Box<dyn Listener>,
     book: Arc<PeerBook>,
     replicas: Arc<Vec<Replica>>,
@@ -84,7 +84,8 @@ async fn talk(
         return Ok(());
     }
     drop(stranger);
-    // A partition can leave this side of an older connection open for long: the newer one takes its place.
+    // A partition can leave this side of an older connection open for long: the newer one takes its
+    // place.
     let mut displaced = book.take_seat(hello.from);
     let (reader, writer) = tokio::io::split(stream);
     let (frames, outbox) = mpsc::unbounded_channel();

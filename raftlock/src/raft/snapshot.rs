@@ -1,6 +1,7 @@
 //! Snapshots on disk: one file a group, replaced as a whole.
 //!
-//! File: magic (8 bytes), CRC-32 of the rest (4), length of the meta data (4), meta data, machine. Little endian.
+//! File: magic (8 bytes), CRC-32 of the rest (4), length of the meta data (4), meta data, machine.
+//! Little endian.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ const HEAD: usize = 16;
 
 /// The one snapshot of a group.
 #[derive(Clone)]
-pub struct SnapshotFile {
+pub(crate) struct SnapshotFile {
     dir: Arc<dyn Dir>,
     name: String,
     /// The length of the log that the one on disk covers.
@@ -23,7 +24,7 @@ pub struct SnapshotFile {
 }
 
 /// A machine, and what it is of.
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// What it covers.
     pub meta: SnapshotMeta,
     /// The machine's bytes.
@@ -32,7 +33,7 @@ pub struct Snapshot {
 
 impl SnapshotFile {
     /// The file of a group in the node's directory.
-    pub fn new(dir: Arc<dyn Dir>, group: u32) -> Self {
+    pub(crate) fn new(dir: Arc<dyn Dir>, group: u32) -> Self {
         SnapshotFile {
             dir,
             name: format!("snapshot-{group}.bin"),
@@ -40,9 +41,9 @@ impl SnapshotFile {
         }
     }
 
-    /// Replaces the snapshot; durable when this returns. One that goes less far than the one on disk changes nothing: it
-    /// was begun before that one was received.
-    pub fn save(&self, meta: &SnapshotMeta, machine: &[u8]) -> io::Result<()> {
+    /// Replaces the snapshot; durable when this returns. One that goes less far than the one on
+    /// disk changes nothing: it was begun before that one was received.
+    pub(crate) fn save(&self, meta: &SnapshotMeta, machine: &[u8]) -> io::Result<()> {
         let (mut covered, covers) = (self.covered.lock(), length(meta.last_log_id));
         if covers < *covered {
             return Ok(());
@@ -63,7 +64,7 @@ impl SnapshotFile {
     }
 
     /// Does what takes long for a large machine where it holds up nothing else.
-    pub async fn beside<T: Send + 'static>(
+    pub(crate) async fn beside<T: Send + 'static>(
         self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
@@ -74,7 +75,7 @@ impl SnapshotFile {
     }
 
     /// The snapshot, if there is one. A damaged one is an error: the log before it is gone.
-    pub fn load(&self) -> io::Result<Option<Snapshot>> {
+    pub(crate) fn load(&self) -> io::Result<Option<Snapshot>> {
         let bytes = match self.dir.read(&self.name) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

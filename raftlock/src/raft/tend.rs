@@ -1,8 +1,9 @@
-//! Brings each group's Raft membership to what the cluster agreed on (`members.rs`): a new replica gets the log first and votes once
-//! it has it; voters change by joint consensus. Whoever leads a group does the next step, so that no crash leaves a change half done.
+//! Brings each group's Raft membership to what the cluster agreed on (`members.rs`): a new replica
+//! gets the log first and votes once it has it; voters change by joint consensus. Whoever leads a
+//! group does the next step, so that no crash leaves a change half done.
 //!
-//! All replicas need the map, to serve clients and for the next step: its group is the first that new ones learn, and the last that old
-//! ones leave.
+//! All replicas need the map, to serve clients and for the next step: its group is the first that
+//! new ones learn, and the last that old ones leave.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const TEND: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_secs(5);
 
 /// What keeps a node's groups to the members that the cluster agreed on.
-pub struct Tender {
+pub(crate) struct Tender {
     /// The last one keeps the map, and with it the members.
     groups: Vec<Group>,
     replicas: Arc<Vec<Replica>>,
@@ -38,7 +39,7 @@ pub struct Tender {
 
 impl Tender {
     /// Begins; the tasks run until `tasks` is dropped.
-    pub fn start(
+    pub(crate) fn start(
         groups: Vec<Group>,
         replicas: Arc<Vec<Replica>>,
         links: Links,
@@ -59,7 +60,7 @@ impl Tender {
     }
 
     /// The members as this node knows them; before the first change those of the configuration.
-    pub fn members(&self) -> Members {
+    pub(crate) fn members(&self) -> Members {
         if let Some(agreed) = self.book.roster.agreed() {
             return agreed.members.clone();
         }
@@ -78,7 +79,7 @@ impl Tender {
     }
 
     /// In how many groups a replica votes, as far as this node knows.
-    pub fn votes_in(&self, id: u64) -> usize {
+    pub(crate) fn votes_in(&self, id: u64) -> usize {
         let votes = |replica: &&Replica| {
             let (configs, _) = replica.committed();
             !configs.is_empty() && configs.iter().all(|voters| voters.contains(&id))
@@ -87,7 +88,7 @@ impl Tender {
     }
 
     /// Has every group exactly these voters, as far as this node knows?
-    pub fn is_settled(&self, members: &Members) -> bool {
+    pub(crate) fn is_settled(&self, members: &Members) -> bool {
         let wanted = members.voters();
         let fits = |replica: &Replica| {
             let (configs, nodes) = replica.committed();
@@ -97,7 +98,7 @@ impl Tender {
     }
 
     /// Who has the log of the map, as its leader sees it.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.replicas.last().map(Replica::view).unwrap_or_default()
     }
 
@@ -105,7 +106,7 @@ impl Tender {
     ///
     /// # Errors
     /// A sentence, where nobody waits there to be added to this cluster.
-    pub async fn meet(&self, id: u64, peer: &str) -> Result<Member, String> {
+    pub(crate) async fn meet(&self, id: u64, peer: &str) -> Result<Member, String> {
         let hello = self.links.probe(id, peer).await?;
         Ok(Member {
             peer: peer.to_owned(),
@@ -116,7 +117,7 @@ impl Tender {
     }
 
     /// Goes by the members that this node's copy of the map has.
-    pub fn adopt(&self) {
+    pub(crate) fn adopt(&self) {
         let agreed = {
             let Some(group) = self.groups.last() else {
                 return;
@@ -242,8 +243,9 @@ impl Tender {
         Some(true)
     }
 
-    /// Does the next step. This node may have heard late of who the members are, and others may have brought the group further
-    /// since: it reads them anew, and changes only the membership that was committed before, which is what `let_go` sees.
+    /// Does the next step. This node may have heard late of who the members are, and others may
+    /// have brought the group further since: it reads them anew, and changes only the
+    /// membership that was committed before, which is what `let_go` sees.
     async fn change(&self, group: usize) -> Option<()> {
         let replica = &self.replicas[group];
         let before = replica.raft().committed_configuration().at;

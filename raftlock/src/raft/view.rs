@@ -7,7 +7,7 @@ const NEARLY: u64 = 64;
 
 /// Who has a group's log, as its leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct View {
+pub(crate) struct View {
     /// The leader.
     pub id: u64,
     /// The voters; two sets while they change, the new ones last.
@@ -20,7 +20,7 @@ pub struct View {
 
 /// What a leader does next about the members of its group.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// The group has the right ones.
     Done,
     /// Somebody who is needed lacks too much, or does not answer.
@@ -49,8 +49,9 @@ impl View {
         heir.filter(|_| !voters.contains(&self.id))
     }
 
-    /// What brings the group nearer to these voters. They never change so that no majority of the new ones could commit.
-    pub fn step(&self, voters: &BTreeSet<u64>) -> Step {
+    /// What brings the group nearer to these voters. They never change so that no majority of the
+    /// new ones could commit.
+    pub(crate) fn step(&self, voters: &BTreeSet<u64>) -> Step {
         let changed = self.configs[..] == [voters.clone()];
         let over: BTreeSet<u64> = self.nodes.difference(voters).copied().collect();
         if changed && over.is_empty() {
@@ -77,7 +78,7 @@ impl View {
     ///
     /// # Errors
     /// A sentence, where no majority of them answers.
-    pub fn bears(&self, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
+    pub(crate) fn bears(&self, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
         let up = |id: &&u64| self.behind.contains_key(id) || new.contains(id);
         let (up, all) = (voters.iter().filter(up).count(), voters.len());
         match up > all / 2 {

@@ -1,4 +1,5 @@
-//! Messages between replicas: length-prefixed postcard frames on one TCP connection per direction for all groups.
+//! Messages between replicas: length-prefixed postcard frames on one TCP connection per direction
+//! for all groups.
 
 use std::io;
 
@@ -13,14 +14,15 @@ use crate::members::Agreed;
 /// Largest frame before the peer is known: nine members with long names have room.
 const HELLO_LIMIT: usize = 16 << 10;
 /// Largest frame between known peers.
-pub const FRAME_LIMIT: usize = 64 << 20;
+pub(crate) const FRAME_LIMIT: usize = 64 << 20;
 /// Bytes of a snapshot in one frame: small enough that heartbeats pass between them.
-pub const PART: usize = 256 << 10;
+pub(crate) const PART: usize = 256 << 10;
 
 /// The first frame of a connection, and its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hello {
-    /// The format in force at the sender (`format.rs`). Whatever it is, a greeting only ever grows at its end.
+pub(crate) struct Hello {
+    /// The format in force at the sender (`format.rs`). Whatever it is, a greeting only ever grows
+    /// at its end.
     pub version: u32,
     /// The cluster's name and shared secret, hashed.
     pub cluster: u64,
@@ -45,7 +47,7 @@ pub struct Hello {
 
 /// What a greeting has beside [`Hello`]'s own.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct More {
+pub(crate) struct More {
     /// The sender's directory was made to join a cluster; it never formed one.
     pub joined: bool,
     /// The members, if they were ever changed.
@@ -56,7 +58,7 @@ pub struct More {
 
 /// A request of one group.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
+pub(crate) enum Ask {
     /// For its Raft, which answers when and if it sees fit.
     Raft(Message),
     /// What the sender knows of how far logs are on disk, its own too.
@@ -76,7 +78,7 @@ pub enum Ask {
 
 /// An answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Tell {
+pub(crate) enum Tell {
     /// For the Raft of this group.
     Raft(u32, Message),
     /// To `Known`, `SnapshotPart` and `SnapshotEnd`.
@@ -89,7 +91,7 @@ pub enum Tell {
 
 /// A request with its number and group.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Request {
+pub(crate) struct Request {
     /// Number within the connection; 0 where nobody waits for an answer.
     pub id: u64,
     /// The group.
@@ -100,7 +102,7 @@ pub struct Request {
 
 /// An answer with its number, and how far the answerer's log is on disk.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Response {
+pub(crate) struct Response {
     /// Number of the request.
     pub id: u64,
     /// The answerer's last durable flush: a later connection that knows less was rolled back.
@@ -110,14 +112,14 @@ pub struct Response {
 }
 
 /// One message as a frame.
-pub fn frame<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
+pub(crate) fn frame<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(256);
     bytes.extend([0; 4]);
     closed(postcard::to_extend(message, bytes).map_err(io::Error::other)?)
 }
 
 /// A greeting as a frame.
-pub fn greeting(hello: &Hello) -> io::Result<Vec<u8>> {
+pub(crate) fn greeting(hello: &Hello) -> io::Result<Vec<u8>> {
     let bytes = postcard::to_extend(hello, vec![0; 4]).map_err(io::Error::other)?;
     closed(postcard::to_extend(&hello.more, bytes).map_err(io::Error::other)?)
 }
@@ -129,7 +131,7 @@ fn closed(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
 }
 
 /// Writes frames as they come, those that wait in one go.
-pub async fn write_all(
+pub(crate) async fn write_all(
     mut to: impl AsyncWrite + Unpin,
     mut frames: mpsc::UnboundedReceiver<Vec<u8>>,
 ) -> io::Result<()> {
@@ -146,7 +148,7 @@ pub async fn write_all(
 }
 
 /// Reads one message of at most `limit` bytes.
-pub async fn read<T: for<'de> Deserialize<'de>>(
+pub(crate) async fn read<T: for<'de> Deserialize<'de>>(
     from: &mut (impl AsyncRead + Unpin),
     buffer: &mut Vec<u8>,
     limit: usize,
@@ -160,7 +162,7 @@ pub async fn read<T: for<'de> Deserialize<'de>>(
 }
 
 /// Reads a greeting, also one of an earlier version.
-pub async fn read_greeting(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
+pub(crate) async fn read_greeting(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
     let mut buffer = Vec::new();
     read_frame(from, &mut buffer, HELLO_LIMIT).await?;
     let (mut hello, rest): (Hello, _) = postcard::take_from_bytes(&buffer).map_err(invalid)?;

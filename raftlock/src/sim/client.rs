@@ -1,4 +1,5 @@
-//! A client in the simulation: takes locks, holds them a while, gives them back; now and then it does what it should not.
+//! A client in the simulation: takes locks, holds them a while, gives them back; now and then it
+//! does what it should not.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,11 +22,11 @@ thread_local! {
 }
 
 /// Forgets the tokens of the run before.
-pub fn reset() {
+pub(crate) fn reset() {
     SEEN.with_borrow_mut(BTreeMap::clear);
 }
 
-pub struct Client {
+pub(crate) struct Client {
     session: Session,
     shape: Shape,
     process: u64,
@@ -43,7 +44,12 @@ fn soon(ms: u64) -> Instant {
 }
 
 /// Runs a client for good. In the `calm` part it asks with patience.
-pub async fn run(worker: u32, node: u64, shape: Shape, calm: tokio::sync::watch::Receiver<bool>) {
+pub(crate) async fn run(
+    worker: u32,
+    node: u64,
+    shape: Shape,
+    calm: tokio::sync::watch::Receiver<bool>,
+) {
     let mut client = Client {
         session: Session::new(worker, node),
         shape,
@@ -181,7 +187,8 @@ impl Client {
         queued: impl Fn() + Copy,
     ) -> (Told, bool) {
         let mut unsure = false;
-        // Some give up before the answer has come; before any fault that would look like a service that does not answer.
+        // Some give up before the answer has come; before any fault that would look like a service
+        // that does not answer.
         let hasty = below(8) == 0 && record::faulted() && !self.calm;
         let limit = match hasty {
             true => Duration::from_millis(below(60)),
@@ -371,7 +378,8 @@ impl Client {
         self.release_again(&Held { lock, owner, token }).await;
     }
 
-    /// Asks whether a token is the current one: of a valid grant it is, of one that was given back it is not.
+    /// Asks whether a token is the current one: of a valid grant it is, of one that was given back
+    /// it is not.
     async fn check(&mut self, held: &Held, current: bool) {
         if below(3) != 0 || !self.session.valid() {
             return;

@@ -1,4 +1,5 @@
-//! A simulated disk: what is written reaches it in part, in any order or not at all until a sync is done; and it can fail.
+//! A simulated disk: what is written reaches it in part, in any order or not at all until a sync is
+//! done; and it can fail.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,7 +30,7 @@ struct State {
 
 /// A machine's disk; survives its processes.
 #[derive(Default, Clone)]
-pub struct SimDisk {
+pub(crate) struct SimDisk {
     state: Arc<Mutex<State>>,
 }
 
@@ -39,7 +40,7 @@ impl SimDisk {
     }
 
     /// The syncs that were asked for are done.
-    pub fn settle(&self) {
+    pub(crate) fn settle(&self) {
         let mut state = self.state();
         let Some(synced) = state
             .pending
@@ -53,7 +54,7 @@ impl SimDisk {
     }
 
     /// Power is lost at a random moment since the last sync that is done.
-    pub fn crash(&self, rng: &mut SmallRng) {
+    pub(crate) fn crash(&self, rng: &mut SmallRng) {
         let mut state = self.state();
         let mut pending = std::mem::take(&mut state.pending);
         pending.truncate(rng.random_range(0..=pending.len()));
@@ -70,7 +71,7 @@ impl SimDisk {
     }
 
     /// All writes and syncs fail from now on, or no longer.
-    pub fn fail(&self, failing: bool) {
+    pub(crate) fn fail(&self, failing: bool) {
         self.state().failing = failing;
     }
 }

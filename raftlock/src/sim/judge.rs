@@ -12,7 +12,7 @@ use super::shape::Shape;
 
 /// What a run showed, if nothing was wrong.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// Events of the history.
     pub events: u64,
     /// How often each check had something to look at.
@@ -21,7 +21,7 @@ pub struct Summary {
 
 impl Summary {
     /// Adds another run's.
-    pub fn add(&mut self, other: &Summary) {
+    pub(crate) fn add(&mut self, other: &Summary) {
         self.events += other.events;
         for (check, count) in &other.exercised {
             *self.exercised.entry(check.clone()).or_default() += count;
@@ -47,7 +47,7 @@ fn facts(shape: &Shape) -> RunFile {
 }
 
 /// The first promise that was broken, or what was looked at.
-pub fn judge(shape: &Shape, events: &[Event], broken: &[String]) -> Result<Summary, String> {
+pub(crate) fn judge(shape: &Shape, events: &[Event], broken: &[String]) -> Result<Summary, String> {
     if let Some(broken) = broken.first() {
         return Err(broken.clone());
     }
@@ -62,7 +62,8 @@ pub fn judge(shape: &Shape, events: &[Event], broken: &[String]) -> Result<Summa
         exercised: BTreeMap::new(),
     };
     for (name, result) in lineup.finish() {
-        // No lease can prevent what a paused or cut off client does past its end; only the service is judged.
+        // No lease can prevent what a paused or cut off client does past its end; only the service
+        // is judged.
         let limit = matches!(name.as_str(), "double-holder" | "double-holder.limit");
         if result.verdict == Verdict::Violated && !limit {
             let story: Vec<String> = result

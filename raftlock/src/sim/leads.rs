@@ -1,4 +1,5 @@
-//! Who leads: at most one replica in a term of a group, and a replica that began anew does not lead on in its old term.
+//! Who leads: at most one replica in a term of a group, and a replica that began anew does not lead
+//! on in its old term.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ impl Seen {
 }
 
 /// Forgets the run before.
-pub fn reset() {
+pub(crate) fn reset() {
     SEEN.with_borrow_mut(|seen| {
         seen.starts = 0;
         seen.leaders.clear();
@@ -50,13 +51,13 @@ pub fn reset() {
 }
 
 /// A replica sent what only a leader sends.
-pub fn acts(node: u64, group: u32, term: u64) {
+pub(crate) fn acts(node: u64, group: u32, term: u64) {
     let broken = SEEN.with_borrow_mut(|all| all.leads(group, term, node, None));
     broken.into_iter().for_each(record::broken);
 }
 
 /// Follows in which terms a replica that starts now leads.
-pub fn follow(node: u64, replicas: &[Replica]) {
+pub(crate) fn follow(node: u64, replicas: &[Replica]) {
     let start = SEEN.with_borrow_mut(|seen| {
         seen.starts += 1;
         seen.starts

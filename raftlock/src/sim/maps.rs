@@ -1,5 +1,6 @@
-//! The bucket map under faults: whoever leads its group makes a new version now and then. Each version is accepted once, and
-//! in the end all replicas have the same one, not older than any that was accepted.
+//! The bucket map under faults: whoever leads its group makes a new version now and then. Each
+//! version is accepted once, and in the end all replicas have the same one, not older than any that
+//! was accepted.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ struct Maps {
 }
 
 /// Forgets the run before.
-pub fn reset() {
+pub(crate) fn reset() {
     MAPS.with_borrow_mut(|maps| {
         maps.apps.clear();
         maps.accepted.clear();
@@ -34,7 +35,7 @@ pub fn reset() {
 }
 
 /// Keeps a replica's map as the service does, and changes it until the run is `calm`.
-pub fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
+pub(crate) fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
     if let Some(process) = process::owner() {
         let at = u64::from(process.machine);
         MAPS.with_borrow_mut(|maps| maps.apps.insert(at, (Arc::downgrade(app), process)));
@@ -52,7 +53,7 @@ pub fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
 }
 
 /// What runs on a machine now.
-pub fn at(machine: u64) -> Option<(Arc<App>, Arc<Process>)> {
+pub(crate) fn at(machine: u64) -> Option<(Arc<App>, Arc<Process>)> {
     MAPS.with_borrow(|maps| {
         let (app, process) = maps.apps.get(&machine)?;
         let runs = !process.is_dead();
@@ -77,7 +78,7 @@ async fn change(app: &App) {
 }
 
 /// At the end of a run: looks what the replicas of these machines have, which all know `format`.
-pub fn end(machines: &[u64], format: u32) {
+pub(crate) fn end(machines: &[u64], format: u32) {
     for (app, _) in machines.iter().copied().filter_map(at) {
         let (id, groups) = (app.config.id, app.machines());
         if groups.iter().any(|group| group.format() != format) {

@@ -1,10 +1,12 @@
-//! The whole service in one thread under a seed: Raft, log, machine, timers and client protocol are the real ones; time
-//! is tokio's paused clock, which jumps to whatever is due next; network, disks, clocks and randomness are simulated.
+//! The whole service in one thread under a seed: Raft, log, machine, timers and client protocol are
+//! the real ones; time is tokio's paused clock, which jumps to whatever is due next; network,
+//! disks, clocks and randomness are simulated.
 //!
-//! A run begins with three replicas and a few clients. While the clients take and give back locks, replicas are killed, stopped
-//! and paused, lose unsynced writes or their disks, links are cut and slowed, clocks differ and jump; an operator changes
-//! the replicas, moves buckets, upgrades and restores. Then all is mended and the service must recover. The history is judged by
-//! the checks of the harness. The same seed gives the same history, byte for byte.
+//! A run begins with three replicas and a few clients. While the clients take and give back locks,
+//! replicas are killed, stopped and paused, lose unsynced writes or their disks, links are cut and
+//! slowed, clocks differ and jump; an operator changes the replicas, moves buckets, upgrades and
+//! restores. Then all is mended and the service must recover. The history is judged by the checks
+//! of the harness. The same seed gives the same history, byte for byte.
 //!
 //! docs/raftlock.md has the commands.
 
@@ -17,7 +19,7 @@ mod nemesis;
 mod net;
 mod node;
 mod operator;
-pub mod process;
+pub(crate) mod process;
 mod record;
 mod session;
 mod shape;

@@ -1,4 +1,5 @@
-//! Faults, drawn from the seed: when, what, on whom and for how long. At most a few at a time; each run uses only some kinds.
+//! Faults, drawn from the seed: when, what, on whom and for how long. At most a few at a time; each
+//! run uses only some kinds.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use super::{net, operator};
 
 /// Faults in force at once.
 const AT_ONCE: usize = 3;
-/// From the end of a cluster to the start of the restored one, ms: all leases and lock-delays are over.
+/// From the end of a cluster to the start of the restored one, ms: all leases and lock-delays are
+/// over.
 const RESTORE_MS: u64 = TTL_MS + 400;
 
 /// A kind of fault, and what it needs to be undone.
@@ -34,8 +36,8 @@ enum Fault {
     Pause(u16),
     Stall(u64, Duration),
     BreakDisk(u64),
-    /// A disk is lost. With `true` the replica first begins anew on an empty one as if nothing had happened; then another is
-    /// added in its place.
+    /// A disk is lost. With `true` the replica first begins anew on an empty one as if nothing had
+    /// happened; then another is added in its place.
     Replace(u64, bool),
     Wall(u64, i64),
     StepBack(u64, Duration),
@@ -120,7 +122,7 @@ struct Running {
 }
 
 /// Draws and undoes faults.
-pub struct Nemesis<'a> {
+pub(crate) struct Nemesis<'a> {
     world: &'a mut World,
     rng: &'a mut SmallRng,
     kinds: Vec<u32>,
@@ -134,7 +136,7 @@ const KINDS: u32 = 20;
 
 impl<'a> Nemesis<'a> {
     /// Draws which kinds of fault the run has.
-    pub fn new(world: &'a mut World, rng: &'a mut SmallRng) -> Self {
+    pub(crate) fn new(world: &'a mut World, rng: &'a mut SmallRng) -> Self {
         let usual = net::Shape {
             delay: (200, rng.random_range(800..8_000)),
             lost: 0,
@@ -153,7 +155,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Faults until `end`, all undone by then.
-    pub async fn run(&mut self, end: Instant) {
+    pub(crate) async fn run(&mut self, end: Instant) {
         let mut next = Instant::now() + Duration::from_millis(self.rng.random_range(300..1200));
         loop {
             let undo = self.running.iter().map(|running| running.until).min();
@@ -183,8 +185,9 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// In the calm part a client dies, with all that it holds and waits for, and another takes its place.
-    pub fn kill_client(&mut self) {
+    /// In the calm part a client dies, with all that it holds and waits for, and another takes its
+    /// place.
+    pub(crate) fn kill_client(&mut self) {
         let machine = FIRST_CLIENT + self.rng.random_range(0..CLIENTS) as u16;
         self.inflict(Fault::KillClient(machine));
     }
@@ -405,6 +408,6 @@ fn tell(running: &Running, action: &str, status: &str) {
 }
 
 /// The run's part that begins now.
-pub fn phase(name: &str) {
+pub(crate) fn phase(name: &str) {
     record::note("controller", "phase", None, map([("phase", word(name))]));
 }

@@ -1,5 +1,6 @@
-//! A simulated network: TCP streams whose bytes arrive in order and late, links that are cut in either direction, packets
-//! that are lost (and come late), connections that are reset, machines that fall silent.
+//! A simulated network: TCP streams whose bytes arrive in order and late, links that are cut in
+//! either direction, packets that are lost (and come late), connections that are reset, machines
+//! that fall silent.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,7 +39,7 @@ struct Net {
 
 /// How packets fare.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// Shortest and longest way, microseconds.
     pub delay: (u64, u64),
     /// Packets lost of a thousand.
@@ -55,22 +56,22 @@ impl Default for Shape {
 }
 
 /// A network without machines.
-pub fn reset() {
+pub(crate) fn reset() {
     NET.set(Net::default());
 }
 
 /// How packets fare from now on.
-pub fn shape(shape: Shape) {
+pub(crate) fn shape(shape: Shape) {
     NET.with_borrow_mut(|net| net.shape = shape);
 }
 
 /// Nothing goes from `from` to `to` any more.
-pub fn cut(from: u16, to: u16) {
+pub(crate) fn cut(from: u16, to: u16) {
     NET.with_borrow_mut(|net| net.cut.insert((from, to)));
 }
 
 /// A machine without power: it answers nothing, not even with a reset.
-pub fn dark(machine: u16, dark: bool) {
+pub(crate) fn dark(machine: u16, dark: bool) {
     NET.with_borrow_mut(|net| {
         if dark {
             net.dark.insert(machine)
@@ -80,8 +81,9 @@ pub fn dark(machine: u16, dark: bool) {
     });
 }
 
-/// Mends the link. What was sent meanwhile arrives when TCP sends it again; some connections do not live so long.
-pub fn mend(from: u16, to: u16) {
+/// Mends the link. What was sent meanwhile arrives when TCP sends it again; some connections do not
+/// live so long.
+pub(crate) fn mend(from: u16, to: u16) {
     let pipes = NET.with_borrow_mut(|net| {
         net.cut.remove(&(from, to));
         net.pipes.retain(|pipe| pipe.strong_count() > 0);
@@ -183,7 +185,7 @@ fn pipe(from: u16, to: u16) -> Arc<Mutex<Pipe>> {
 }
 
 /// One end of a connection.
-pub struct SimStream {
+pub(crate) struct SimStream {
     incoming: Arc<Mutex<Pipe>>,
     outgoing: Arc<Mutex<Pipe>>,
     timer: Option<Pin<Box<Sleep>>>,
@@ -319,7 +321,7 @@ struct Backlog {
 }
 
 /// Connects the current process's machine to another; waits for one that does not answer.
-pub async fn connect(to: u16, port: u16) -> io::Result<SimStream> {
+pub(crate) async fn connect(to: u16, port: u16) -> io::Result<SimStream> {
     let from = process::machine();
     loop {
         sleep(delay()).await;
@@ -345,13 +347,13 @@ pub async fn connect(to: u16, port: u16) -> io::Result<SimStream> {
 }
 
 /// A port of the current process's machine.
-pub struct SimListener {
+pub(crate) struct SimListener {
     place: (u16, u16),
     backlog: Arc<Mutex<Backlog>>,
 }
 
 /// Listens on a port of the current process's machine.
-pub fn bind(port: u16) -> SimListener {
+pub(crate) fn bind(port: u16) -> SimListener {
     let place = (process::machine(), port);
     let backlog = Arc::new(Mutex::new(Backlog::default()));
     NET.with_borrow_mut(|net| net.ports.insert(place, Arc::clone(&backlog)));
@@ -360,7 +362,7 @@ pub fn bind(port: u16) -> SimListener {
 
 impl SimListener {
     /// The next connection.
-    pub async fn next(&mut self) -> SimStream {
+    pub(crate) async fn next(&mut self) -> SimStream {
         std::future::poll_fn(|cx| {
             let mut backlog = lock(&self.backlog);
             match backlog.waiting.pop_front() {
@@ -393,7 +395,7 @@ impl Drop for SimListener {
 }
 
 /// The simulated network between replicas; an address is `MACHINE:PORT`.
-pub struct SimNet;
+pub(crate) struct SimNet;
 
 fn place(addr: &str) -> io::Result<(u16, u16)> {
     addr.split_once(':')

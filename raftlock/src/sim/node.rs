@@ -1,4 +1,5 @@
-//! A replica in the simulation: the real node on a simulated disk and network, and its lines to clients over TCP.
+//! A replica in the simulation: the real node on a simulated disk and network, and its lines to
+//! clients over TCP.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +16,14 @@ use super::shape::{CLIENT_PORT, PEER_PORT, REPLICAS};
 use super::{leads, maps, record};
 use crate::config::Config;
 use crate::flaw::{self, Flaw};
-use crate::host;
 use crate::http::{App, Caller, Lines};
 use crate::raft::{Identity, Node, NodeSetup, PeerBook};
 use crate::wal::{Dir, FlushStats, Flusher, Job, Wal, WalOptions};
-use crate::{backup, chance};
+use crate::{backup, chance, host};
 
 /// How a replica is set up.
 #[derive(Clone)]
-pub struct Setup {
+pub(crate) struct Setup {
     pub id: u64,
     pub machine: u64,
     /// It is to be added to the cluster that there is.
@@ -41,7 +41,7 @@ pub struct Setup {
 type Fault = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs a replica until it is killed, told to stop, or cannot go on.
-pub async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault> {
+pub(crate) async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault> {
     let id = setup.id;
     let dir: Arc<dyn Dir> = Arc::new(setup.disk.clone());
     // Small segments, so that runs roll and drop them.
@@ -114,8 +114,8 @@ pub async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault>
 /// How long the log may have more segments than it should: a snapshot takes its time.
 const TOO_LONG: Duration = Duration::from_millis(1500);
 
-/// Looks whether a replica's log stays longer than it should be. A segment can go only after a sync: time in which one is
-/// stalled does not count, nor that in which the process stands still.
+/// Looks whether a replica's log stays longer than it should be. A segment can go only after a
+/// sync: time in which one is stalled does not count, nor that in which the process stands still.
 async fn watch_length(id: u64, stats: Arc<FlushStats>, stalled: watch::Receiver<bool>) {
     const STEP: Duration = Duration::from_millis(50);
     let mut long = Duration::ZERO;

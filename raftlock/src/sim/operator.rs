@@ -1,5 +1,5 @@
-//! An operator, who changes replicas, moves buckets, raises the format and fetches backups; by the handlers of the admin API, at
-//! whichever node takes it.
+//! An operator, who changes replicas, moves buckets, raises the format and fetches backups; by the
+//! handlers of the admin API, at whichever node takes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn is_agreed(app: &App, change: &Change) -> bool {
 }
 
 /// Asks for other replicas until the cluster has agreed.
-pub fn change(change: &Change) -> AbortHandle {
+pub(crate) fn change(change: &Change) -> AbortHandle {
     let (wanted, ask) = (change.clone(), change.clone());
     insist(
         move |app| is_agreed(app, &wanted),
@@ -55,12 +55,12 @@ pub fn change(change: &Change) -> AbortHandle {
 }
 
 /// Has every group the new replicas, and none the old ones? As a replica sees it.
-pub fn is_over(change: &Change) -> bool {
+pub(crate) fn is_over(change: &Change) -> bool {
     apps().any(|app| is_agreed(&app, change) && app.tender.is_settled(&app.tender.members()))
 }
 
 /// Sends the buckets of all locks to one group after another; there must be several.
-pub fn move_buckets() -> AbortHandle {
+pub(crate) fn move_buckets() -> AbortHandle {
     insist(
         |_| false,
         |app| async move {
@@ -76,7 +76,7 @@ pub fn move_buckets() -> AbortHandle {
 }
 
 /// Asks for the next format from now on, whether or not it is time.
-pub fn upgrade() {
+pub(crate) fn upgrade() {
     insist(
         |_| false,
         |app| async move { drop(http::upgrade(&app).await) },
@@ -84,7 +84,7 @@ pub fn upgrade() {
 }
 
 /// A machine whose replica takes itself for the leader of the locks.
-pub fn leader() -> Option<u64> {
+pub(crate) fn leader() -> Option<u64> {
     let leads = |(app, _): (Arc<App>, _)| {
         let group = app.map().map(|map| map.group_of("lock-0"));
         group.is_ok_and(|group| app.replicas[group as usize].is_leader())
@@ -93,7 +93,7 @@ pub fn leader() -> Option<u64> {
 }
 
 /// The latest epoch that a running replica has applied in a session's group.
-pub fn epoch(session: &str) -> u64 {
+pub(crate) fn epoch(session: &str) -> u64 {
     let id = u64::from_str_radix(session, 16).expect("invariant: sessions are named in hex");
     let group = http::group_of(id) as usize;
     let epochs = apps().map(|app| app.groups[group].shared.machine().epoch());
@@ -101,7 +101,7 @@ pub fn epoch(session: &str) -> u64 {
 }
 
 /// A backup from a machine, if a replica runs there that knows the map.
-pub fn backup(machine: u64) -> Option<Backup> {
+pub(crate) fn backup(machine: u64) -> Option<Backup> {
     let (app, _) = maps::at(machine)?;
     app.map().ok()?;
     Backup::of(&app.machines()).ok()

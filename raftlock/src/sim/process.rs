@@ -1,5 +1,5 @@
-//! A simulated process: its tasks stand still while it is paused and are dropped when it is killed; its clocks run at
-//! their own rate.
+//! A simulated process: its tasks stand still while it is paused and are dropped when it is killed;
+//! its clocks run at their own rate.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -20,7 +20,7 @@ thread_local! {
 
 /// How a machine's clocks differ from true time.
 #[derive(Debug, Clone, Copy)]
-pub struct Clock {
+pub(crate) struct Clock {
     /// Seconds that it counts in a true one.
     pub rate: f64,
     /// What its wall clock shows at the simulation's start, ms.
@@ -40,7 +40,7 @@ struct State {
 }
 
 /// One run of a program on a machine.
-pub struct Process {
+pub(crate) struct Process {
     /// The machine's number in the network.
     pub machine: u16,
     /// The replica's number; a client has none.
@@ -52,7 +52,7 @@ pub struct Process {
 
 impl Process {
     /// A process that runs. `start` is when the simulation began.
-    pub fn new(machine: u16, replica: u64, start: Instant, clock: Clock) -> Arc<Self> {
+    pub(crate) fn new(machine: u16, replica: u64, start: Instant, clock: Clock) -> Arc<Self> {
         let state = State {
             dead: false,
             paused: false,
@@ -75,7 +75,7 @@ impl Process {
     }
 
     /// Starts a task of this process.
-    pub fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
         let scoped = Scoped {
             process: Some(Arc::clone(self)),
             inner: Box::pin(future),
@@ -85,7 +85,7 @@ impl Process {
     }
 
     /// Ends it as SIGKILL does: no task of it is polled again.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         let tasks = {
             let mut state = self.state();
             state.dead = true;
@@ -97,7 +97,7 @@ impl Process {
     }
 
     /// Stands still (SIGSTOP), or goes on.
-    pub fn pause(&self, paused: bool) {
+    pub(crate) fn pause(&self, paused: bool) {
         let parked = {
             let mut state = self.state();
             state.paused = paused;
@@ -111,12 +111,12 @@ impl Process {
     }
 
     /// Makes it the release of that format, before it has tasks.
-    pub fn set_format(&self, format: u32) {
+    pub(crate) fn set_format(&self, format: u32) {
         self.state().format = Some(format);
     }
 
     /// Does something at once, as this process.
-    pub fn enter<T>(self: Arc<Self>, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn enter<T>(self: Arc<Self>, work: impl FnOnce() -> T) -> T {
         let before = CURRENT.replace(Some(self));
         let done = work();
         CURRENT.set(before);
@@ -124,18 +124,18 @@ impl Process {
     }
 
     /// Was it killed?
-    pub fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.state().dead
     }
 
     /// Sets the wall clock forward or back.
-    pub fn step_wall(&self, ms: i64) {
+    pub(crate) fn step_wall(&self, ms: i64) {
         let mut state = self.state();
         state.clock.wall_ms = state.clock.wall_ms.saturating_add_signed(ms);
     }
 
     /// Sets the monotonic clock back.
-    pub fn step_back(&self, by: Duration) {
+    pub(crate) fn step_back(&self, by: Duration) {
         self.state().clock.behind += by;
     }
 
@@ -166,32 +166,33 @@ fn current() -> Option<Arc<Process>> {
 }
 
 /// The machine whose process is being polled.
-pub fn machine() -> u16 {
+pub(crate) fn machine() -> u16 {
     current().map_or(0, |process| process.machine)
 }
 
-/// Is the process that is being polled, or whose parts are being dropped, gone? False outside of processes.
-pub fn owner() -> Option<Arc<Process>> {
+/// Is the process that is being polled, or whose parts are being dropped, gone? False outside of
+/// processes.
+pub(crate) fn owner() -> Option<Arc<Process>> {
     current()
 }
 
 /// The newest format that the current process knows.
-pub fn format() -> Option<u32> {
+pub(crate) fn format() -> Option<u32> {
     current()?.state().format
 }
 
 /// The monotonic clock of the current process.
-pub fn now() -> Option<Instant> {
+pub(crate) fn now() -> Option<Instant> {
     Some(current()?.now())
 }
 
 /// When the current process's clock will show `local`.
-pub fn true_time(local: Instant) -> Option<Instant> {
+pub(crate) fn true_time(local: Instant) -> Option<Instant> {
     Some(current()?.true_time(local))
 }
 
 /// The wall clock of the current process.
-pub fn wall_ms() -> Option<u64> {
+pub(crate) fn wall_ms() -> Option<u64> {
     let process = current()?;
     let Clock { rate, wall_ms, .. } = process.state().clock;
     let passed = Instant::now().saturating_duration_since(process.start);
@@ -199,26 +200,26 @@ pub fn wall_ms() -> Option<u64> {
 }
 
 /// A task of the current process that would outlive it otherwise.
-pub fn spawned(task: AbortHandle) {
+pub(crate) fn spawned(task: AbortHandle) {
     if let Some(process) = current() {
         process.state().tasks.push(task);
     }
 }
 
 /// Time since the simulation began, as nobody in it knows it.
-pub fn since(start: Instant) -> Duration {
+pub(crate) fn since(start: Instant) -> Duration {
     Instant::now().saturating_duration_since(start)
 }
 
 /// A future that belongs to a process.
-pub struct Scoped<F> {
+pub(crate) struct Scoped<F> {
     process: Option<Arc<Process>>,
     inner: Pin<Box<F>>,
 }
 
 impl<F> Scoped<F> {
     /// A part of the current process.
-    pub fn new(future: F) -> Self {
+    pub(crate) fn new(future: F) -> Self {
         Scoped {
             process: current(),
             inner: Box::pin(future),

@@ -23,7 +23,7 @@ struct Record {
 }
 
 /// Begins a history.
-pub fn begin(start: Instant) {
+pub(crate) fn begin(start: Instant) {
     let record = Record {
         start,
         events: Vec::new(),
@@ -36,7 +36,7 @@ pub fn begin(start: Instant) {
 }
 
 /// Ends it: the events, the promises that clients saw broken by themselves, and what was [`done`].
-pub fn end() -> (Vec<Event>, Vec<String>, BTreeMap<String, u64>) {
+pub(crate) fn end() -> (Vec<Event>, Vec<String>, BTreeMap<String, u64>) {
     RECORD.take().map_or_else(Default::default, |record| {
         (record.events, record.broken, record.done)
     })
@@ -77,7 +77,7 @@ impl Record {
 }
 
 /// A number for a new sequential caller.
-pub fn process() -> u64 {
+pub(crate) fn process() -> u64 {
     with(|record| {
         record.process += 1;
         record.process
@@ -85,12 +85,19 @@ pub fn process() -> u64 {
 }
 
 /// An operation of a client begins or ends.
-pub fn op(process: u64, kind: EventType, f: &str, key: &str, value: Value, error: Option<&str>) {
+pub(crate) fn op(
+    process: u64,
+    kind: EventType,
+    f: &str,
+    key: &str,
+    value: Value,
+    error: Option<&str>,
+) {
     with(|record| record.push(Process::Client(process), kind, f, Some(key), value, error));
 }
 
 /// An event of somebody else.
-pub fn note(who: &str, f: &str, key: Option<&str>, value: Value) {
+pub(crate) fn note(who: &str, f: &str, key: Option<&str>, value: Value) {
     with(|record| {
         record.faulted |= f == "fault";
         record.push(
@@ -105,17 +112,17 @@ pub fn note(who: &str, f: &str, key: Option<&str>, value: Value) {
 }
 
 /// Was there a fault already?
-pub fn faulted() -> bool {
+pub(crate) fn faulted() -> bool {
     with(|record| record.faulted)
 }
 
 /// Counts something that runs should come to, so that it is noticed if they do not.
-pub fn done(what: &str) {
+pub(crate) fn done(what: &str) {
     with(|record| *record.done.entry(what.to_owned()).or_default() += 1);
 }
 
 /// A client saw a promise broken.
-pub fn broken(what: String) {
+pub(crate) fn broken(what: String) {
     with(|record| {
         let at = record.time() / 1_000_000;
         record.broken.push(format!("at {at} ms: {what}"));
@@ -123,21 +130,21 @@ pub fn broken(what: String) {
 }
 
 /// The present moment: what is sent now was sent after the last event.
-pub fn stamp() -> Value {
+pub(crate) fn stamp() -> Value {
     let (index, time) =
         with(|record| (record.events.len().saturating_sub(1) as u64, record.time()));
     map([("index", int(index)), ("time", int(time))])
 }
 
 /// The history as `history.jsonl` has it.
-pub fn text(events: &[Event]) -> Vec<u8> {
+pub(crate) fn text(events: &[Event]) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     let _ = writer.write_all(events);
     writer.into_inner()
 }
 
 /// A value with these members.
-pub fn map<const N: usize>(members: [(&str, Value); N]) -> Value {
+pub(crate) fn map<const N: usize>(members: [(&str, Value); N]) -> Value {
     Value::Map(
         members
             .into_iter()
@@ -147,11 +154,11 @@ pub fn map<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 /// A number.
-pub fn int(number: impl Into<i128>) -> Value {
+pub(crate) fn int(number: impl Into<i128>) -> Value {
     Value::Int(number.into())
 }
 
 /// A text.
-pub fn word(text: &str) -> Value {
+pub(crate) fn word(text: &str) -> Value {
     Value::Str(Arc::from(text))
 }

@@ -12,13 +12,13 @@ use super::wire::Wire;
 use crate::host;
 
 /// TTL that clients ask for.
-pub const TTL_MS: u64 = 1000;
+pub(crate) const TTL_MS: u64 = 1000;
 /// An answer to a keepalive that takes longer is not waited for.
 const PATIENCE: Duration = Duration::from_millis(250);
 
 /// A lock that a client holds, as far as it knows.
 #[derive(Clone)]
-pub struct Held {
+pub(crate) struct Held {
     pub lock: String,
     pub owner: String,
     pub token: u64,
@@ -33,7 +33,7 @@ struct Ping {
 }
 
 /// What a request came to.
-pub enum Told {
+pub(crate) enum Told {
     Ok(Value),
     /// Surely nothing happened; the code.
     No(String),
@@ -41,7 +41,7 @@ pub enum Told {
 }
 
 /// A client's session and connection.
-pub struct Session {
+pub(crate) struct Session {
     pub worker: u32,
     pub id: Option<String>,
     pub held: Vec<Held>,
@@ -56,7 +56,7 @@ pub struct Session {
 
 impl Session {
     /// No session yet.
-    pub fn new(worker: u32, node: u64) -> Self {
+    pub(crate) fn new(worker: u32, node: u64) -> Self {
         let now = host::now();
         Session {
             worker,
@@ -81,17 +81,17 @@ impl Session {
     }
 
     /// Time left by the client's own clock.
-    pub fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(host::now())
     }
 
     /// Is there a session that by this client's clock still lives?
-    pub fn valid(&self) -> bool {
+    pub(crate) fn valid(&self) -> bool {
         self.id.is_some() && !self.left().is_zero()
     }
 
     /// Opens a session; false if that did not work.
-    pub async fn open(&mut self) -> bool {
+    pub(crate) async fn open(&mut self) -> bool {
         self.drop_session("expired by the client's own clock");
         let sent = host::now();
         let ask = json!({"op": "open", "ttl_ms": TTL_MS, "lock": "lock-0"});
@@ -105,7 +105,7 @@ impl Session {
     }
 
     /// The session is gone or given up: so are its locks.
-    pub fn drop_session(&mut self, why: &str) {
+    pub(crate) fn drop_session(&mut self, why: &str) {
         self.id = None;
         self.ping = None;
         let after = record::stamp();
@@ -132,19 +132,24 @@ impl Session {
     }
 
     /// Keeps the session until `until` by this client's clock.
-    pub async fn idle(&mut self, until: Instant) {
+    pub(crate) async fn idle(&mut self, until: Instant) {
         while host::now() < until {
             self.pump(until, None, |_| {}).await;
         }
     }
 
     /// Sends a request once and waits for its answer.
-    pub async fn ask(&mut self, ask: Value, limit: Duration) -> Told {
+    pub(crate) async fn ask(&mut self, ask: Value, limit: Duration) -> Told {
         self.ask_queued(ask, limit, || {}).await
     }
 
     /// [`Session::ask`]; `queued` is called when the service says so.
-    pub async fn ask_queued(&mut self, mut ask: Value, limit: Duration, queued: impl Fn()) -> Told {
+    pub(crate) async fn ask_queued(
+        &mut self,
+        mut ask: Value,
+        limit: Duration,
+        queued: impl Fn(),
+    ) -> Told {
         self.line += 1;
         let line = self.line;
         ask["id"] = json!(line);
@@ -294,7 +299,7 @@ impl Session {
     }
 
     /// The answer to a request named no such session.
-    pub fn unknown_session(&mut self) {
+    pub(crate) fn unknown_session(&mut self) {
         self.ended("a request found none");
     }
 }

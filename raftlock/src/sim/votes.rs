@@ -1,5 +1,6 @@
-//! Votes, as they leave a replica: none goes to two candidates of a group in one term, and a replica that began anew votes, and
-//! asks for pre-votes, in no term below the last in which it voted.
+//! Votes, as they leave a replica: none goes to two candidates of a group in one term, and a
+//! replica that began anew votes, and asks for pre-votes, in no term below the last in which it
+//! voted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use crate::raft::wire::{Ask, Hello, Request, Response, Tell};
 use crate::transport::Stream;
 
 /// What is said of every broken vote.
-pub const BROKEN: &str = "a vote was forgotten";
+pub(crate) const BROKEN: &str = "a vote was forgotten";
 
 thread_local! {
     static CAST: RefCell<Cast> = const { RefCell::new(Cast(BTreeMap::new())) };
@@ -68,7 +69,7 @@ impl Cast {
 }
 
 /// Forgets the run before.
-pub fn reset() {
+pub(crate) fn reset() {
     CAST.with_borrow_mut(|cast| cast.0.clear());
 }
 
@@ -100,7 +101,7 @@ impl Passed {
 }
 
 /// A replica's end of a connection to another: notes the votes that it sends.
-pub struct Watched {
+pub(crate) struct Watched {
     stream: Box<dyn Stream>,
     process: Option<Arc<Process>>,
     dialled: bool,
@@ -109,7 +110,7 @@ pub struct Watched {
 
 impl Watched {
     /// Watches this end; `dialled` is set at the one that asks.
-    pub fn new(stream: Box<dyn Stream>, dialled: bool) -> Self {
+    pub(crate) fn new(stream: Box<dyn Stream>, dialled: bool) -> Self {
         Watched {
             stream,
             process: process::owner(),

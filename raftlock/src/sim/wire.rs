@@ -17,7 +17,7 @@ struct Open {
 }
 
 /// The connection, if there is one, and whom it goes to.
-pub struct Wire {
+pub(crate) struct Wire {
     open: Option<Open>,
     node: u64,
     turns: u64,
@@ -25,7 +25,7 @@ pub struct Wire {
 
 impl Wire {
     /// Not connected; begins with this replica.
-    pub fn new(node: u64) -> Self {
+    pub(crate) fn new(node: u64) -> Self {
         Wire {
             open: None,
             node,
@@ -34,24 +34,25 @@ impl Wire {
     }
 
     /// Connections left so far: what was asked on one of them is not answered any more.
-    pub fn turns(&self) -> u64 {
+    pub(crate) fn turns(&self) -> u64 {
         self.turns
     }
 
     /// Leaves this replica for another.
-    pub fn turn_to(&mut self, node: u64) {
+    pub(crate) fn turn_to(&mut self, node: u64) {
         self.open = None;
         self.node = node;
         self.turns += 1;
     }
 
     /// Leaves this replica for the next.
-    pub fn turn(&mut self) {
+    pub(crate) fn turn(&mut self) {
         self.turn_to(self.node % MACHINES + 1);
     }
 
-    /// Sends a line; false if that did not work and surely did nothing, in which case another replica is next.
-    pub async fn send(&mut self, line: &Value) -> bool {
+    /// Sends a line; false if that did not work and surely did nothing, in which case another
+    /// replica is next.
+    pub(crate) async fn send(&mut self, line: &Value) -> bool {
         if self.open.is_none() {
             let Ok(Ok(stream)) =
                 timeout(CONNECT, net::connect(self.node as u16, CLIENT_PORT)).await
@@ -79,7 +80,7 @@ impl Wire {
     }
 
     /// The next line that comes; `None` when the connection broke. Never resolves without one.
-    pub async fn next(&mut self) -> Option<Value> {
+    pub(crate) async fn next(&mut self) -> Option<Value> {
         let Some(open) = &mut self.open else {
             return std::future::pending().await;
         };

@@ -20,7 +20,7 @@ use crate::format::{self, FORMAT};
 use crate::http::Change;
 
 /// Number of the first client's machine.
-pub const FIRST_CLIENT: u16 = 11;
+pub(crate) const FIRST_CLIENT: u16 = 11;
 
 struct Replica {
     /// Its number: at first that of its machine, and another after each replacement.
@@ -39,7 +39,7 @@ struct Replica {
 }
 
 /// All machines.
-pub struct World {
+pub(crate) struct World {
     pub start: Instant,
     pub shape: Shape,
     replicas: Vec<Replica>,
@@ -61,7 +61,7 @@ pub struct World {
 
 impl World {
     /// Starts everything.
-    pub fn new(shape: Shape, rng: &mut SmallRng) -> Self {
+    pub(crate) fn new(shape: Shape, rng: &mut SmallRng) -> Self {
         let start = Instant::now();
         let mut clock = || Clock {
             rate: 1.0 + f64::from(rng.random_range(-9..=9_i32)) / 1000.0,
@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Starts a machine's replica on what its disk has.
-    pub fn start_replica(&mut self, machine: u64) {
+    pub(crate) fn start_replica(&mut self, machine: u64) {
         let (start, lock_delay) = (self.start, self.shape.lock_delay);
         let (calm, groups) = (self.calm.subscribe(), self.shape.groups);
         net::dark(machine as u16, false);
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Ends a replica at once; with `dark`, as a power cut does.
-    pub fn kill_replica(&mut self, id: u64, dark: bool, rng: &mut SmallRng) {
+    pub(crate) fn kill_replica(&mut self, id: u64, dark: bool, rng: &mut SmallRng) {
         if dark {
             net::dark(id as u16, true);
         }
@@ -170,7 +170,7 @@ impl World {
     }
 
     /// The machines whose replicas are members, or are to become some.
-    pub fn machines(&self) -> Vec<u64> {
+    pub(crate) fn machines(&self) -> Vec<u64> {
         let all = (1..).zip(&self.replicas);
         all.filter(|(_, replica)| replica.wanted)
             .map(|(at, _)| at)
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// The machines that have a replica, also one that is on its way out.
-    pub fn started(&self) -> Vec<u64> {
+    pub(crate) fn started(&self) -> Vec<u64> {
         let all = (1..).zip(&self.replicas);
         all.filter(|(_, replica)| replica.wanted || replica.process.is_some())
             .map(|(at, _)| at)
@@ -186,19 +186,19 @@ impl World {
     }
 
     /// Does every group have all replicas, after the last change?
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.change
             .as_ref()
             .is_none_or(|(change, _)| operator::is_over(change))
     }
 
     /// How many replicas were added.
-    pub fn added(&self) -> u64 {
+    pub(crate) fn added(&self) -> u64 {
         self.next_replica - REPLICAS - 1
     }
 
     /// It begins anew under its old number, and must stop by itself once it is told.
-    pub fn start_wiped(&mut self, machine: u64) {
+    pub(crate) fn start_wiped(&mut self, machine: u64) {
         self.wipe_disk(machine);
         self.start_replica(machine);
         *self.replica(machine).doomed.lock() = true;
@@ -214,8 +214,9 @@ impl World {
         (replica.disk, replica.format) = (disk, format);
     }
 
-    /// The replicas of some machines are to go; others, or the same, get new ones with disks of their own.
-    pub fn change_replicas(&mut self, old: &[u64], new: &[u64], rng: &mut SmallRng) {
+    /// The replicas of some machines are to go; others, or the same, get new ones with disks of
+    /// their own.
+    pub(crate) fn change_replicas(&mut self, old: &[u64], new: &[u64], rng: &mut SmallRng) {
         let mut change = Change::default();
         for machine in old {
             let replica = self.replica(*machine);
@@ -256,14 +257,14 @@ impl World {
     }
 
     /// A machine that does not run the release that is being rolled out.
-    pub fn outdated(&self) -> Option<u64> {
+    pub(crate) fn outdated(&self) -> Option<u64> {
         self.machines()
             .into_iter()
             .find(|at| self.replicas[*at as usize - 1].format < self.release)
     }
 
     /// Has its directory come to the format that the next release goes on with?
-    pub fn may_upgrade(&mut self, machine: u64) -> bool {
+    pub(crate) fn may_upgrade(&mut self, machine: u64) -> bool {
         matches!(
             format::marked(&self.replica(machine).disk),
             Ok(Some(FORMAT..))
@@ -271,7 +272,7 @@ impl World {
     }
 
     /// The machine runs the next release from its next start on, and so does every new one.
-    pub fn install_next(&mut self, machine: u64) {
+    pub(crate) fn install_next(&mut self, machine: u64) {
         if self.release == FORMAT {
             self.release += 1;
             operator::upgrade();
@@ -280,18 +281,18 @@ impl World {
     }
 
     /// Fetches a backup from a machine, if it has one to give.
-    pub fn back_up(&mut self, machine: u64) {
+    pub(crate) fn back_up(&mut self, machine: u64) {
         self.backup = operator::backup(machine).or(self.backup.take());
     }
 
     /// Is there anything to restore?
-    pub fn has_backup(&self) -> bool {
+    pub(crate) fn has_backup(&self) -> bool {
         self.backup.is_some()
     }
 
-    /// All replicas are dead; a new cluster begins with the last backup. Without its sessions: the checks would rightly object to
-    /// a lock that is held again after it was given back.
-    pub fn restore(&mut self) {
+    /// All replicas are dead; a new cluster begins with the last backup. Without its sessions: the
+    /// checks would rightly object to a lock that is held again after it was given back.
+    pub(crate) fn restore(&mut self) {
         self.restores += 1;
         let tool = Process::new(0, 0, self.start, self.replicas[0].clock);
         tool.set_format(self.release);
@@ -318,7 +319,7 @@ impl World {
     }
 
     /// Asks a replica to hand over its leaderships and stop.
-    pub fn stop_replica(&mut self, id: u64) {
+    pub(crate) fn stop_replica(&mut self, id: u64) {
         let replica = self.replica(id);
         if let Some(stop) = replica.stop.take() {
             let _ = stop.send(());
@@ -326,19 +327,19 @@ impl World {
     }
 
     /// Its disk fails from now on: it must stop by itself.
-    pub fn break_disk(&mut self, id: u64) {
+    pub(crate) fn break_disk(&mut self, id: u64) {
         let replica = self.replica(id);
         *replica.doomed.lock() = true;
         replica.disk.fail(true);
     }
 
     /// Syncs take longer by so much.
-    pub fn stall_disk(&mut self, id: u64, by: Duration) {
+    pub(crate) fn stall_disk(&mut self, id: u64, by: Duration) {
         let _ = self.replica(id).stall.send_replace(by);
     }
 
     /// Stops or continues a machine's process.
-    pub fn pause(&mut self, machine: u16, paused: bool) {
+    pub(crate) fn pause(&mut self, machine: u16, paused: bool) {
         let process = match machine.checked_sub(FIRST_CLIENT) {
             Some(client) => self.clients.get(usize::from(client)),
             None => self.replica(u64::from(machine)).process.as_ref(),
@@ -349,14 +350,14 @@ impl World {
     }
 
     /// Steps a replica's wall clock.
-    pub fn step_wall(&mut self, id: u64, ms: i64) {
+    pub(crate) fn step_wall(&mut self, id: u64, ms: i64) {
         if let Some(process) = &self.replica(id).process {
             process.step_wall(ms);
         }
     }
 
     /// Sets a replica's monotonic clock back, for good.
-    pub fn step_back(&mut self, id: u64, by: Duration) {
+    pub(crate) fn step_back(&mut self, id: u64, by: Duration) {
         let replica = self.replica(id);
         replica.clock.behind += by;
         if let Some(process) = &replica.process {
@@ -365,7 +366,7 @@ impl World {
     }
 
     /// The worker that runs on a client's machine dies; another takes its place.
-    pub fn replace_client(&mut self, machine: u16, rng: &mut SmallRng) {
+    pub(crate) fn replace_client(&mut self, machine: u16, rng: &mut SmallRng) {
         let at = usize::from(machine - FIRST_CLIENT);
         self.clients[at].kill();
         let dead = self.workers[at];
@@ -388,7 +389,7 @@ impl World {
     }
 
     /// Ends everything.
-    pub fn end(self) {
+    pub(crate) fn end(self) {
         if !self.is_whole() {
             record::broken("a change of the replicas did not come to an end".to_owned());
         }

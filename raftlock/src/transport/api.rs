@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A byte stream.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Dials and accepts connections between replicas.
 #[async_trait]
-pub trait Transport: Send + Sync + 'static {
+pub(crate) trait Transport: Send + Sync + 'static {
     /// Connects to `host:port`.
     async fn dial(&self, addr: &str) -> io::Result<Box<dyn Stream>>;
     /// Listens on `host:port`.
@@ -20,7 +20,7 @@ pub trait Transport: Send + Sync + 'static {
 
 /// Accepts connections.
 #[async_trait]
-pub trait Listener: Send {
+pub(crate) trait Listener: Send {
     /// The next connection.
     async fn accept(&mut self) -> io::Result<Box<dyn Stream>>;
 }

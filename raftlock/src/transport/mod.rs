@@ -5,7 +5,7 @@ mod strangers;
 mod tcp;
 mod tls;
 
-pub use api::{Listener, Stream, Transport};
-pub use strangers::{Stranger, Strangers};
-pub use tcp::Tcp;
-pub use tls::{Live, MutualTls, TlsListener, acceptor};
+pub(crate) use self::api::{Listener, Stream, Transport};
+pub(crate) use self::strangers::{Stranger, Strangers};
+pub(crate) use self::tcp::Tcp;
+pub(crate) use self::tls::{Live, MutualTls, TlsListener, acceptor};

@@ -5,19 +5,19 @@ use std::sync::{Arc, Weak};
 
 use tokio::task::AbortHandle;
 
-/// So many at once. The oldest gives way to one more, so that those who open connections and say nothing keep nobody out:
-/// to show who one is takes milliseconds.
-pub struct Strangers {
+/// So many at once. The oldest gives way to one more, so that those who open connections and say
+/// nothing keep nobody out: to show who one is takes milliseconds.
+pub(crate) struct Strangers {
     limit: usize,
     waiting: VecDeque<(Weak<()>, AbortHandle)>,
 }
 
 /// Who has this is a stranger until it is dropped.
-pub struct Stranger(#[allow(dead_code)] Arc<()>);
+pub(crate) struct Stranger(#[allow(dead_code)] Arc<()>);
 
 impl Strangers {
     /// None yet.
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Strangers {
             limit,
             waiting: VecDeque::new(),
@@ -25,7 +25,7 @@ impl Strangers {
     }
 
     /// Starts a stranger's task.
-    pub fn enter(&mut self, start: impl FnOnce(Stranger) -> AbortHandle) {
+    pub(crate) fn enter(&mut self, start: impl FnOnce(Stranger) -> AbortHandle) {
         if self.waiting.len() >= self.limit {
             self.waiting
                 .retain(|(stranger, _)| stranger.strong_count() > 0);

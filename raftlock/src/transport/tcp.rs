@@ -11,7 +11,7 @@ use crate::host;
 
 /// Plain TCP.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Tcp;
+pub(crate) struct Tcp;
 
 /// A peer that does not answer a SYN is tried again, not waited for.
 pub(super) const DIAL: Duration = Duration::from_millis(500);

@@ -1,4 +1,5 @@
-//! TLS by rustls with ring: towards clients, and between replicas, which show each other certificates.
+//! TLS by rustls with ring: towards clients, and between replicas, which show each other
+//! certificates.
 
 use std::collections::HashMap;
 use std::io;
@@ -33,7 +34,7 @@ const MOST_TOLD: usize = 64;
 const HANDSHAKES: usize = 256;
 
 /// What can be replaced while it is in use; connections that there are keep what they began with.
-pub struct Live<T>(Arc<RwLock<T>>);
+pub(crate) struct Live<T>(Arc<RwLock<T>>);
 
 impl<T> Clone for Live<T> {
     fn clone(&self) -> Self {
@@ -43,17 +44,17 @@ impl<T> Clone for Live<T> {
 
 impl<T: Clone> Live<T> {
     /// Begins with this one.
-    pub fn new(value: T) -> Self {
+    pub(crate) fn new(value: T) -> Self {
         Live(Arc::new(RwLock::new(value)))
     }
 
     /// The present one.
-    pub fn get(&self) -> T {
+    pub(crate) fn get(&self) -> T {
         self.0.read().clone()
     }
 
     /// Another one from now on.
-    pub fn set(&self, value: T) {
+    pub(crate) fn set(&self, value: T) {
         *self.0.write() = value;
     }
 }
@@ -63,7 +64,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 /// Accepts clients; who they are is said by their tokens.
-pub fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
+pub(crate) fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
@@ -73,22 +74,23 @@ pub fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// TLS between replicas: each end shows a certificate of the peers' authority, and the one that answers must be certified
-/// for the host that was dialled.
+/// TLS between replicas: each end shows a certificate of the peers' authority, and the one that
+/// answers must be certified for the host that was dialled.
 #[derive(Clone)]
-pub struct MutualTls {
+pub(crate) struct MutualTls {
     ends: Live<(TlsAcceptor, TlsConnector)>,
 }
 
 impl MutualTls {
     /// Reads the certificates.
-    pub fn open(files: &PeerTls) -> io::Result<Self> {
+    pub(crate) fn open(files: &PeerTls) -> io::Result<Self> {
         let ends = Live::new(Self::ends(files)?);
         Ok(MutualTls { ends })
     }
 
-    /// Reads them anew; both ends of later connections use them. What cannot be read changes nothing.
-    pub fn reload(&self, files: &PeerTls) -> io::Result<()> {
+    /// Reads them anew; both ends of later connections use them. What cannot be read changes
+    /// nothing.
+    pub(crate) fn reload(&self, files: &PeerTls) -> io::Result<()> {
         self.ends.set(Self::ends(files)?);
         Ok(())
     }
@@ -139,14 +141,14 @@ impl Transport for MutualTls {
 }
 
 /// Accepts connections whose handshake is done; a slow one holds up no other.
-pub struct TlsListener {
+pub(crate) struct TlsListener {
     addr: SocketAddr,
     ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
 }
 
 impl TlsListener {
     /// Accepts on `listener` until this is dropped, by the acceptor of the moment.
-    pub fn new(
+    pub(crate) fn new(
         listener: TcpListener,
         acceptor: impl Fn() -> TlsAcceptor + Send + 'static,
     ) -> io::Result<Self> {

@@ -1,4 +1,5 @@
-//! The few file operations the log needs, as traits, so that a simulated disk can lose unsynced writes.
+//! The few file operations the log needs, as traits, so that a simulated disk can lose unsynced
+//! writes.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -16,7 +17,8 @@ pub trait Dir: Send + Sync {
     fn list(&self) -> io::Result<Vec<String>>;
     /// A whole file.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
-    /// Opens a file for writing, creating it with `size` bytes of zeros; durable as a name when this returns.
+    /// Opens a file for writing, creating it with `size` bytes of zeros; durable as a name when
+    /// this returns.
     fn open(&self, name: &str, size: u64) -> io::Result<Box<dyn LogFile>>;
     /// Replaces a file's content; all or nothing, durable when this returns.
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
@@ -28,7 +30,8 @@ pub trait Dir: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
 }
 
-/// The JSON of a small file; nothing where there is none. What is wrong with it is said with its name.
+/// The JSON of a small file; nothing where there is none. What is wrong with it is said with its
+/// name.
 pub fn read_json<T: DeserializeOwned>(dir: &dyn Dir, name: &str) -> io::Result<Option<T>> {
     match dir.read(name) {
         Ok(bytes) => serde_json::from_slice(&bytes)
@@ -56,8 +59,8 @@ pub struct RealDir {
 }
 
 impl RealDir {
-    /// Opens (creating it, for its owner only) a directory and takes its lock, which is held until the process ends: two
-    /// replicas on one directory would destroy it.
+    /// Opens (creating it, for its owner only) a directory and takes its lock, which is held until
+    /// the process ends: two replicas on one directory would destroy it.
     pub fn open(path: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let lock = File::create(path.join("LOCK"))?;

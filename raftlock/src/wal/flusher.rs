@@ -1,11 +1,12 @@
-//! One writer for all groups: take all that is waiting, write it as one frame, sync once, call back.
+//! One writer for all groups: take all that is waiting, write it as one frame, sync once, call
+//! back.
 //!
-//! A small write to a quick disk is done by the node's own thread, since to wake another and be woken by it takes about as long. All others
-//! are done by a thread beside it, while the node takes the next requests.
+//! A small write to a quick disk is done by the node's own thread, since to wake another and be
+//! woken by it takes about as long. All others are done by a thread beside it, while the node takes
+//! the next requests.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -58,7 +59,7 @@ impl FlushStats {
     }
 
     /// Sequence of the last durable frame; only ever rises, also across restarts.
-    pub fn sequence(&self) -> u64 {
+    pub(crate) fn sequence(&self) -> u64 {
         self.sequence.load(Ordering::Acquire)
     }
 
@@ -126,14 +127,14 @@ impl Flusher {
     }
 
     /// Queues a job; jobs are made durable in the order of queueing.
-    pub fn submit(&self, job: Job) {
+    pub(crate) fn submit(&self, job: Job) {
         if let Err(job) = (self.jobs)(job) {
             (job.done)(Err(WalError::Poisoned.to_string()));
         }
     }
 
     /// Counts so far.
-    pub fn stats(&self) -> Arc<FlushStats> {
+    pub(crate) fn stats(&self) -> Arc<FlushStats> {
         Arc::clone(&self.stats)
     }
 }
@@ -141,7 +142,8 @@ impl Flusher {
 #[derive(Default)]
 struct Queue {
     jobs: Vec<Job>,
-    /// A thread was told to flush, and has not yet found the queue empty. So only one does at a time.
+    /// A thread was told to flush, and has not yet found the queue empty. So only one does at a
+    /// time.
     busy: bool,
     /// Moving average of a flush.
     usual: Duration,

@@ -4,7 +4,7 @@
 //! Record in a body: group u32, kind u8, index u64, payload length u32, payload. All little endian.
 
 /// Bytes of a frame before its body.
-pub const HEAD: usize = 20;
+pub(crate) const HEAD: usize = 20;
 const MAGIC: u32 = 0x314C_4652;
 const RECORD_HEAD: usize = 17;
 
@@ -52,7 +52,7 @@ pub struct Record {
 }
 
 /// Writes one frame with these records into `buffer` (cleared first).
-pub fn encode(buffer: &mut Vec<u8>, sequence: u64, records: &[Record]) {
+pub(crate) fn encode(buffer: &mut Vec<u8>, sequence: u64, records: &[Record]) {
     buffer.clear();
     buffer.resize(HEAD, 0);
     for record in records {
@@ -79,7 +79,7 @@ fn checksum(length: u32, sequence: u64, body: &[u8]) -> u32 {
 }
 
 /// What stands at an offset of a segment.
-pub enum Found<'a> {
+pub(crate) enum Found<'a> {
     /// A good frame.
     Frame {
         /// Its sequence number.
@@ -96,7 +96,7 @@ pub enum Found<'a> {
 }
 
 /// Looks at `bytes[offset..]`.
-pub fn look(bytes: &[u8], offset: usize) -> Found<'_> {
+pub(crate) fn look(bytes: &[u8], offset: usize) -> Found<'_> {
     match parse(bytes, offset) {
         Some((sequence, body)) => Found::Frame {
             sequence,
@@ -121,7 +121,7 @@ fn parse(bytes: &[u8], offset: usize) -> Option<(u64, &[u8])> {
 }
 
 /// Is there a good frame of a higher sequence anywhere after `offset`?
-pub fn good_frame_after(bytes: &[u8], offset: usize, sequence: u64) -> bool {
+pub(crate) fn good_frame_after(bytes: &[u8], offset: usize, sequence: u64) -> bool {
     let magic = MAGIC.to_le_bytes();
     let tail = bytes.get(offset + 1..).unwrap_or_default();
     tail.windows(4)
@@ -131,7 +131,7 @@ pub fn good_frame_after(bytes: &[u8], offset: usize, sequence: u64) -> bool {
 }
 
 /// Splits a frame's body into records; `None` if it does not add up.
-pub fn records(mut body: &[u8]) -> Option<Vec<Record>> {
+pub(crate) fn records(mut body: &[u8]) -> Option<Vec<Record>> {
     let mut out = Vec::new();
     while !body.is_empty() {
         let head = body.get(..RECORD_HEAD)?;

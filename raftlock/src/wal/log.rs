@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use super::frame;
 use super::scan::Scan;
 use super::segments::{GroupMeta, Segment, note, note_entries};
-use super::{Dir, LogFile, LogSize, Record, RecordKind, WalError};
+use super::{Dir, LogFile, LogSize, Record, RecordKind, WalError, frame};
 
 /// Sizes of the log.
 #[derive(Debug, Clone, Copy)]
 pub struct WalOptions {
     /// Bytes of a segment, which are written as zeros before it is used.
     pub segment_bytes: u64,
-    /// False loses acknowledged grants at a power cut: for measuring what the sync costs, and for the simulation's
-    /// seeded bug.
+    /// False loses acknowledged grants at a power cut: for measuring what the sync costs, and for
+    /// the simulation's seeded bug.
     pub sync: bool,
 }
 
@@ -54,7 +53,8 @@ fn segment_number(name: &str) -> Option<u64> {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, cutting a torn tail. Returns it with every record in order of writing.
+    /// Opens the log in `dir`, cutting a torn tail. Returns it with every record in order of
+    /// writing.
     pub fn open(dir: Arc<dyn Dir>, options: WalOptions) -> Result<(Self, Vec<Record>), WalError> {
         let names = dir
             .list()
@@ -104,7 +104,8 @@ impl Wal {
                 "cut a torn tail off the log"
             );
         }
-        // The last frame may be of a process that was killed before its sync; what was read counts as durable from now on.
+        // The last frame may be of a process that was killed before its sync; what was read counts
+        // as durable from now on.
         file.sync()
             .map_err(|error| WalError::io("sync", &name, error))?;
         Ok(Wal {
@@ -121,8 +122,8 @@ impl Wal {
         })
     }
 
-    /// Opens the present segment with all its room. Where the disk has none for one that is still empty, the one before it
-    /// is gone on with.
+    /// Opens the present segment with all its room. Where the disk has none for one that is still
+    /// empty, the one before it is gone on with.
     fn make_room(&mut self, before: u64) -> Result<(), WalError> {
         let open = |number, size| {
             let name = segment_name(number);
@@ -157,12 +158,13 @@ impl Wal {
     }
 
     /// Sequence of the last frame written.
-    pub fn sequence(&self) -> u64 {
+    pub(crate) fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Appends records as one frame and makes them durable. After an error nothing more is accepted: what the disk
-    /// holds is unknown, and a second sync could report success for lost pages.
+    /// Appends records as one frame and makes them durable. After an error nothing more is
+    /// accepted: what the disk holds is unknown, and a second sync could report success for
+    /// lost pages.
     pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
         if self.poisoned {
             return Err(WalError::Poisoned);
@@ -245,7 +247,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes the oldest segments while snapshots, or entries written again, cover all their entries.
+    /// Removes the oldest segments while snapshots, or entries written again, cover all their
+    /// entries.
     fn drop_covered(&mut self) -> Result<(), WalError> {
         while self.segments.len() > 1 && self.keeping().is_empty() {
             let name = segment_name(self.segments.remove(0).number);

@@ -1,8 +1,9 @@
 //! The write-ahead log: segmented append-only files shared by all groups of a node.
 //!
-//! One flush is one frame with a CRC, so a torn write loses the whole flush and nothing else. A frame is written only
-//! after the one before it was synced: an unreadable frame at the very end is a torn tail (never acknowledged) and is
-//! cut; an unreadable frame with a readable one after it is corruption and is refused with its place.
+//! One flush is one frame with a CRC, so a torn write loses the whole flush and nothing else. A
+//! frame is written only after the one before it was synced: an unreadable frame at the very end is
+//! a torn tail (never acknowledged) and is cut; an unreadable frame with a readable one after it is
+//! corruption and is refused with its place.
 
 mod dir;
 mod error;
@@ -19,9 +20,9 @@ mod tests;
 #[cfg(test)]
 mod tests_trim;
 
-pub use dir::{Dir, LogFile, RealDir, read_json};
-pub use error::{RESTORE, WalError};
-pub use flusher::{FlushStats, Flusher, Job};
-pub use frame::{Record, RecordKind};
-pub use log::{Wal, WalOptions};
-pub use size::LogSize;
+pub use self::dir::{Dir, LogFile, RealDir, read_json};
+pub use self::error::{RESTORE, WalError};
+pub use self::flusher::{FlushStats, Flusher, Job};
+pub use self::frame::{Record, RecordKind};
+pub use self::log::{Wal, WalOptions};
+pub use self::size::LogSize;

@@ -1,7 +1,8 @@
 //! How large the log is, and who keeps its oldest segment.
 //!
-//! Segments go from the front. One of which a group still needs an entry keeps all that are after it, however little that group
-//! writes: it must then take a snapshot, or write again what it still needs.
+//! Segments go from the front. One of which a group still needs an entry keeps all that are after
+//! it, however little that group writes: it must then take a snapshot, or write again what it still
+//! needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Segments beyond what the groups need, before those that keep the oldest one must let it go.
-pub const SPARE_SEGMENTS: u64 = 4;
+pub(crate) const SPARE_SEGMENTS: u64 = 4;
 
 #[derive(Debug, Default)]
 struct Shape {
@@ -62,7 +63,7 @@ impl LogSize {
     }
 
     /// Must this group let the oldest segment go?
-    pub fn must_let_go(&self, group: u32) -> bool {
+    pub(crate) fn must_let_go(&self, group: u32) -> bool {
         let shape = self.shape();
         let many = shape.segments > shape.allowed() || shape.first < shape.unwanted;
         many && shape.segments > 1 && shape.keeping.contains(&group)
@@ -87,13 +88,13 @@ impl LogSize {
 
     /// Segments beyond what is allowed for now.
     #[cfg(test)]
-    pub fn excess(&self) -> u64 {
+    pub(crate) fn excess(&self) -> u64 {
         let shape = self.shape();
         shape.segments.saturating_sub(shape.allowed())
     }
 
     /// Entries that were written again.
-    pub fn rewritten(&self) -> u64 {
+    pub(crate) fn rewritten(&self) -> u64 {
         self.rewritten.load(Ordering::Relaxed)
     }
 

@@ -1,7 +1,8 @@
 //! The next segment, filled with zeros beside the work.
 //!
-//! A sync of a file that is only overwritten is a flush of the disk; where blocks are new to the file, also those that
-//! were only reserved, the file system's journal is written too, which takes about twice as long.
+//! A sync of a file that is only overwritten is a flush of the disk; where blocks are new to the
+//! file, also those that were only reserved, the file system's journal is written too, which takes
+//! about twice as long.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,12 +20,13 @@ use parking_lot::{Mutex, MutexGuard};
 const PIECE: usize = 256 << 10;
 /// Between two pieces, for the log's own syncs.
 const PAUSE: Duration = Duration::from_millis(4);
-/// Room that is left on the disk: what the replica has to write meanwhile must not fail for what it may want later.
+/// Room that is left on the disk: what the replica has to write meanwhile must not fail for what it
+/// may want later.
 const LEFT: u64 = 4 << 20;
 
 /// A file in the making, or made.
 #[derive(Debug)]
-pub struct Spare {
+pub(crate) struct Spare {
     path: PathBuf,
     making: Mutex<Option<Making>>,
     /// Bytes of the disk that it does not take.
@@ -41,7 +43,7 @@ struct Making {
 
 impl Spare {
     /// None yet. What an earlier process left is of no use: it may be half made.
-    pub fn new(path: PathBuf) -> io::Result<Self> {
+    pub(crate) fn new(path: PathBuf) -> io::Result<Self> {
         remove(&path)?;
         Ok(Spare {
             path,
@@ -52,7 +54,7 @@ impl Spare {
     }
 
     /// Begins to make a file of `size` zeros, unless there is one.
-    pub fn prepare(&self, size: u64) {
+    pub(crate) fn prepare(&self, size: u64) {
         let mut making = self.making();
         if making.is_some() {
             return;
@@ -90,7 +92,7 @@ impl Spare {
     }
 
     /// Moves the file to `target`, waiting until it is made; false if there is none.
-    pub fn take(&self, target: &Path, size: u64) -> io::Result<bool> {
+    pub(crate) fn take(&self, target: &Path, size: u64) -> io::Result<bool> {
         let Some(made) = self.making().take() else {
             return Ok(false);
         };
@@ -116,8 +118,9 @@ impl Drop for Spare {
     }
 }
 
-/// Writes zeros to these offsets and makes them durable; `between` is called after each piece, and ends it by an error.
-pub fn zeros(
+/// Writes zeros to these offsets and makes them durable; `between` is called after each piece, and
+/// ends it by an error.
+pub(crate) fn zeros(
     file: &File,
     offsets: Range<u64>,
     between: impl Fn(&File) -> io::Result<()>,

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Server, eventually, hold, open, wait};
 use raftlock_client::{Api, Client, ClientOptions, Event, Mode, Outcome, Security, Stream};
 use serde_json::Value;
 use tokio::time::timeout;
+
+use crate::common::{Server, eventually, hold, open, wait};
 
 const SOON: Duration = Duration::from_secs(5);
 

@@ -1,10 +1,10 @@
-//! The bucket map: made once, the same on all nodes, kept over restarts; clients read it anew when they are told of a newer one.
+//! The bucket map: made once, the same on all nodes, kept over restarts; clients read it anew when
+//! they are told of a newer one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{eventually, free_addr, hold, peers};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -13,6 +13,8 @@ use raftlock::buckets::{BucketMap, bucket_of};
 use raftlock::{Config, Handle, ServeError, serve};
 use raftlock_client::{Api, Client, ClientOptions, Mode, Security, Stream};
 use serde_json::{Value, json};
+
+use crate::common::{eventually, free_addr, hold, peers};
 
 async fn json_of(handle: &Handle, path: &str) -> Value {
     let http = Security::default().http(None).unwrap();
@@ -168,7 +170,8 @@ async fn a_client_with_an_old_map_reads_it_anew() {
     let opened = AtomicU64::new(0);
     let opened = Arc::new(opened);
     let count = Arc::clone(&opened);
-    // The first session comes from a node that knows the old map, the second from one that knows the new one.
+    // The first session comes from a node that knows the old map, the second from one that knows
+    // the new one.
     let open = move || async move {
         let group = match count.fetch_add(1, Ordering::Relaxed) {
             0 => before,

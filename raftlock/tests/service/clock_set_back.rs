@@ -1,21 +1,24 @@
-//! The monotonic clock of a node, or of a holder, is set back while it runs: leases and waits are as long as before.
+//! The monotonic clock of a node, or of a holder, is set back while it runs: leases and waits are
+//! as long as before.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::replicas::Replicas;
-use crate::common::{Server, eventually, hold, open, wait};
 use fencepost_nemesis::vdso::bend::{Bend, Bends};
 use fencepost_nemesis::vdso::patch::{self, Patched};
 use raftlock_client::{Api, Stream};
 use tokio::time::timeout;
+
+use crate::common::replicas::Replicas;
+use crate::common::{Server, eventually, hold, open, wait};
 
 /// How far it is set back. Nothing may wait until it has caught up.
 const BACK: Duration = Duration::from_secs(60);
 /// Longest an answer may take here on the busiest machine.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Sets the monotonic clock of a process back. `None`, with a line that says why, where that cannot be done.
+/// Sets the monotonic clock of a process back. `None`, with a line that says why, where that cannot
+/// be done.
 fn set_back(pid: u32) -> Option<Patched> {
     let monotonic = Bend {
         offset: -i64::try_from(BACK.as_nanos()).unwrap(),

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::common::{free_addr, peers};
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security};
+
+use crate::common::{free_addr, peers};
 
 struct Cluster {
     nodes: BTreeMap<u64, Handle>,
@@ -206,7 +207,8 @@ async fn a_replica_that_was_set_back_while_all_were_stopped_is_refused() {
         std::fs::copy(entry.path(), saved.join(entry.file_name())).unwrap();
     }
     let again = serve(config.clone()).await.unwrap();
-    // Without the third nothing is committed that it has not acknowledged. That it has applied an entry does not say so.
+    // Without the third nothing is committed that it has not acknowledged. That it has applied an
+    // entry does not say so.
     let third = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     let follows = async || (again.status()[0].leader == Some(leader)).then_some(());
     crate::common::eventually("it hears the leader", follows).await;

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::common::{Server, certificates, eventually, free_addr, peers_argument};
 use raftlock_client::{Client, ClientOptions, Mode};
 
-/// `raftlock …` with these endpoints: whether it succeeded, what it printed, what it said on stderr.
+use crate::common::{Server, certificates, eventually, free_addr, peers_argument};
+
+/// `raftlock …` with these endpoints: whether it succeeded, what it printed, what it said on
+/// stderr.
 fn raftlock(endpoints: &str, args: &[&str]) -> (bool, String, String) {
     let (code, printed, said) = raftlock_code(endpoints, args);
     (code == 0, printed, said)

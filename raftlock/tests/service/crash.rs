@@ -1,4 +1,5 @@
-//! Replicas as processes, killed with SIGKILL under load: no acknowledged grant is lost, no token goes back.
+//! Replicas as processes, killed with SIGKILL under load: no acknowledged grant is lost, no token
+//! goes back.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -7,8 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{free_addr, peers_argument};
 use raftlock_client::{AcquireOptions, Api, Outcome, Retry};
+
+use crate::common::{free_addr, peers_argument};
 
 struct Replicas {
     children: Vec<Option<Child>>,
@@ -81,7 +83,8 @@ struct Book {
     grants: u64,
 }
 
-/// One client: takes and gives back its lock as long as the test runs, and writes down what was acknowledged.
+/// One client: takes and gives back its lock as long as the test runs, and writes down what was
+/// acknowledged.
 async fn client(api: Api, name: String, book: Arc<Mutex<Book>>, over: Arc<AtomicBool>) {
     let mut session = None;
     let mut request = 1;
@@ -180,7 +183,8 @@ async fn kill_nine_of_all_replicas_loses_nothing() {
     kill_all_rounds(2).await;
 }
 
-/// The bar of 100 kills: `cargo test --release -p raftlock --test service crash:: -- --ignored --nocapture`
+/// The bar of 100 kills: `cargo test --release -p raftlock --test service crash:: -- --ignored
+/// --nocapture`
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes five minutes"]
 async fn kill_nine_of_all_replicas_a_hundred_times() {

@@ -1,4 +1,5 @@
-//! A full disk: the replica does not start, or stops, and says why. On a small tmpfs in a mount namespace of its own.
+//! A full disk: the replica does not start, or stops, and says why. On a small tmpfs in a mount
+//! namespace of its own.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -18,13 +19,15 @@ fn namespaces() -> bool {
     able
 }
 
-/// Runs `script` with `$D`, a data directory on a tmpfs of that size; `$G`, a directory outside; and `$R`, the program.
+/// Runs `script` with `$D`, a data directory on a tmpfs of that size; `$G`, a directory outside;
+/// and `$R`, the program.
 fn on_a_small_disk(size: &str, outside: &Path, script: &str) -> Child {
     let data = outside.join("data");
     std::fs::create_dir(&data).unwrap();
     Command::new("unshare")
         .args(["-rm", "sh", "-c"])
-        // Not `&&`: before a part in the background the mount would go there too, and come under a replica that has begun.
+        // Not `&&`: before a part in the background the mount would go there too, and come under a
+        // replica that has begun.
         .arg(format!(
             "mount -t tmpfs -o size={size} none \"$D\" || exit; {script}"
         ))
@@ -86,7 +89,8 @@ fn no_room_for_a_snapshot_and_it_stops() {
         return;
     }
     let outside = tempfile::tempdir().unwrap();
-    // Bounded, and without the replica's pipes: a replica that does not start fails the test at once.
+    // Bounded, and without the replica's pipes: a replica that does not start fails the test at
+    // once.
     let script = "{ for i in $(seq 400); do test -e \"$G/go\" && ! test -e \"$D/spare\" && break; sleep 0.05; done; head -c 40m /dev/zero > \"$D/fill\"; touch \"$G/full\"; } >/dev/null 2>&1 & \
                   exec \"$R\" serve --listen 127.0.0.1:0 --data \"$D\"";
     let mut child = on_a_small_disk("24m", outside.path(), script);

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use raftlock_client::{AcquireOptions, Api, Outcome};
+
 use crate::common::eventually;
 use crate::common::replicas::Replicas;
-use raftlock_client::{AcquireOptions, Api, Outcome};
 
 async fn grant(api: &Api, name: &str, session: &str) -> u64 {
     let options = AcquireOptions {
@@ -48,7 +49,8 @@ async fn five_bear_the_loss_of_two_and_not_of_three() {
         let kept = eventually("a look", async || api.check("a", first).await.ok()).await;
         assert!(kept, "an acknowledged grant is lost");
     }
-    // A follower: the leader is left, without its majority, and goes on telling the other follower of itself.
+    // A follower: the leader is left, without its majority, and goes on telling the other follower
+    // of itself.
     let leader = leader_beside(&replicas, &gone).await;
     let third = (0..5)
         .find(|at| *at != leader && !gone.contains(at))

@@ -1,9 +1,8 @@
-//! Requests and stream messages that make no sense: every one gets a typed error, nothing panics, and nobody's lock changes
-//! hands. All of it follows from seeds.
+//! Requests and stream messages that make no sense: every one gets a typed error, nothing panics,
+//! and nobody's lock changes hands. All of it follows from seeds.
 
 use std::time::Duration;
 
-use crate::common::{Server, hold};
 use futures_util::{SinkExt, StreamExt};
 use raftlock_client::Stream;
 use rand::rngs::SmallRng;
@@ -13,6 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{Bytes, Message};
+
+use crate::common::{Server, hold};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -70,7 +71,8 @@ fn json(rng: &mut SmallRng, session: &str) -> Value {
     }
 }
 
-/// An object with fields of the API and values of any kind; sometimes cut, nested too deep, or no JSON at all.
+/// An object with fields of the API and values of any kind; sometimes cut, nested too deep, or no
+/// JSON at all.
 fn body(rng: &mut SmallRng, session: &str) -> Vec<u8> {
     let fields = [
         "session",

@@ -1,11 +1,11 @@
-//! Clients and strangers that take all they can: memory stays bounded, and nobody else's lock is affected.
+//! Clients and strangers that take all they can: memory stays bounded, and nobody else's lock is
+//! affected.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{Server, certificates, eventually, free_addr, hold, wait};
 use raftlock_client::{Client, ClientOptions, Guard, Mode, Outcome, Security, Stream};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -15,6 +15,8 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+use crate::common::{Server, certificates, eventually, free_addr, hold, wait};
 
 const UPGRADE: &str = "GET /v1/stream HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                        sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
@@ -108,7 +110,8 @@ fn frame(text: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Opens a stream and writes messages of this text to it for as long as it can; what comes back is left unread.
+/// Opens a stream and writes messages of this text to it for as long as it can; what comes back is
+/// left unread.
 async fn never_reads(addr: SocketAddr, text: &str) -> (OwnedReadHalf, JoinHandle<()>) {
     let mut socket = TcpStream::connect(addr).await.unwrap();
     socket.write_all(UPGRADE.as_bytes()).await.unwrap();
@@ -124,7 +127,8 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
     let mut server = Server::configured(dir.path(), "slow_reader_ms = 3000\n");
     let (client, guard) = victim(&[server.addr.to_string()], "a").await;
     let before = server.resident();
-    // A line of one letter is answered by an error of a hundred: a message of them asks for some 20 MB.
+    // A line of one letter is answered by an error of a hundred: a message of them asks for some 20
+    // MB.
     let (errors, mut shows) = ("x\n".repeat(100_000), String::new());
     for id in 0..400 {
         let _ = writeln!(
@@ -153,7 +157,8 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
         rest.windows(12).any(|part| part == b"slow_reader:")
     });
     let told = futures_util::future::join_all(ends).await;
-    // The first of them may have been dropped so long ago that the server waits no more for them to read why.
+    // The first of them may have been dropped so long ago that the server waits no more for them to
+    // read why.
     assert!(told.contains(&true), "nobody was told why");
     assert_still_held(&client, &guard, "a").await;
     server.assert_sound();
@@ -300,7 +305,8 @@ async fn garbage_on_the_peer_port(net: u8, tls: bool) {
     }
     assert_still_held(&client, &guard, "a").await;
     if tls {
-        // A replica that comes back gets through to the others, among 900 handshakes that never end.
+        // A replica that comes back gets through to the others, among 900 handshakes that never
+        // end.
         for round in 0..900 {
             if let Ok(mut socket) = TcpStream::connect(replicas.peers[round % 2]).await {
                 let _ = socket.write_all(&[0x16, 3, 1, 2, 0, 1, 0]).await;
@@ -332,7 +338,8 @@ async fn garbage_and_half_open_handshakes_on_a_tls_peer_port_harm_nobody() {
     garbage_on_the_peer_port(32, true).await;
 }
 
-/// Whether a peer port answers the greeting of somebody who does not belong there, which it refuses.
+/// Whether a peer port answers the greeting of somebody who does not belong there, which it
+/// refuses.
 async fn answers(peer: SocketAddr) -> bool {
     // Version, cluster, sender, receiver, incarnation, run, what it knows, URL, refusal.
     let hello = (

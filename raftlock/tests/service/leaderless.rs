@@ -1,13 +1,16 @@
-//! Replicas without a majority: none is ready, none names a leader, and clients are told to come again later.
+//! Replicas without a majority: none is ready, none names a leader, and clients are told to come
+//! again later.
 
 use std::time::{Duration, Instant};
 
-use crate::common::eventually;
-use crate::common::replicas::{Replicas, post};
 use raftlock_client::{Client, ClientOptions, Mode, Retry};
 use serde_json::{Value, json};
 
-/// A silent leader is not taken for one after twelve heartbeats, which is 0.96 s; the rest is for a busy machine.
+use crate::common::eventually;
+use crate::common::replicas::{Replicas, post};
+
+/// A silent leader is not taken for one after twelve heartbeats, which is 0.96 s; the rest is for a
+/// busy machine.
 const BOUND: Duration = Duration::from_secs(3);
 
 /// The leader has gone silent: node `at` says so, and sends nobody away.

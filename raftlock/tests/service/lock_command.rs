@@ -1,11 +1,13 @@
-//! `raftlock lock NAME -- COMMAND`: what becomes of the command, of its descendants and of the lock.
+//! `raftlock lock NAME -- COMMAND`: what becomes of the command, of its descendants and of the
+//! lock.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Server, eventually};
 use raftlock_client::Api;
+
+use crate::common::{Server, eventually};
 
 /// `raftlock lock job …` at this server.
 fn lock(server: &Server, args: &[&str]) -> Command {

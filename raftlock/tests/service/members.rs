@@ -1,15 +1,16 @@
-//! Replicas are added, removed and replaced while the cluster serves: nothing that was granted is lost, and whoever was removed or wiped
-//! is kept out and told why.
+//! Replicas are added, removed and replaced while the cluster serves: nothing that was granted is
+//! lost, and whoever was removed or wiped is kept out and told why.
 
 use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use raftlock_client::{AcquireOptions, Api};
+use serde_json::Value;
+
 use crate::common::load::Load;
 use crate::common::replicas::get;
 use crate::common::{Server, eventually, free_addr};
-use raftlock_client::{AcquireOptions, Api};
-use serde_json::Value;
 
 /// The shortest lease that nodes should bear.
 const TTL: Duration = Duration::from_secs(3);
@@ -257,7 +258,8 @@ async fn a_leader_is_replaced_the_moment_that_it_is_dead() {
 }
 
 impl Cluster {
-    /// The numbers of all members once every group has them, as the first of these that answers knows it.
+    /// The numbers of all members once every group has them, as the first of these that answers
+    /// knows it.
     async fn settled(&self, at: &[usize]) -> Option<Vec<usize>> {
         for id in at {
             let url = format!("http://{}/v1/members", self.addrs[id - 1].0);
@@ -272,7 +274,8 @@ impl Cluster {
         None
     }
 
-    /// Replaces one of `members`, while all are killed at some moment of it; then the change is asked for until it is done.
+    /// Replaces one of `members`, while all are killed at some moment of it; then the change is
+    /// asked for until it is done.
     async fn replaces_through_a_crash(&mut self, members: &[usize], old: usize) -> Vec<usize> {
         let new = self.joining();
         let id = self.addrs.len();

@@ -1,14 +1,16 @@
-//! Buckets move while clients hold, wait for and take their locks; and replicas are upgraded one by one.
+//! Buckets move while clients hold, wait for and take their locks; and replicas are upgraded one by
+//! one.
 
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use crate::common::load::Load;
-use crate::common::replicas::get;
-use crate::common::{Server, eventually, free_addr, peers_argument};
 use raftlock::format::FORMAT;
 use raftlock_client::{Api, Client, ClientOptions, Mode};
 use serde_json::Value;
+
+use crate::common::load::Load;
+use crate::common::replicas::get;
+use crate::common::{Server, eventually, free_addr, peers_argument};
 
 const WAIT: Duration = Duration::from_secs(60);
 

@@ -1,11 +1,13 @@
-//! `deploy/openapi.json` says what a node does: each request of it is sent to a running one, whose answers have what it says and
-//! nothing else; and each path, member and code that there is stands in it.
+//! `deploy/openapi.json` says what a node does: each request of it is sent to a running one, whose
+//! answers have what it says and nothing else; and each path, member and code that there is stands
+//! in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::{Server, peers};
 use raftlock_client::{RequestBuilder, Security};
 use serde_json::{Value, json};
+
+use crate::common::{Server, peers};
 
 const DESCRIPTION: &str = include_str!("../../deploy/openapi.json");
 

@@ -1,13 +1,16 @@
-//! What comes for operators in `deploy/`: the metrics that rules and panels ask for are there, and the unit's command starts a node.
-//! `promtool` and `systemd-analyze` are asked too where they are installed.
+//! What comes for operators in `deploy/`: the metrics that rules and panels ask for are there, and
+//! the unit's command starts a node. `promtool` and `systemd-analyze` are asked too where they are
+//! installed.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::{Server, hold, replicas::get};
 use raftlock_client::Stream;
+
+use crate::common::replicas::get;
+use crate::common::{Server, hold};
 
 /// Runs a checker on a text. Its complaints must be none.
 fn content(program: &str, args: &[&str], input: &str) {

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{Server, eventually, peers_argument};
 use raftlock_client::{Client, ClientOptions, Mode, Security};
 use serde_json::Value;
+
+use crate::common::{Server, eventually, peers_argument};
 
 /// The number of the node that leads group 0.
 async fn leader(nodes: &[Server]) -> usize {
@@ -36,7 +37,8 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
             &id,
             "--peers",
             &peers,
-            // By default the election ends about when the last keepalive of this short lease must find the new leader.
+            // By default the election ends about when the last keepalive of this short lease must
+            // find the new leader.
             "--heartbeat-ms=40",
         ])
     };

@@ -1,10 +1,12 @@
-//! A replica whose certificate is not right is not let in, and both sides' logs say why; the others serve.
+//! A replica whose certificate is not right is not let in, and both sides' logs say why; the others
+//! serve.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Authority, Server, eventually, peers};
 use raftlock_client::{Client, ClientOptions, Mode};
+
+use crate::common::{Authority, Server, eventually, peers};
 
 /// Where the replicas are.
 const HOST: &str = "127.0.64.1";
@@ -56,7 +58,8 @@ async fn a_wrong_certificate_keeps_its_replica_out_and_is_told() {
             .ok()
     };
     let mut last = eventually("a lock of two", lock).await;
-    // What the good ones say when they dial the third, and when it dials them (it may dial under another host's name).
+    // What the good ones say when they dial the third, and when it dials them (it may dial under
+    // another host's name).
     for (cert, key, dialled, dials) in [
         (
             &strange,

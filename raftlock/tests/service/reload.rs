@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Server, certificates, eventually, hold, wait};
 use raftlock::{Config, serve};
 use raftlock_client::{Api, Event, Security, Stream};
 use tokio::time::timeout;
+
+use crate::common::{Server, certificates, eventually, hold, wait};
 
 const OLD: &str = "token-of-last-year-0001";
 const NEW: &str = "token-of-this-year-0002";
@@ -75,7 +76,8 @@ async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
         Err("unauthenticated".to_owned())
     );
     assert_eq!(answers(&server, NEW, &first.0).await, Err("tls".to_owned()));
-    // The stream of a token that is none any more ends; the other's goes on, with its session and lock.
+    // The stream of a token that is none any more ends; the other's goes on, with its session and
+    // lock.
     let ended = timeout(Duration::from_secs(5), events.recv())
         .await
         .unwrap();

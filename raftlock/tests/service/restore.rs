@@ -1,15 +1,17 @@
-//! A backup of three replicas, restored into a cluster of new ones: tokens rise above all of the lost history.
+//! A backup of three replicas, restored into a cluster of new ones: tokens rise above all of the
+//! lost history.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::common::{Server, free_addr, hold, peers};
 use raftlock::backup::{Backup, begin_with};
 use raftlock::machine::Machine;
 use raftlock::wal::RealDir;
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Outcome, Security, Stream};
+
+use crate::common::{Server, free_addr, hold, peers};
 
 const NET: u8 = 41;
 

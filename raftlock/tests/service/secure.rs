@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{certificates, peers, wait};
 use raftlock::config::{ClientTls, Namespace, PeerTls};
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream,
 };
+
+use crate::common::{certificates, peers, wait};
 
 const JOBS: &str = "token-of-the-jobs-team";
 const ORDERS: &str = "token-of-the-orders-team";

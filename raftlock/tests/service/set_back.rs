@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::eventually;
-use crate::common::replicas::{Replicas, post};
 use raftlock_client::AcquireOptions;
 
-/// How long replicas may take to tell each other how far they are; they do so every second, later on a busy machine.
+use crate::common::eventually;
+use crate::common::replicas::{Replicas, post};
+
+/// How long replicas may take to tell each other how far they are; they do so every second, later
+/// on a busy machine.
 const TOLD: Duration = Duration::from_secs(5);
 
 fn copy(from: &Path, to: &Path) {
@@ -18,8 +20,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The one that leads all groups. The lower of two leaders is asked to hand over: of followers that have the whole log the
-/// highest takes over, so that both end there; the higher would only hand over to and fro.
+/// The one that leads all groups. The lower of two leaders is asked to hand over: of followers that
+/// have the whole log the highest takes over, so that both end there; the higher would only hand
+/// over to and fro.
 async fn only_leader(replicas: &Replicas) -> usize {
     eventually("one leads all", async || {
         let status = replicas.status(0).await;
@@ -34,8 +37,8 @@ async fn only_leader(replicas: &Replicas) -> usize {
     .await
 }
 
-/// The disk of a follower is set back by all that happened while it ran on: some hundreds of grants, and more than the ten seconds after
-/// which peers have it on their disks how far it was.
+/// The disk of a follower is set back by all that happened while it ran on: some hundreds of
+/// grants, and more than the ten seconds after which peers have it on their disks how far it was.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     let mut replicas = Replicas::start(67).await;
@@ -73,7 +76,8 @@ async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     }
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&saved, &data).unwrap();
-    // With its vote the third, which may lack the last grants, could lead; and with its log it could itself.
+    // With its vote the third, which may lack the last grants, could lead; and with its log it
+    // could itself.
     replicas.nodes[victim] = Some(replicas.node(victim));
     let node = replicas.nodes[victim].as_mut().unwrap();
     eventually("it stops", async || node.has_ended().then_some(())).await;

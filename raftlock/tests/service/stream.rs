@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::common::{hold, open, wait};
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{Api, Event, Outcome, Stream};
 use tokio::time::timeout;
+
+use crate::common::{hold, open, wait};
 
 async fn start() -> (Handle, String, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();

@@ -1,15 +1,17 @@
-//! What is malformed is refused with a body that says what is wrong, and what never gets whole is not waited for.
+//! What is malformed is refused with a body that says what is wrong, and what never gets whole is
+//! not waited for.
 
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::replicas::get;
-use crate::common::{Server, hold};
 use raftlock_client::{Outcome, Security, Stream};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::common::replicas::get;
+use crate::common::{Server, hold};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -213,7 +215,8 @@ async fn half_a_request_is_not_waited_for() {
     assert!(began.elapsed() < Duration::from_secs(8));
 }
 
-/// Neither a connection between two requests, nor one whose request waits, nor a stream is a half-sent request.
+/// Neither a connection between two requests, nor one whose request waits, nor a stream is a
+/// half-sent request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! What the program says where it and a node do not agree on TLS: one line with what to do, and an exit code that says that trying
-//! again is no use.
+//! What the program says where it and a node do not agree on TLS: one line with what to do, and an
+//! exit code that says that trying again is no use.
 
 use std::path::Path;
 use std::process::Command;

@@ -3,9 +3,10 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::common::{Server, eventually, wait};
 use raftlock_client::{AcquireOptions, Api, CallError, Outcome, Security, Stream};
 use serde_json::{Value, json};
+
+use crate::common::{Server, eventually, wait};
 
 const LIMIT: Duration = Duration::from_secs(5);
 const JOBS: &str = "a-token-for-the-jobs-1";
@@ -68,7 +69,8 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
     };
     named(&shown.holders[0]);
 
-    // A try that is refused, by request and over a stream; then one who waits in vain behind another.
+    // A try that is refused, by request and over a stream; then one who waits in vain behind
+    // another.
     let Outcome::DefiniteFail(busy) = api.acquire("jobs/a", &rival, &wait(0)).await else {
         panic!("it was granted");
     };

@@ -48,7 +48,8 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// `decide` answers; what it leaves is answered as a willing node would, with sessions of this TTL.
+    /// `decide` answers; what it leaves is answered as a willing node would, with sessions of this
+    /// TTL.
     pub fn start(
         ttl_ms: u64,
         decide: impl Fn(&Ask) -> Option<Answer> + Send + Sync + 'static,

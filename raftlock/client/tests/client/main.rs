@@ -1,5 +1,5 @@
-//! The client against a node that fails at chosen moments: nothing is held that nobody knows of, and nothing is believed
-//! to be held that is lost.
+//! The client against a node that fails at chosen moments: nothing is held that nobody knows of,
+//! and nothing is believed to be held that is lost.
 #![allow(clippy::unwrap_used)]
 
 mod common;
@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{Answer, Fake, granted, refused};
 use raftlock_client::Mode;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
+
+use self::common::{Answer, Fake, granted, refused};
 
 const LONG: Duration = Duration::from_secs(10);
 

@@ -166,7 +166,8 @@ fn spawn(args: &[std::ffi::OsString]) -> anyhow::Result<Child> {
         .env("RUST_LOG", "error")
         .stdout(Stdio::null());
     let parent = std::process::id();
-    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a thread could hold.
+    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a
+    // thread could hold.
     unsafe { command.pre_exec(move || family::die_with(parent)) };
     command.spawn().context("cannot start a replica")
 }

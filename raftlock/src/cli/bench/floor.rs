@@ -1,7 +1,8 @@
-//! The least that a hand-over can take on a machine: a client's message, a majority of three on disk, the answer.
+//! The least that a hand-over can take on a machine: a client's message, a majority of three on
+//! disk, the answer.
 //!
-//! Blocking threads and nothing else, so that what a lock service needs beyond it shows beside its own figures. All
-//! three files are on one disk, as in the other benchmarks.
+//! Blocking threads and nothing else, so that what a lock service needs beyond it shows beside its
+//! own figures. All three files are on one disk, as in the other benchmarks.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -26,7 +26,8 @@ pub struct Size {
     pub resident: u64,
 }
 
-/// Notes the sizes twice a second for as long as it is polled: seldom enough to take nothing from the load.
+/// Notes the sizes twice a second for as long as it is polled: seldom enough to take nothing from
+/// the load.
 pub async fn watch(cluster: &Cluster, sizes: &mut Vec<Size>) -> anyhow::Result<Infallible> {
     let (asks, began) = (asks(cluster)?, Instant::now());
     loop {
@@ -43,7 +44,8 @@ pub async fn look(cluster: &Cluster) -> anyhow::Result<Size> {
     look_by(&asks(cluster)?, cluster).await
 }
 
-/// Requests for the nodes' states. To make them takes as long as many operations: certificates are read.
+/// Requests for the nodes' states. To make them takes as long as many operations: certificates are
+/// read.
 fn asks(cluster: &Cluster) -> anyhow::Result<Vec<RequestBuilder>> {
     let http = Security::default().http(Some(Duration::from_secs(5)))?;
     let ask = |url: &String| http.get(format!("{url}/v1/status"));
@@ -70,7 +72,8 @@ async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<S
     })
 }
 
-/// MiB an hour by least squares, over the second half of a run: the first is for the log to reach its size.
+/// MiB an hour by least squares, over the second half of a run: the first is for the log to reach
+/// its size.
 fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
     let half = &sizes[sizes.len() / 2..];
     let hours = |size: &Size| size.at.as_secs_f64() / 3600.0;

@@ -25,9 +25,9 @@ struct Seen {
     errors: AtomicU64,
 }
 
-/// Kills the leader of each group in turn, twenty kills in all, and starts it again. Measured: from the kill to the first
-/// grant of a request made after it in each group that the killed replica led. A lock held throughout must keep its
-/// token; tokens of the others must rise.
+/// Kills the leader of each group in turn, twenty kills in all, and starts it again. Measured: from
+/// the kill to the first grant of a request made after it in each group that the killed replica
+/// led. A lock held throughout must keep its token; tokens of the others must rise.
 pub async fn leader_kill(cluster: &mut Cluster) -> anyhow::Result<Value> {
     let groups = cluster.leaders().await?.len() as u32;
     let map = BucketMap::even(groups);

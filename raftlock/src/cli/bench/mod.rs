@@ -15,9 +15,9 @@ use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
-use cluster::{Cluster, Setup};
-use load::{Outcome, Plan, drive, round};
-use stream::Work;
+use self::cluster::{Cluster, Setup};
+use self::load::{Outcome, Plan, drive, round};
+use self::stream::Work;
 
 /// Measure a cluster started for this on this machine
 #[derive(Debug, clap::Args)]

@@ -23,7 +23,8 @@ pub enum Scenario {
     Waiters,
     /// The leader killed twenty times under load: how long until acquires succeed again
     LeaderKill,
-    /// What the disk and the loopback alone allow: the chain of one hand-over without Raft, locks or a runtime
+    /// What the disk and the loopback alone allow: the chain of one hand-over without Raft, locks
+    /// or a runtime
     Floor,
 }
 
@@ -143,7 +144,8 @@ async fn keep_all(
     Ok(())
 }
 
-/// 4,000 keepalives a second for ten seconds, evenly: CPU of all replicas beyond idle, as a share of one core; p99, ms.
+/// 4,000 keepalives a second for ten seconds, evenly: CPU of all replicas beyond idle, as a share
+/// of one core; p99, ms.
 async fn keepalive_cost(
     cluster: &Cluster,
     streams: &[Stream],
@@ -183,7 +185,8 @@ async fn keepalive_cost(
     Ok(((0..busy.len()).map(share).collect(), round(p99)))
 }
 
-/// A session with 50 locks and a TTL of 2 s falls silent: ms until all are free, counted from its last request.
+/// A session with 50 locks and a TTL of 2 s falls silent: ms until all are free, counted from its
+/// last request.
 async fn expiry(stream: &Stream, map: &BucketMap) -> anyhow::Result<u64> {
     let lock = name_in(map, 0, "expiry/own");
     let session = stream
@@ -230,8 +233,9 @@ async fn waiters(cluster: &mut Cluster) -> anyhow::Result<Value> {
     Ok(figures)
 }
 
-/// `count` sessions wait in turn, each gives the lock on as soon as it has it; the queue is refilled behind, so that it
-/// stays as long. p50 and p99 from one release to the next grant, ms. Fails if a release wakes more than one.
+/// `count` sessions wait in turn, each gives the lock on as soon as it has it; the queue is
+/// refilled behind, so that it stays as long. p50 and p99 from one release to the next grant, ms.
+/// Fails if a release wakes more than one.
 async fn hand_overs(stream: &Stream, lock: &str, count: usize) -> anyhow::Result<(f64, f64)> {
     let mut sessions = Vec::new();
     for _ in 0..count {

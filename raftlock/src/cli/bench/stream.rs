@@ -44,7 +44,8 @@ pub fn name_in(map: &BucketMap, group: u32, stem: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Opens streams and sessions for `clients`, each at the leader of its lock's group, which is one of the first `busy`.
+/// Opens streams and sessions for `clients`, each at the leader of its lock's group, which is one
+/// of the first `busy`.
 pub async fn callers(
     leaders: &[String],
     busy: u32,

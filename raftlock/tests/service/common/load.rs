@@ -1,7 +1,8 @@
 //! A load that notices a grant that is lost and a token that goes back.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use raftlock_client::{Api, Client, ClientOptions, Mode};

@@ -48,7 +48,8 @@ pub fn peers_argument(net: u8, count: u64) -> String {
     one.join(",")
 }
 
-/// An authority of its own in `dir`, named `stem`, and a certificate for an address signed by it: (ca, cert, key).
+/// An authority of its own in `dir`, named `stem`, and a certificate for an address signed by it:
+/// (ca, cert, key).
 pub fn certificates(dir: &Path, stem: &str, host: &str) -> (PathBuf, PathBuf, PathBuf) {
     let authority = Authority::new(dir, stem);
     let (cert, key) = authority.sign("cert", host, false);
