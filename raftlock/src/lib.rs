@@ -15,6 +15,7 @@ pub mod format;
 mod group;
 mod host;
 mod http;
+mod logging;
 pub mod machine;
 mod members;
 mod meter;
@@ -28,4 +29,5 @@ pub mod wal;
 
 pub use self::args::ServeArgs;
 pub use self::config::Config;
+pub use self::logging::{LogFormat, log_to_stderr};
 pub use self::serve::{Handle, ServeError, run_until_signal, serve};

@@ -2,12 +2,10 @@
 
 mod cli;
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
-use raftlock::{ServeArgs, ServeError};
-use tracing_subscriber::EnvFilter;
+use clap::{Parser, Subcommand};
+use raftlock::{LogFormat, ServeArgs, ServeError};
 
 /// One thread makes what another frees, for each operation: with glibc's allocator `raftlock bench`
 /// does a seventh less.
@@ -27,12 +25,6 @@ struct Cli {
     log_format: LogFormat,
     #[command(subcommand)]
     command: Command,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum LogFormat {
-    Text,
-    Json,
 }
 
 #[derive(Subcommand)]
@@ -59,15 +51,7 @@ fn main() -> ExitCode {
         Command::Bench(_) => "error",
         _ => "info",
     };
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
-    let logs = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
-    match cli.log_format {
-        LogFormat::Text => logs.init(),
-        LogFormat::Json => logs.json().init(),
-    }
+    raftlock::log_to_stderr(default, cli.log_format);
     if !matches!(cli.command, Command::Serve(_) | Command::Lock(_)) {
         // `raftlock status | head` ends with its reader.
         // SAFETY: the default action touches no memory of this program.

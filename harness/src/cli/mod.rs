@@ -92,13 +92,8 @@ enum Cmd {
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn,fuser=off"));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .init();
+    // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
+    raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
     match cli.command {
         Cmd::Run(args) => run::main(args),
         Cmd::Check(args) => check::main(&args),
