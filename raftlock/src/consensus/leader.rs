@@ -20,9 +20,11 @@ const TRANSFER: u32 = 5;
 /// follower, not two.
 const LINGER: Duration = Duration::from_millis(5);
 /// A follower that the last commit did without gets entries only so often, many for one message and
-/// one sync. If a quicker one stalls, one commit is that much later, and the two have changed
-/// places.
-pub(super) const GATHER: Duration = Duration::from_millis(2);
+/// one sync.
+pub(super) const GATHER: Duration = Duration::from_millis(10);
+/// But at once where a commit has been awaited for so long. If a quicker follower stalls, one
+/// commit is that much later, and the two have changed places.
+pub(super) const PATIENCE: Duration = Duration::from_millis(2);
 
 impl Raft {
     /// Appends a command.
@@ -141,6 +143,9 @@ impl Raft {
             LogId { term, index },
             matches!(payload, Payload::Command(_)),
         );
+        if let Some(leading) = self.leading.as_mut().filter(|_| self.commit == index) {
+            leading.awaited_since = self.now;
+        }
         self.push(Entry { id, payload });
         if !is_command && let Some(leading) = &mut self.leading {
             let nodes = &self.log.configuration().members.nodes;
@@ -254,9 +259,13 @@ impl Raft {
         let (term, commit, log) = (self.vote.term, self.commit, &self.log);
         let is_untold = |peer: &Progress| peer.told < commit.min(peer.matched);
         let mut untold = false;
+        let awaited = (commit < log.length()).then_some(leading.awaited_since);
         leading.send_at = None;
         for (id, peer) in leading.peers.iter_mut().filter(|(id, _)| **id != self.id) {
-            let due = peer.sent_at + GATHER;
+            let needed = awaited.map(|since| since.max(peer.sent_at) + PATIENCE);
+            let due = needed
+                .into_iter()
+                .fold(peer.sent_at + GATHER, Duration::min);
             while peer.flow == Flow::Replicate
                 && peer.in_flight.len() < WINDOW
                 && (log.first()..log.length()).contains(&peer.next)
@@ -303,6 +312,7 @@ impl Raft {
             && reached > leading.first.max(self.commit)
         {
             self.commit = reached;
+            leading.awaited_since = self.now;
             for peer in leading.peers.values_mut() {
                 peer.is_spare = peer.matched < reached;
             }

@@ -77,6 +77,8 @@ pub(super) struct Leading {
     pub round: u64,
     /// When followers are told of a commit that no entries took along.
     pub tell_at: Option<Duration>,
+    /// Since when the commit has stood still, where there are entries beyond it.
+    pub awaited_since: Duration,
     /// When a spare follower gets the entries that were gathered for it.
     pub send_at: Option<Duration>,
     /// Who is to lead instead, and when that is given up.

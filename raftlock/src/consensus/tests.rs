@@ -2,7 +2,7 @@
 //! what.
 #![allow(clippy::unwrap_used)]
 
-use super::leader::GATHER;
+use super::leader::{GATHER, PATIENCE};
 use super::tests_random::{BEAT, Cluster};
 use super::*;
 
@@ -117,10 +117,7 @@ fn a_commit_goes_with_the_next_entries_or_alone_a_little_later() {
         raft.step(one, Message { term, body });
         assert_eq!((sent(raft), raft.commit()), (vec![], index + 1));
     }
-    // The other follower's entries are due first.
-    raft.advance(GATHER);
-    assert_eq!(sent(raft), []);
-    assert!(GATHER + raft.idle_for() < BEAT / 10);
+    assert!(raft.idle_for() < BEAT / 10);
     raft.advance(raft.idle_for());
     assert!(
         matches!(sent(raft)[..], [Body::Heartbeat { commit, .. }] if commit == raft.log.last())
@@ -153,13 +150,21 @@ fn a_spare_follower_gets_entries_together_and_takes_the_place_of_one_that_stalls
     raft.append_bytes = usize::MAX;
     raft.propose(command()).unwrap();
     assert_eq!(sent(raft).len(), 2, "after a rest nobody waits");
-    for _ in 0..3 {
+    let cycle = |raft: &mut Raft| {
+        raft.advance(GATHER / 10);
         commit_by(raft, quick);
         raft.propose(command()).unwrap();
-        assert_eq!(sent(raft), [(quick, 1)]);
+        sent(raft)
+    };
+    for _ in 0..9 {
+        assert_eq!(cycle(raft), [(quick, 1)]);
     }
-    assert_eq!(raft.idle_for(), GATHER);
-    raft.advance(GATHER);
+    assert!(cycle(raft).contains(&(spare, 10)));
+    for _ in 0..3 {
+        assert_eq!(cycle(raft), [(quick, 1)]);
+    }
+    assert_eq!(raft.idle_for(), PATIENCE);
+    raft.advance(PATIENCE);
     assert_eq!(sent(raft), [(spare, 3)]);
     commit_by(raft, spare);
     raft.propose(command()).unwrap();
