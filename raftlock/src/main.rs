@@ -84,7 +84,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::TransferLeader(args) => wait(cli::look::admin(args, "transfer-leader"))?,
         Command::Snapshot(args) => wait(cli::backup::snapshot(args))?,
         Command::Restore(args) => cli::backup::restore(&args)?,
-        Command::Bench(args) => wait(cli::bench::run(args))?,
+        Command::Bench(args) => args.runtime()?.block_on(cli::bench::run(args))?,
     }
     Ok(ExitCode::SUCCESS)
 }

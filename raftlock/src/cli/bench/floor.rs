@@ -14,7 +14,7 @@ use hdrhistogram::Histogram;
 use raftlock::wal::{Dir, LogFile, RealDir};
 use serde_json::{Value, json};
 
-use super::load::{histogram, round};
+use super::load::{WARM, histogram, round};
 
 const ROUNDS: u64 = 3_000;
 /// Bytes of a log's frame with one release and one acquire.
@@ -92,6 +92,11 @@ fn lead(
 }
 
 fn timed(mut step: impl FnMut() -> io::Result<()>) -> io::Result<(Histogram<u64>, Duration)> {
+    // As the loads are: at first the logs fill their next segments beside it, which slows syncs.
+    let warm = Instant::now() + WARM;
+    while Instant::now() < warm {
+        step()?;
+    }
     let mut times = histogram();
     let begun = Instant::now();
     for _ in 0..ROUNDS {

@@ -1,4 +1,4 @@
-//! How large the replicas' logs and memory are while a load goes on.
+//! How large the replicas' logs and memory are while a load goes on, and whether leaders stay.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ pub struct Size {
     pub at: Duration,
     /// Resident memory, bytes.
     pub resident: u64,
+    /// The terms of all groups together: each election adds at least one.
+    pub terms: u64,
 }
 
 /// Notes the sizes twice a second for as long as it is polled: seldom enough to take nothing from
@@ -53,7 +55,7 @@ fn asks(cluster: &Cluster) -> anyhow::Result<Vec<RequestBuilder>> {
 }
 
 async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<Size> {
-    let (mut segments, mut log) = (0, 0);
+    let (mut segments, mut log, mut terms) = (0, 0, 0);
     for ask in asks {
         let ask = ask.try_clone().context("a request that goes only once")?;
         let status: Value = ask.send().await?.json().await?;
@@ -62,12 +64,16 @@ async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<S
             .unwrap_or(0)
             .max(segments);
         log = status["log"]["bytes"].as_u64().unwrap_or(0).max(log);
+        let groups = status["groups"].as_array().into_iter().flatten();
+        let groups = groups.chain([&status["map"]]);
+        terms = terms.max(groups.filter_map(|group| group["term"].as_u64()).sum());
     }
     let resident = cluster.usage().1;
     Ok(Size {
         segments,
         log,
         resident,
+        terms,
         ..Size::default()
     })
 }
@@ -86,14 +92,16 @@ fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
     (spread > 0.0).then(|| round(rise / spread / f64::from(1 << 20)))
 }
 
-/// The largest of each part of the run, and the slopes.
+/// The largest of each part of the run, the slopes, and the elections.
 pub fn figures(sizes: &[Size]) -> Value {
     let parts = sizes.chunks(sizes.len().div_ceil(PARTS).max(1));
     let most = |of: fn(&Size) -> u64| -> Vec<u64> {
         let largest = |part: &[Size]| part.iter().map(of).max().unwrap_or(0);
         parts.clone().map(largest).collect()
     };
+    let ends = sizes.first().zip(sizes.last());
     json!({
+        "elections": ends.map(|(first, last)| last.terms.saturating_sub(first.terms)),
         "log_segments": most(|size| size.segments),
         "rss_mb": most(|size| size.resident >> 20),
         "log_mb_per_hour": slope(sizes, |size| size.log),
@@ -112,6 +120,7 @@ mod tests {
             resident: segments << 20,
             log: segments.min(30) << 20,
             at: Duration::from_secs(60 * segments),
+            terms: 5 + segments / 25,
         };
         let sizes: Vec<Size> = (0..60).map(size).collect();
         let shown = figures(&sizes);
@@ -121,6 +130,7 @@ mod tests {
             (&json!(2), &json!(59))
         );
         assert_eq!(shown["rss_mb_per_hour"], 60.0);
+        assert_eq!(shown["elections"], 2);
         assert_eq!(
             shown["log_mb_per_hour"], 0.0,
             "it grew in the first half only"

@@ -7,6 +7,8 @@ use tokio::sync::mpsc;
 
 use super::stream::{Caller, Work};
 
+/// Not measured, at the beginning.
+pub const WARM: Duration = Duration::from_secs(2);
 /// How often each client keeps its session alive, beside what is measured.
 const KEEP: Duration = Duration::from_secs(15);
 
@@ -15,8 +17,6 @@ const KEEP: Duration = Duration::from_secs(15);
 pub struct Plan {
     /// What is done.
     pub work: Work,
-    /// Not measured, at the beginning.
-    pub warm: Duration,
     /// Measured.
     pub seconds: Duration,
     /// Measured until so many were answered instead, each client doing its part.
@@ -88,7 +88,7 @@ pub async fn drive(clients: Vec<Caller>, plan: Plan) -> Outcome {
     let count = clients.len();
     let part = plan.operations.map(|all| all.div_ceil(count as u64));
     let (tx, mut rx) = mpsc::unbounded_channel();
-    let begin = Instant::now() + plan.warm;
+    let begin = Instant::now() + WARM;
     for (number, client) in clients.into_iter().enumerate() {
         let gap = plan
             .rate

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::cluster::{Cluster, Setup};
@@ -58,6 +59,17 @@ pub struct BenchArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+impl BenchArgs {
+    /// For the load. Of clients that wait for one lock only one acts at a time, as the floor's
+    /// does: a second thread would only be woken for nothing.
+    pub fn runtime(&self) -> std::io::Result<Runtime> {
+        match self.work {
+            Work::Contended => Builder::new_current_thread().enable_all().build(),
+            Work::Mix | Work::Cycles => Runtime::new(),
+        }
+    }
 }
 
 fn replicas(text: &str) -> Result<u64, String> {
@@ -108,7 +120,6 @@ async fn measure(args: BenchArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(&setup, data.path()).await?;
     let plan = Plan {
         work: args.work,
-        warm: Duration::from_secs(2),
         seconds: Duration::from_secs(args.seconds.max(1)),
         operations: args.operations,
         rate: args.rate,
