@@ -1,6 +1,5 @@
 //! What comes for operators in `deploy/`: the metrics that rules and panels ask for are there, and
-//! the unit's command starts a node. `promtool` and `systemd-analyze` are asked too where they are
-//! installed.
+//! the unit's command starts a node. `promtool` and `systemd-analyze` are asked too.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -21,7 +20,7 @@ fn content(program: &str, args: &[&str], input: &str) {
         .stderr(Stdio::piped())
         .spawn();
     let Ok(mut child) = started else {
-        eprintln!("skipped: no {program} here");
+        fencepost_testkit::needs::left_out(format!("no {program} here"));
         return;
     };
     // One that reads a file closes its end.
