@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use raftlock_client::{Api, RequestBuilder, explain, percent_encode};
+use raftlock_client::{Api, Members, RequestBuilder, explain, percent_encode};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Endpoints, NODE_DOWN, Secure, nobody};
@@ -12,7 +13,7 @@ use super::{Endpoints, NODE_DOWN, Secure, nobody};
 const EXIT_CODES: &str = "\
 Exit code: 0 if every node answered; 69 if one did not, what the others said is printed; 1 if none did.";
 
-/// Show every node's groups, leaders and sizes
+/// Show every node's members, groups, leaders and sizes
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct StatusArgs {
@@ -113,6 +114,18 @@ async fn all_nodes(
     Ok(code)
 }
 
+/// `1 voter, 2 leaving, 3 voter, 4 joining; a change is under way`
+fn in_a_line(members: &Members) -> String {
+    let each = members.members.iter();
+    let each: Vec<String> = each
+        .map(|one| format!("{} {}", one.node, one.state))
+        .collect();
+    match members.settled {
+        true => each.join(", "),
+        false => format!("{}; a change is under way", each.join(", ")),
+    }
+}
+
 fn print_status(endpoint: &str, status: &Value) {
     let mb = status["log"]["bytes"].as_u64().unwrap_or(0) >> 20;
     println!(
@@ -124,6 +137,9 @@ fn print_status(endpoint: &str, status: &Value) {
         status["format"]["newest"],
         status["map"]["moving"]
     );
+    if let Ok(members) = Members::deserialize(&status["membership"]) {
+        println!("  members {}", in_a_line(&members));
+    }
     for group in status["groups"].as_array().into_iter().flatten() {
         println!(
             "  group {:>2}  {:<9} term {:>4}  leader {:>4}  log {:>8}  sessions {:>6}  held {:>7}  waiting {:>5}  buckets {:>4}",

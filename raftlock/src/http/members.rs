@@ -34,7 +34,7 @@ pub(super) async fn show(State(app): State<Arc<App>>, _: Caller) -> Json<Value> 
     Json(shown(&app, &app.tender.members()))
 }
 
-fn shown(app: &App, members: &Members) -> Value {
+pub(super) fn shown(app: &App, members: &Members) -> Value {
     let groups = app.replicas.len();
     let list = members.list.iter().map(|(id, member)| {
         let state = match app.tender.votes_in(*id) {

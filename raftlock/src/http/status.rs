@@ -11,7 +11,7 @@ use crate::buckets::BUCKETS;
 use crate::format;
 use crate::raft::status as replica_status;
 
-/// `GET /v1/status`: this node's groups, their leaders and sizes.
+/// `GET /v1/status`: the members, and this node's groups, their leaders and sizes.
 pub(super) async fn status(State(app): State<Arc<App>>, _: Caller) -> Json<Value> {
     let mut replicas = replica_status(&app.replicas);
     let keeper = replicas.split_off(app.groups.len()).pop();
@@ -37,9 +37,11 @@ pub(super) async fn status(State(app): State<Arc<App>>, _: Caller) -> Json<Value
         })
         .collect();
     let moving = app.map_group.shared.machine().buckets_to_move();
+    let members = app.tender.members();
     Json(json!({
         "node": app.config.id,
-        "replicas": app.tender.members().voters().len(),
+        "replicas": members.voters().len(),
+        "membership": super::members::shown(&app, &members),
         "version": env!("CARGO_PKG_VERSION"),
         "format": { "in_force": app.book.formats.in_force(), "newest": format::newest() },
         "groups": groups,

@@ -104,9 +104,13 @@ impl Cluster {
 
     /// `raftlock member`, asked at these.
     fn member(&self, at: &[usize], args: &[&str]) -> Output {
+        self.command(at, "member", args)
+    }
+
+    fn command(&self, at: &[usize], name: &str, args: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
         let endpoints = self.endpoints(at).join(",");
-        command.arg("member").args(args);
+        command.arg(name).args(args);
         command.args(["--endpoints", &endpoints]).output().unwrap()
     }
 
@@ -205,6 +209,13 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     );
     let four = cluster.joining();
     cluster.changes(&[1, 3], &["replace", "2", &four]);
+    eventually("status shows the new member", async || {
+        let shown = String::from_utf8(cluster.command(&[3], "status", &[]).stdout).ok()?;
+        shown
+            .contains("\n  members 1 voter, 3 voter, 4 voter\n")
+            .then_some(())
+    })
+    .await;
     load.ends_whole(&cluster.endpoints(&[1, 3, 4])).await;
     // All are killed, and start as their configurations say: it names 2, and 4 nowhere but at 4.
     let api = Api::new(&cluster.endpoints(&[1, 3, 4]), Duration::from_secs(2)).unwrap();
