@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::body::{Action, FaultStatus};
+use fencepost_history::body::{Action, Body, FaultStatus, Told};
 use fencepost_history::{FaultKind, Serves};
-use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::env::Env;
@@ -24,8 +23,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// How long a target such as `holder` may mean nobody before the fault is skipped.
 const NOBODY: Duration = Duration::from_secs(1);
 
-/// Value of a `fault` event in the history (docs/history-format.md).
-#[derive(Clone, Debug, Serialize)]
+/// How far an install or a heal came: a `fault` event of the history.
+#[derive(Clone, Debug)]
 pub struct Report {
     pub id: String,
     pub fault: String,
@@ -35,18 +34,14 @@ pub struct Report {
     pub targets: Vec<ProcId>,
     pub affects: Vec<ProcId>,
     /// [`Fault::may_end`].
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
     /// [`Order::serves`], in the events of its installation.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Serves>,
     /// `started`, then the receipt's status.
     pub status: FaultStatus,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
     pub receipt: Map<String, Value>,
     /// When its effect began, where that is known better than by the time of this report.
-    #[serde(skip)]
     pub since: Option<Instant>,
 }
 
@@ -56,6 +51,24 @@ impl Report {
         self.reason = receipt.reason;
         self.receipt = receipt.evidence;
         self
+    }
+
+    /// What its event carries.
+    pub fn body(&self) -> Body {
+        let names = |ids: &[ProcId]| ids.iter().map(|id| id.to_string().into()).collect();
+        Body::Fault(Box::new(Told {
+            id: self.id.as_str().into(),
+            fault: self.fault.as_str().into(),
+            kind: Ok(self.kind),
+            action: self.action,
+            targets: names(&self.targets),
+            affects: names(&self.affects),
+            may_end: self.may_end,
+            serves: self.serves,
+            status: Some(self.status),
+            reason: self.reason.as_ref().map(|why| why.0.as_str().into()),
+            receipt: (&Value::Object(self.receipt.clone())).into(),
+        }))
     }
 
     /// Whether it tells of an install, not of a heal.
@@ -218,6 +231,13 @@ mod tests {
         (s, pid, Nemesis::new(TestEnv::of([p]).shared()))
     }
 
+    /// The value of its event, as the history has it.
+    fn written(report: &Report) -> Value {
+        let mut text = Vec::new();
+        fencepost_history::json::write_value(&mut text, &report.body().encode());
+        serde_json::from_slice(&text).unwrap()
+    }
+
     #[test]
     fn from_order_to_heal() {
         let (_s, pid, mut n) = nemesis();
@@ -227,9 +247,10 @@ mod tests {
             assert_eq!(ready.started().status, FaultStatus::Started);
             let report = n.install(ready).await;
             assert!(report.took_hold());
-            let line = serde_json::to_value(&report).unwrap();
+            let line = written(&report);
             assert_eq!(line["kind"], "pause");
             assert_eq!(line["affects"][0], "worker:0");
+            assert_eq!(line["receipt"], Value::Object(report.receipt));
             assert!(Stat::of(pid).unwrap().is_stopped());
             assert_eq!(n.holding(), ["f1"]);
             assert_eq!(n.heal_started("f1").unwrap().action, Action::Heal);
@@ -249,7 +270,7 @@ mod tests {
             let o = order("kill", "node:0", serde_json::json!({ "data": data }));
             let ready = block_on(n.prepare(o)).ok().unwrap();
             assert_eq!(ready.started().may_end, may_end, "{data}");
-            let line = serde_json::to_value(ready.started()).unwrap();
+            let line = written(ready.started());
             assert_eq!(line.get("may_end").is_some(), may_end, "{line}");
         }
     }

@@ -159,6 +159,7 @@ impl Run {
                 serves: None,
                 status: Some(status),
                 reason: None,
+                receipt: Default::default(),
             };
             let nemesis = Process::Named("nemesis".into());
             self.push(

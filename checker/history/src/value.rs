@@ -153,6 +153,27 @@ impl Value {
     }
 }
 
+impl From<&serde_json::Value> for Value {
+    fn from(json: &serde_json::Value) -> Value {
+        use serde_json::Value as J;
+        match json {
+            J::Null => Value::Null,
+            J::Bool(b) => Value::Bool(*b),
+            J::Number(n) => match (n.as_i64(), n.as_u64()) {
+                (Some(i), _) => Value::Int(i.into()),
+                (_, Some(u)) => Value::Int(u.into()),
+                _ => Value::Float(n.as_f64().unwrap_or_default()),
+            },
+            J::String(s) => Value::Str(s.as_str().into()),
+            J::Array(items) => Value::List(items.iter().map(Value::from).collect()),
+            J::Object(members) => {
+                let members = members.iter().map(|(k, v)| (k.as_str().into(), v.into()));
+                Value::Map(members.collect())
+            }
+        }
+    }
+}
+
 /// The digits of `-12.50e3`, if it is a whole number of at most 128 bits.
 fn whole(text: &str) -> Option<i128> {
     let (plain, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));

@@ -232,6 +232,7 @@ mod tests {
                 serves: None,
                 status: Some(*status),
                 reason: None,
+                receipt: Default::default(),
             };
             let at = Stamp {
                 index: n,

@@ -295,6 +295,7 @@ impl Script {
             serves: None,
             status: Some(status.parse().expect("a status")),
             reason: None,
+            receipt: Default::default(),
         };
         self.named("nemesis", "fault", Body::Fault(Box::new(told)))
     }

@@ -41,20 +41,6 @@ pub(crate) struct Draft {
     pub error: Option<Arc<str>>,
 }
 
-impl Draft {
-    /// An event of a named process: always `info`.
-    pub(crate) fn named(process: &Arc<str>, f: &str, value: Value) -> Self {
-        Draft {
-            process: Process::Named(process.clone()),
-            kind: EventType::Info,
-            f: f.into(),
-            key: None,
-            value,
-            error: None,
-        }
-    }
-}
-
 /// Appends events to a file, in batches.
 pub(crate) struct Recorder<W = File> {
     out: W,
@@ -221,7 +207,14 @@ mod tests {
     }
 
     fn draft(n: i128) -> Draft {
-        Draft::named(&"controller".into(), "phase", Value::Int(n))
+        Draft {
+            process: Process::Named("controller".into()),
+            kind: EventType::Info,
+            f: "phase".into(),
+            key: None,
+            value: Value::Int(n),
+            error: None,
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fencepost_history::body::{Body, Call, Claim as Named, Granted, NodeExit, Phase, PointState};
 use fencepost_history::{EventType, F, Process, Stamp, Value, names};
+use fencepost_nemesis::Report;
 use fencepost_workloads::protocol::{Answer, Claim, Fence, Hold, Item, Op, OpName, WorkerEvent};
 
 use super::ended::Ended;
@@ -255,6 +256,11 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Draft {
     note(&names::CONTROLLER.into(), F::Phase, None, body)
 }
 
+/// What the nemesis reports.
+pub(crate) fn fault(report: &Report) -> Draft {
+    note(&names::NEMESIS.into(), F::Fault, None, report.body())
+}
+
 /// Another server leads, or none.
 pub(crate) fn leader(node: Option<Arc<str>>) -> Draft {
     note(
@@ -307,28 +313,6 @@ fn number(fence: Option<Fence>) -> Option<u64> {
 
 fn millis(ms: Option<u64>) -> Option<f64> {
     ms.map(|ms| ms as f64)
-}
-
-/// A JSON value as a history value; numbers beyond 64 bits do not occur in it.
-pub(crate) fn from_json(json: &serde_json::Value) -> Value {
-    use serde_json::Value as J;
-    match json {
-        J::Null => Value::Null,
-        J::Bool(b) => Value::Bool(*b),
-        J::Number(n) => match (n.as_i64(), n.as_u64()) {
-            (Some(i), _) => Value::Int(i.into()),
-            (_, Some(u)) => Value::Int(u.into()),
-            _ => Value::Float(n.as_f64().unwrap_or_default()),
-        },
-        J::String(s) => Value::Str(s.as_str().into()),
-        J::Array(items) => Value::List(items.iter().map(from_json).collect()),
-        J::Object(members) => Value::Map(
-            members
-                .iter()
-                .map(|(k, v)| (k.as_str().into(), from_json(v)))
-                .collect(),
-        ),
-    }
 }
 
 #[cfg(test)]

@@ -32,7 +32,6 @@ use tokio::sync::mpsc;
 
 use self::core::{Command, Ending, Progress};
 pub(crate) use self::error::RunError;
-pub(crate) use self::events::from_json;
 pub(crate) use self::options::{Options, Report};
 pub(crate) use self::outline::outline;
 use self::testbed::Testbed;

@@ -140,7 +140,7 @@ impl Scan {
             }
             What::Fault(number) => {
                 if let (Some(n), Body::Fault(told)) = (number, &seen.said) {
-                    self.receipts.push(*n, told, event);
+                    self.receipts.push(*n, told, seen.now);
                 }
                 if self.parts.open() {
                     self.parts.turn(event.time, &fold.faults.all);

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use fencepost_checker::fold::{Fault, Stamp};
+use fencepost_history::Value;
 use fencepost_history::body::{self, Action, FaultStatus};
-use fencepost_history::{Event, Value};
 
 use crate::words::{clip, targets};
 
@@ -102,7 +102,7 @@ pub(crate) struct Receipts {
 
 impl Receipts {
     /// An event about the fault of this number.
-    pub(crate) fn push(&mut self, number: usize, told: &body::Told, event: &Event) {
+    pub(crate) fn push(&mut self, number: usize, told: &body::Told, at: Stamp) {
         if number >= MAX {
             return;
         }
@@ -119,13 +119,10 @@ impl Receipts {
         }
         let heals = usize::from(told.action == Action::Heal);
         self.all[number][heals] = Some(Stage {
-            at: Stamp {
-                index: event.index,
-                time: event.time,
-            },
+            at,
             status,
             reason: told.reason.as_deref().map(|r| clip(r, 400)),
-            receipt: event.value.get("receipt").cloned().unwrap_or_default(),
+            receipt: told.receipt.clone(),
         });
     }
 

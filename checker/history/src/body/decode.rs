@@ -173,6 +173,7 @@ fn fault(v: &Value) -> Told {
             }),
         status: word("status").and_then(FaultStatus::of),
         reason: word("reason").map(Arc::from),
+        receipt: v.get("receipt").cloned().unwrap_or_default(),
     }
 }
 

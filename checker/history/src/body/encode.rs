@@ -220,5 +220,8 @@ fn encode_fault(told: Told) -> Value {
     }
     m.push(("status", word(told.status.map(FaultStatus::shared))));
     m.extend(told.reason.map(|reason| ("reason", Value::Str(reason))));
+    if told.receipt != Value::Null {
+        m.push(("receipt", told.receipt));
+    }
     Value::Map(m.into_iter().map(|(name, v)| (name.into(), v)).collect())
 }

@@ -44,6 +44,7 @@ fn what_is_read_is_written_the_same() {
         ("w0", Info, F::Exit, r#"{"reason":"killed","expected":true}"#.into()),
         ("n1", Info, F::Exit, r#"{"node":"node:1","name":"etcd-1","reason":"signal: 9","log":["last"]}"#.into()),
         ("nemesis", Info, F::Fault, r#"{"id":"f1","fault":"pause","kind":"pause","action":"install","targets":["node:0"],"affects":["node:0"],"may_end":true,"serves":{"within_ms":3000,"share":0.5},"status":"skipped","reason":"no"}"#.into()),
+        ("nemesis", Info, F::Fault, r#"{"id":"f1","fault":"kill","kind":"kill","action":"heal","targets":[],"affects":[],"status":"healed","receipt":{"node:0":{"pid":7}}}"#.into()),
         ("controller", Info, F::Leader, r#"{"node":"node:1"}"#.into()),
         ("controller", Info, F::Phase, r#"{"phase":"fail-fast","check":"lost-update"}"#.into()),
     ];

@@ -168,6 +168,8 @@ pub struct Told {
     pub serves: Option<Serves>,
     pub status: Option<FaultStatus>,
     pub reason: Option<Arc<str>>,
+    /// What was read back of its effect, in each fault's own words; null where nothing is said.
+    pub receipt: Value,
 }
 
 /// The end of a server that neither a fault nor the run ended.

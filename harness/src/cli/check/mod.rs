@@ -340,7 +340,7 @@ fn mapped(text: &str) -> Result<(String, String), String> {
 fn initial(text: &str) -> Result<Value, String> {
     let json: serde_json::Value = serde_json::from_str(text)
         .map_err(|e| format!("--initial {text}: {e}; strings need quotes"))?;
-    Ok(crate::run::from_json(&json))
+    Ok(Value::from(&json))
 }
 
 /// Bytes, with K, M or G.

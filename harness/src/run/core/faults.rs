@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::body::FaultStatus;
-use fencepost_history::names;
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
 use fencepost_workloads::protocol::BEFORE_STORE_WRITE;
@@ -12,7 +11,6 @@ use tokio::sync::oneshot;
 
 use super::phases::Standing;
 use super::state::State;
-use crate::record::Draft;
 use crate::run::events;
 
 impl State {
@@ -80,12 +78,7 @@ impl State {
         holds: bool,
         recorded: Option<oneshot::Sender<()>>,
     ) {
-        let json = serde_json::to_value(report).unwrap_or_default();
-        self.record(Draft::named(
-            &names::NEMESIS.into(),
-            names::FAULT,
-            events::from_json(&json),
-        ));
+        self.record(events::fault(report));
         self.flush();
         if let Some(recorded) = recorded {
             // Whoever does not wait any more need not be told.
