@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fencepost_history::F;
 use serde_json::Value;
 
 use crate::scan::Scan;
@@ -72,7 +73,7 @@ impl Figures {
             (f.clone(), operation)
         });
         let answered = series.values().map(|s| s.total.ok + s.failed + s.unknown);
-        let cycles = series.get("acquire").map_or(0, |s| s.total.invoked);
+        let cycles = series.get(F::Acquire.name()).map_or(0, |s| s.total.invoked);
         let told = |name: &str| file.filter(|f| f["format"] == 1)?[name].as_f64();
         Figures {
             load_s: told("load_s").unwrap_or(load_s),
@@ -85,8 +86,13 @@ impl Figures {
 
     /// Operations in the order of a lock cycle, then by name.
     pub fn ordered(&self) -> Vec<(&str, &Operation)> {
-        const FIRST: [&str; 6] = ["acquire", "read", "write", "add", "renew", "release"];
-        let rank = |f: &str| FIRST.iter().position(|x| *x == f).unwrap_or(FIRST.len());
+        const FIRST: [F; 6] = [F::Acquire, F::Read, F::Write, F::Add, F::Renew, F::Release];
+        let rank = |f: &str| {
+            FIRST
+                .iter()
+                .position(|x| x.name() == f)
+                .unwrap_or(FIRST.len())
+        };
         let mut all: Vec<(&str, &Operation)> =
             self.operations.iter().map(|(f, o)| (&**f, o)).collect();
         all.sort_by_key(|(f, _)| (rank(f), *f));

@@ -1,6 +1,7 @@
 //! Latencies, and how much was asked and granted, over time; with the faults behind them.
 
 use askama::Template;
+use fencepost_history::F;
 
 use super::Panel;
 use crate::ReportError;
@@ -58,7 +59,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         return Ok(None);
     }
     let mut plots = Figures::new(run);
-    if let Some(acquires) = all.series.get("acquire") {
+    if let Some(acquires) = all.series.get(F::Acquire.name()) {
         let (curves, note) = rates(run, acquires);
         plots.add("Acquires a second", note, &curves, Scale::Count)?;
     }

@@ -2,6 +2,7 @@
 //! page's script; the window below it is the script's (assets/whole.js).
 
 use askama::Template;
+use fencepost_history::F;
 
 use super::Panel;
 use crate::ReportError;
@@ -117,7 +118,10 @@ fn strip(run: &Run) -> (String, f64) {
         }
     }
     let all = &scan.latencies;
-    let buckets = all.series.get("acquire").map_or(&[][..], |s| &s.buckets);
+    let buckets = all
+        .series
+        .get(F::Acquire.name())
+        .map_or(&[][..], |s| &s.buckets);
     let most = buckets.iter().map(|b| b.ok).max().unwrap_or(0).max(1);
     for (n, bucket) in buckets.iter().enumerate().filter(|(_, b)| b.ok > 0) {
         let (a, b) = (x(n as i64 * all.width), x((n as i64 + 1) * all.width));

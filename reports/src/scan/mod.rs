@@ -148,7 +148,7 @@ impl Scan {
                 self.note_hit(fold);
             }
             What::Phase(phase) => self.phase(*phase, event, fold),
-            What::Exit(_) => self.exit(event),
+            What::Exit(_) => self.exit(event, &seen.said),
             _ => {}
         }
         if let Body::Leader { node } = &seen.said
@@ -218,23 +218,26 @@ impl Scan {
             _ => {}
         }
         if self.phases.len() < MAX_PHASES {
+            // As it is written: one that this program does not know is shown too.
             let name = event.value.get("phase").and_then(Value::as_str);
             let name = clip(name.unwrap_or_default(), 40);
             self.phases.push((name, event.time));
         }
     }
 
-    fn exit(&mut self, event: &Event) {
-        let Process::Named(name) = &event.process else {
+    fn exit(&mut self, event: &Event, said: &Body) {
+        let Process::Named(process) = &event.process else {
             return;
         };
+        let (name, reason, expected) = match said {
+            Body::Exit { reason, expected } => (None, reason, *expected),
+            Body::NodeExit(exit) => (exit.name.as_ref(), &exit.reason, false),
+            _ => return,
+        };
         if self.exits.len() < MAX_EXITS {
-            let text = |member: &str| event.value.get(member).and_then(Value::as_str);
-            let reason = clip(text("reason").unwrap_or("no reason given"), 300);
-            let expected = event.value.get("expected").and_then(Value::as_bool);
-            let who = clip(text("name").unwrap_or(name), 80);
-            self.exits
-                .push((who, event.time, reason, expected == Some(true)));
+            let who = clip(name.unwrap_or(process), 80);
+            let reason = clip(reason.as_deref().unwrap_or("no reason given"), 300);
+            self.exits.push((who, event.time, reason, expected));
         }
     }
 
@@ -253,15 +256,13 @@ impl Scan {
 
     /// When load began and ended, from the phases; the whole history without them.
     pub(crate) fn load_span(&self) -> (i64, i64) {
-        let at = |wanted: &[&str]| {
-            let found = self
-                .phases
-                .iter()
-                .find(|(p, _)| wanted.contains(&p.as_str()));
+        let at = |wanted: fn(Phase) -> bool| {
+            let mut phases = self.phases.iter();
+            let found = phases.find(|(name, _)| Phase::of(name).is_some_and(wanted));
             found.map(|(_, t)| *t)
         };
-        let from = at(&["load"]).or(self.first).unwrap_or(0);
-        let to = at(&["drain", "final", "interrupted", "end"]).unwrap_or(self.last);
+        let from = at(|p| p == Phase::Load).or(self.first).unwrap_or(0);
+        let to = at(Phase::is_over).unwrap_or(self.last);
         (from, to.max(from))
     }
 }
