@@ -41,7 +41,7 @@ pub struct Event {
     pub time: i64,
     pub process: Process,
     pub kind: EventType,
-    /// Operation name: `acquire`, `write`, … (see [`crate::names`]).
+    /// Operation name: `acquire`, `write`, … ([`crate::F`] has those of locks).
     pub f: Arc<str>,
     /// Lock or register that the operation is about; `None` when there is one only.
     pub key: Option<Arc<str>>,

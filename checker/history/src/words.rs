@@ -13,6 +13,7 @@ macro_rules! words {
             pub const ALL: &[$name] = &[$($name::$variant),*];
 
             /// As it is written.
+            #[inline]
             pub const fn name(self) -> &'static str {
                 match self { $($name::$variant => $word),* }
             }

@@ -9,7 +9,7 @@
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
-use fencepost_history::{Event, Process, RunFile, names};
+use fencepost_history::{Event, F, Process, RunFile};
 use hashbrown::HashMap;
 
 use super::finding::{Otherwise, not_applicable, plural, result, unknown};
@@ -197,8 +197,8 @@ impl Check for Linearizable {
             together.event(cx);
         }
         let e = cx.event;
-        let ours = matches!(e.process, Process::Client(_))
-            && matches!(&*e.f, names::ACQUIRE | names::RELEASE);
+        let ours =
+            matches!(e.process, Process::Client(_)) && (F::Acquire.is(&e.f) || F::Release.is(&e.f));
         if !ours || self.model.is_err() {
             return;
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_history::{Event, EventType, Refusal, names};
+use fencepost_history::{Event, EventType, F, Refusal, names};
 
 /// Texts of errors that are counted one by one.
 const TEXTS: usize = 64;
@@ -23,10 +23,10 @@ impl Asked {
         if self.served {
             return;
         }
-        match (event.kind, &*event.f) {
-            (_, names::FAULT) => self.faulted = true,
-            (EventType::Ok, names::ACQUIRE) => self.served = true,
-            (EventType::Fail | EventType::Info, names::ACQUIRE) if !self.faulted => {
+        match (event.kind, F::of(&event.f)) {
+            (_, Some(F::Fault)) => self.faulted = true,
+            (EventType::Ok, Some(F::Acquire)) => self.served = true,
+            (EventType::Fail | EventType::Info, Some(F::Acquire)) if !self.faulted => {
                 let error = event.error.as_deref().unwrap_or("no answer");
                 self.served = Refusal::Busy.is(error);
                 if names::worker_gone(Some(error)) {

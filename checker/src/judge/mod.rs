@@ -225,7 +225,7 @@ impl Judging {
             }
             return Ok(());
         }
-        if &*event.f == F::Fault.name()
+        if F::Fault.is(&event.f)
             && let Body::Fault(told) = Body::decode(event)
         {
             known_kind(&told).map_err(|what| ReadError::malformed(line, what))?;

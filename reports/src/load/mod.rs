@@ -20,7 +20,7 @@ use fencepost_checker::checks::{
 };
 use fencepost_checker::judge::history_of;
 use fencepost_checker::verdict::VerdictFile;
-use fencepost_history::{Event, Process, RunFile, Status, names};
+use fencepost_history::{Event, F, Process, RunFile, Status, names};
 
 use self::logs::Log;
 pub use self::pass::Pass;
@@ -153,7 +153,7 @@ impl Run {
                 event.index < *last,
                 matches!(event.process, Process::Client(_)),
             );
-            let asked = matches!(&*event.f, names::ACQUIRE | names::RELEASE);
+            let asked = F::Acquire.is(&event.f) || F::Release.is(&event.f);
             if client && asked && event.key == key {
                 mine.push(event);
             }

@@ -177,7 +177,7 @@ impl Scan {
         let due = fold.open(process).and_then(|op| op.due);
         self.intended |= due.is_some();
         self.latencies.invoked(&event.f, due.unwrap_or(event.time));
-        if F::of(&event.f) == Some(F::Acquire) {
+        if F::Acquire.is(&event.f) {
             self.parts.asked(event.time);
         }
     }

@@ -40,6 +40,12 @@ impl F {
         matches!(self, Acquire | Renew | Release | Read | Write | Add)
     }
 
+    /// Whether an event's `f` is this.
+    #[inline]
+    pub fn is(self, f: &str) -> bool {
+        f == self.name()
+    }
+
     /// Whether it changes what a store holds.
     pub fn changes(self) -> bool {
         matches!(self, F::Write | F::Add)

@@ -16,7 +16,7 @@ use fencepost_checker::{
     CheckError, Engine, Intake, MODELS, ModelEntry, Options, OwnerBy, Report, Unjudged,
     check_history, check_records, exit,
 };
-use fencepost_history::{History, ReadError, Reading, Shape, Value, Writer};
+use fencepost_history::{F, History, ReadError, Reading, Shape, Value, Writer};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 
@@ -191,12 +191,11 @@ fn file(path: &Path, args: &Args, ours: bool) -> ExitCode {
 
 /// Operations of our own histories that a model does not know.
 fn others(model: &str) -> Vec<String> {
-    use fencepost_history::names::{ACQUIRE, ADD, READ, RELEASE, RENEW, WRITE};
     let name = model.split(':').next().unwrap_or_default();
     let of = |m: &&ModelEntry| m.name.split([':', '[']).next() == Some(name);
     let known = MODELS.iter().find(of).map_or(&[][..], |m| m.operations);
-    [ACQUIRE, RENEW, RELEASE, READ, WRITE, ADD]
-        .into_iter()
+    let ours = F::ALL.iter().filter(|f| f.is_operation());
+    ours.map(|f| f.name())
         .filter(|f| !known.contains(f))
         .map(String::from)
         .collect()
