@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
 use crate::process::{Proc, ProcId};
@@ -80,24 +81,9 @@ pub trait Env: Send + Sync {
     }
 }
 
-/// What can be done to a server that is no process of this machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deed {
-    Pause,
-    Resume,
-    Kill,
-    Start,
-}
-
-impl Deed {
-    pub fn word(self) -> &'static str {
-        match self {
-            Deed::Pause => "pause",
-            Deed::Resume => "resume",
-            Deed::Kill => "kill",
-            Deed::Start => "start",
-        }
-    }
+words! {
+    /// What can be done to a server that is no process of this machine.
+    Deed { Pause = "pause", Resume = "resume", Kill = "kill", Start = "start" }
 }
 
 /// Reaches servers elsewhere, by what their owner gave for it.

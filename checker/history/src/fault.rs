@@ -1,22 +1,22 @@
 //! What kinds of faults there are, and what each may do to a lock's client and its server.
 
-use std::fmt;
-use std::str::FromStr;
-
 use serde::{Deserialize, Serialize};
 
-/// The class of a fault: `kind` in its events (docs/history-format.md). What a check asks of a
-/// fault is a method here, so that a new kind does not compile before each question is answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FaultKind {
-    Pause,
-    Kill,
-    Cut,
-    Packets,
-    Clock,
-    Failover,
-    Disk,
+use crate::words;
+
+words! {
+    /// The class of a fault: `kind` in its events (docs/history-format.md). What a check asks of a
+    /// fault is a method here, so that a new kind does not compile before each question is answered.
+    #[derive(PartialOrd, Ord)]
+    FaultKind {
+        Pause = "pause",
+        Kill = "kill",
+        Cut = "cut",
+        Packets = "packets",
+        Clock = "clock",
+        Failover = "failover",
+        Disk = "disk",
+    }
 }
 
 /// A fault's `kind` that is none.
@@ -25,30 +25,17 @@ pub enum FaultKind {
 pub struct UnknownKind(pub String);
 
 impl FaultKind {
-    pub const ALL: [FaultKind; 7] = [
-        FaultKind::Pause,
-        FaultKind::Kill,
-        FaultKind::Cut,
-        FaultKind::Packets,
-        FaultKind::Clock,
-        FaultKind::Failover,
-        FaultKind::Disk,
-    ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            FaultKind::Pause => "pause",
-            FaultKind::Kill => "kill",
-            FaultKind::Cut => "cut",
-            FaultKind::Packets => "packets",
-            FaultKind::Clock => "clock",
-            FaultKind::Failover => "failover",
-            FaultKind::Disk => "disk",
-        }
+    /// The kind that an event names.
+    ///
+    /// # Errors
+    /// Where there is none of that name.
+    pub fn named(word: &str) -> Result<FaultKind, UnknownKind> {
+        FaultKind::of(word).ok_or_else(|| UnknownKind(word.to_owned()))
     }
 
     fn known() -> String {
-        FaultKind::ALL.map(FaultKind::name).join(", ")
+        let names: Vec<&str> = FaultKind::ALL.iter().map(|kind| kind.name()).collect();
+        names.join(", ")
     }
 
     /// Stops a process whole, and lets it go on where it stood.
@@ -83,22 +70,6 @@ impl FaultKind {
     }
 }
 
-impl fmt::Display for FaultKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for FaultKind {
-    type Err = UnknownKind;
-
-    fn from_str(s: &str) -> Result<Self, UnknownKind> {
-        let mut all = FaultKind::ALL.into_iter();
-        all.find(|k| k.name() == s)
-            .ok_or_else(|| UnknownKind(s.to_owned()))
-    }
-}
-
 /// What the scenario demands of the service while a fault holds: `serves` in its events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -117,11 +88,11 @@ mod tests {
 
     #[test]
     fn each_has_one_name() {
-        for kind in FaultKind::ALL {
-            assert_eq!(kind.name().parse::<FaultKind>().unwrap(), kind);
+        for &kind in FaultKind::ALL {
+            assert_eq!(FaultKind::named(kind.name()).unwrap(), kind);
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
         }
-        let e = "freeze".parse::<FaultKind>().unwrap_err().to_string();
+        let e = FaultKind::named("freeze").unwrap_err().to_string();
         assert!(
             e.contains("`freeze`") && e.contains("pause, kill, cut"),
             "{e}"

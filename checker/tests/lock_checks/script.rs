@@ -287,7 +287,7 @@ impl Script {
         let told = Told {
             id: id.into(),
             fault: kind.into(),
-            kind: kind.parse().map(Some),
+            kind: fencepost_history::FaultKind::named(kind).map(Some),
             action: action.parse().expect("an action"),
             targets: vec![target.into()],
             affects: vec![target.into()],

@@ -28,16 +28,6 @@ pub(crate) fn name(op: OpName) -> Option<Arc<str>> {
     operation(op).map(F::shared)
 }
 
-/// Name of any request.
-pub(crate) fn word(op: OpName) -> &'static str {
-    match op {
-        OpName::Init => "init",
-        OpName::Ping => "ping",
-        OpName::Close => "close",
-        asked => operation(asked).map_or("request", F::name),
-    }
-}
-
 /// The invocation of an operation by a client of `worker`, and when the load meant it to be asked;
 /// none for requests that are not operations.
 pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Draft> {

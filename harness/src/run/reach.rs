@@ -219,7 +219,7 @@ fn touches(
             };
             match hooks.into_iter().find(|deed| !can(*deed)) {
                 None => Ok(()),
-                Some(lacks) => Err(format!("{what}, and no hook `{}`", lacks.word())),
+                Some(lacks) => Err(format!("{what}, and no hook `{}`", lacks.name())),
             }
         }
     }

@@ -124,7 +124,7 @@ impl Failing {
             for op in &self.ops {
                 match failure(disk, *op) {
                     Some(libc::EIO) => {}
-                    _ => return Err(Reason(format!("{}: {} does not fail", disk.id, op.word()))),
+                    _ => return Err(Reason(format!("{}: {} does not fail", disk.id, op.name()))),
                 }
             }
             evidence.insert(disk.id.to_string(), json!({ "fails": self.ops }));
@@ -139,7 +139,7 @@ impl Failing {
             let mut met = disk.met()?;
             while met.sum() == 0 {
                 if since.elapsed() > SOON {
-                    let words: Vec<&str> = self.ops.iter().map(|op| op.word()).collect();
+                    let words: Vec<&str> = self.ops.iter().map(|op| op.name()).collect();
                     let what = words.join(" or ");
                     return Err(Reason(format!(
                         "{}: no {what} came within {SOON:?}",
@@ -164,7 +164,7 @@ impl Failing {
                     return Err(Reason(format!(
                         "{}: {} still fails: {e}",
                         disk.id,
-                        op.word()
+                        op.name()
                     )));
                 }
             }

@@ -157,10 +157,10 @@ impl Slow {
             for (op, before) in self.ops.iter().zip(before) {
                 let during = typical_ms(disk, *op)?;
                 if during < before + self.least_ms {
-                    unmoved = Some(format!("{}: {} is as fast as before", disk.id, op.word()));
+                    unmoved = Some(format!("{}: {} is as fast as before", disk.id, op.name()));
                 }
                 let ms = json!({ "before_ms": round(*before), "during_ms": round(during) });
-                seen.insert(op.word().into(), ms);
+                seen.insert(op.name().into(), ms);
             }
             evidence.insert(disk.id.to_string(), seen.into());
         }
@@ -178,7 +178,7 @@ impl Slow {
                 return Ok(after);
             }
         }
-        Err(Reason(format!("{}: {} is still slow", disk.id, op.word())))
+        Err(Reason(format!("{}: {} is still slow", disk.id, op.name())))
     }
 
     fn end(&self) -> Result<Receipt, Reason> {
@@ -188,7 +188,7 @@ impl Slow {
             let mut seen = Map::from_iter([("slowed".into(), json!(slowed))]);
             for (op, before) in self.ops.iter().zip(before) {
                 let after = self.after(disk, *op, *before)?;
-                seen.insert(op.word().into(), json!({ "after_ms": round(after) }));
+                seen.insert(op.name().into(), json!({ "after_ms": round(after) }));
             }
             evidence.insert(disk.id.to_string(), seen.into());
         }
@@ -212,7 +212,7 @@ impl Handle for Slow {
 /// The median of the probes.
 fn typical_ms(disk: &Layered, op: Op) -> Result<f64, Reason> {
     let took: std::io::Result<Vec<Duration>> = disk.probe(op).into_iter().collect();
-    let mut took = took.map_err(|e| Reason(format!("{}: no {}: {e}", disk.id, op.word())))?;
+    let mut took = took.map_err(|e| Reason(format!("{}: no {}: {e}", disk.id, op.name())))?;
     took.sort_unstable();
     let median = took.get(took.len() / 2).copied().unwrap_or_default();
     Ok(median.as_secs_f64() * 1e3)

@@ -54,7 +54,7 @@ impl Fault for Asked {
             .find(|deed| !able(*deed))
         {
             None => Ok(()),
-            Some(deed) => Err(Reason(format!("there is no hook `{}`", deed.word()))),
+            Some(deed) => Err(Reason(format!("there is no hook `{}`", deed.name()))),
         }
     }
 
@@ -98,7 +98,7 @@ async fn all(
                 };
                 return Receipt::indeterminate(Reason(format!(
                     "{id} {what} after its `{}`",
-                    deed.word()
+                    deed.name()
                 )));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

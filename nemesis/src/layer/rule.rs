@@ -2,28 +2,18 @@
 
 use std::time::Duration;
 
+use fencepost_history::words;
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 
-/// What a program asks of its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Op {
-    Read,
-    Write,
-    /// `fsync`, `fdatasync`, and what `O_SYNC` does after each write.
-    Fsync,
-}
-
-impl Op {
-    pub const ALL: [Op; 3] = [Op::Read, Op::Write, Op::Fsync];
-
-    pub fn word(self) -> &'static str {
-        match self {
-            Op::Read => "read",
-            Op::Write => "write",
-            Op::Fsync => "fsync",
-        }
+words! {
+    /// What a program asks of its disk.
+    #[derive(PartialOrd, Ord)]
+    Op {
+        Read = "read",
+        Write = "write",
+        /// `fsync`, `fdatasync`, and what `O_SYNC` does after each write.
+        Fsync = "fsync",
     }
 }
 

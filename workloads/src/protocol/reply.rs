@@ -161,7 +161,7 @@ impl Reply {
                 read(line, |_: Option<Nothing>| Some(Answer::Done))
             }
         };
-        read.map_err(|e| ProtocolError(format!("in the answer to {}: {e}", op.word())))
+        read.map_err(|e| ProtocolError(format!("in the answer to {op}: {e}")))
     }
 
     /// Appends the line and its newline.

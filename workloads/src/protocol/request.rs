@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 pub use fencepost_history::Mode;
+use fencepost_history::words;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::scalar::{Fence, Item};
@@ -10,35 +11,18 @@ use super::scalar::{Fence, Item};
 /// Free-form parameters of a system or store.
 pub type Params = serde_json::Map<String, serde_json::Value>;
 
-/// A request's `op`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum OpName {
-    Init,
-    Acquire,
-    Renew,
-    Release,
-    Read,
-    Write,
-    Add,
-    Ping,
-    Close,
-}
-
-impl OpName {
-    /// As in the lines.
-    pub fn word(self) -> &'static str {
-        match self {
-            OpName::Init => "init",
-            OpName::Acquire => "acquire",
-            OpName::Renew => "renew",
-            OpName::Release => "release",
-            OpName::Read => "read",
-            OpName::Write => "write",
-            OpName::Add => "add",
-            OpName::Ping => "ping",
-            OpName::Close => "close",
-        }
+words! {
+    /// A request's `op`.
+    OpName {
+        Init = "init",
+        Acquire = "acquire",
+        Renew = "renew",
+        Release = "release",
+        Read = "read",
+        Write = "write",
+        Add = "add",
+        Ping = "ping",
+        Close = "close",
     }
 }
 

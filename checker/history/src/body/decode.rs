@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::types::*;
-use crate::fault::Serves;
+use crate::fault::{FaultKind, Serves};
 use crate::run::Mode;
 use crate::stamp::{Stamp, within};
 use crate::{Event, EventType, Process, Value};
@@ -156,7 +156,7 @@ fn fault(v: &Value) -> Told {
     Told {
         id: text("id"),
         fault: text("fault"),
-        kind: word("kind").map(str::parse).transpose(),
+        kind: word("kind").map(FaultKind::named).transpose(),
         action: word("action").and_then(Action::of).unwrap_or_default(),
         targets: strings(v, "targets"),
         affects: strings(v, "affects"),

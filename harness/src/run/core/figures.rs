@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// Operations whose latency is kept, and the whole cycle last.
-const TIMED: [(&str, Option<OpName>); 7] = [
-    ("acquire", Some(OpName::Acquire)),
-    ("read", Some(OpName::Read)),
-    ("write", Some(OpName::Write)),
-    ("add", Some(OpName::Add)),
-    ("release", Some(OpName::Release)),
-    ("renew", Some(OpName::Renew)),
-    ("cycle", None),
+const TIMED: [Option<OpName>; 7] = [
+    Some(OpName::Acquire),
+    Some(OpName::Read),
+    Some(OpName::Write),
+    Some(OpName::Add),
+    Some(OpName::Release),
+    Some(OpName::Renew),
+    None,
 ];
 
 /// Errors with a meaning of their own (docs/worker-protocol.md).
@@ -85,7 +85,7 @@ impl Default for Figures {
 
 impl Figures {
     fn of(&mut self, op: Option<OpName>) -> Option<&mut Series> {
-        let at = TIMED.iter().position(|(_, o)| *o == op)?;
+        let at = TIMED.iter().position(|o| *o == op)?;
         self.series.get_mut(at)
     }
 
@@ -109,7 +109,9 @@ impl Figures {
 
     /// Acquires that were granted or found the lock busy, and those that failed.
     pub(crate) fn acquires(&self) -> (u64, u64) {
-        let acquire = self.timed().find(|(name, _)| *name == "acquire");
+        let acquire = self
+            .timed()
+            .find(|(name, _)| *name == OpName::Acquire.name());
         acquire.map_or((0, 0), |(_, s)| {
             let busy = self
                 .errors
@@ -141,7 +143,7 @@ impl Figures {
     pub(crate) fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
         TIMED
             .iter()
-            .map(|(n, _)| *n)
+            .map(|op| op.map_or("cycle", OpName::name))
             .zip(&self.series)
             .filter(|(_, s)| s.ok + s.fail + s.info > 0)
     }

@@ -144,10 +144,7 @@ impl State {
                     self.exited(worker, "it closed its output and did not exit")
                 }
                 Some(Silent::Hangs(id, asked)) if self.phases.now() < Phase::Closing => {
-                    let (op, ms) = (
-                        events::word(asked.op),
-                        asked.budget.unsigned_abs() / 1_000_000,
-                    );
+                    let (op, ms) = (asked.op.name(), asked.budget.unsigned_abs() / 1_000_000);
                     self.worker_failed(worker, &WorkerError::Hung { worker, id, op, ms });
                     self.gone(worker, "its worker hangs");
                 }
