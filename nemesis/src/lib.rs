@@ -32,7 +32,7 @@ pub mod vdso;
 pub use self::env::Env;
 pub use self::fault::{Fault, Handle, Installed};
 pub use self::order::Order;
-pub use self::process::{Members, Proc, ProcId};
+pub use self::process::{Members, Proc, ProcId, Stat};
 pub use self::receipt::{Reason, Receipt};
 pub use self::runner::{Nemesis, Report};
 pub use self::target::{Target, Targets};

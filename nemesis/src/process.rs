@@ -151,19 +151,20 @@ impl Proc {
 
 /// A few fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stat {
+pub struct Stat {
     pub pid: i32,
     /// `R S D T t Z X` …
     pub state: char,
     pub ppid: i32,
     pub pgrp: i32,
+    pub session: i32,
     /// Start time in clock ticks since boot: with the pid, names one process for good.
     pub start: u64,
 }
 
 impl Stat {
     /// `None` when there is no such process.
-    pub(crate) fn of(pid: i32) -> Option<Stat> {
+    pub fn of(pid: i32) -> Option<Stat> {
         Self::read(Path::new(&format!("/proc/{pid}/stat")))
     }
 
@@ -181,16 +182,18 @@ impl Stat {
             state: rest.first()?.chars().next()?,
             ppid: rest.get(1)?.parse().ok()?,
             pgrp: rest.get(2)?.parse().ok()?,
+            session: rest.get(3)?.parse().ok()?,
             start: rest.get(19)?.parse().ok()?,
         })
     }
 
-    pub(crate) fn is_alive(&self) -> bool {
+    /// Whether it runs or could run again: zombies are dead.
+    pub fn is_alive(&self) -> bool {
         !matches!(self.state, 'Z' | 'X')
     }
 
     /// Stopped by a signal.
-    pub(crate) fn is_stopped(&self) -> bool {
+    pub fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
 }
@@ -290,6 +293,14 @@ mod tests {
         );
         assert!(Stat::parse("42 (a").is_none());
         assert!(Stat::parse("").is_none());
+    }
+
+    #[test]
+    fn a_command_with_parentheses_is_read() {
+        let s = Stat::parse("7 (a) b) S 1 2 3 0 -1 4 5 6 7 8 9 10 11 12 13 14 15 16 99 1").unwrap();
+        assert_eq!((s.state, s.ppid, s.pgrp, s.session), ('S', 1, 2, 3));
+        assert_eq!(s.start, 99);
+        assert_eq!(Stat::parse("7 (a"), None);
     }
 
     #[test]

@@ -15,6 +15,7 @@ use bollard::query_parameters::{
     InspectContainerOptions, InspectNetworkOptions, KillContainerOptionsBuilder,
     ListContainersOptionsBuilder, LogsOptionsBuilder, StartContainerOptions,
 };
+use fencepost_nemesis::Stat;
 use futures_util::StreamExt;
 
 use super::command::Where;
@@ -207,7 +208,7 @@ fn node(
     if seen.state.as_ref().and_then(|s| s.paused) == Some(true) {
         return Err(refused(name, "it is paused"));
     }
-    let stopped = |pid: &i32| proc::stat(*pid).is_some_and(|s| s.state == 'T');
+    let stopped = |pid: &i32| Stat::of(*pid).is_some_and(|s| s.is_stopped());
     if proc::tree(pid).iter().any(stopped) {
         return Err(refused(name, "processes of it are stopped already"));
     }

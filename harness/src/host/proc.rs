@@ -2,45 +2,17 @@
 
 use std::collections::HashMap;
 
-/// One line of `/proc/PID/stat`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stat {
-    pub state: char,
-    pub ppid: i32,
-    pub pgrp: i32,
-    pub session: i32,
-    /// Clock ticks since boot: with the pid, the identity of a process.
-    pub start: u64,
-}
-
-/// None if there is no such process (any more).
-#[must_use]
-pub(crate) fn stat(pid: i32) -> Option<Stat> {
-    parse_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-}
-
-fn parse_stat(line: &str) -> Option<Stat> {
-    // The command, in parentheses, may itself hold spaces and parentheses.
-    let rest = &line[line.rfind(')')? + 1..];
-    let f: Vec<&str> = rest.split_ascii_whitespace().collect();
-    Some(Stat {
-        state: f.first()?.chars().next()?,
-        ppid: f.get(1)?.parse().ok()?,
-        pgrp: f.get(2)?.parse().ok()?,
-        session: f.get(3)?.parse().ok()?,
-        start: f.get(19)?.parse().ok()?,
-    })
-}
+use fencepost_nemesis::Stat;
 
 /// Whether the process runs or could run again: zombies are dead.
 #[must_use]
 pub fn alive(pid: i32) -> bool {
-    stat(pid).is_some_and(|s| !matches!(s.state, 'Z' | 'X'))
+    Stat::of(pid).is_some_and(|s| s.is_alive())
 }
 
 /// Every pid that `/proc` shows.
 #[must_use]
-pub fn all() -> Vec<i32> {
+fn all() -> Vec<i32> {
     let Ok(dir) = std::fs::read_dir("/proc") else {
         return Vec::new();
     };
@@ -50,10 +22,10 @@ pub fn all() -> Vec<i32> {
 
 /// `root` and its living descendants, parents first.
 #[must_use]
-pub fn tree(root: i32) -> Vec<i32> {
+pub(crate) fn tree(root: i32) -> Vec<i32> {
     let mut children: HashMap<i32, Vec<i32>> = HashMap::new();
     for pid in all() {
-        if let Some(s) = stat(pid).filter(|s| !matches!(s.state, 'Z' | 'X')) {
+        if let Some(s) = Stat::of(pid).filter(Stat::is_alive) {
             children.entry(s.ppid).or_default().push(pid);
         }
     }
@@ -71,10 +43,8 @@ pub fn tree(root: i32) -> Vec<i32> {
 
 /// The living processes of the session that `leader` began.
 #[must_use]
-pub fn session(leader: i32) -> Vec<i32> {
-    let member = |pid: &i32| {
-        stat(*pid).is_some_and(|s| s.session == leader && !matches!(s.state, 'Z' | 'X'))
-    };
+pub(crate) fn session(leader: i32) -> Vec<i32> {
+    let member = |pid: &i32| Stat::of(*pid).is_some_and(|s| s.session == leader && s.is_alive());
     all().into_iter().filter(member).collect()
 }
 
@@ -91,16 +61,7 @@ pub fn with_env(key: &str, value: &str) -> Vec<i32> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn a_command_with_parentheses_is_read() {
-        let s = parse_stat("7 (a) b) S 1 2 3 0 -1 4 5 6 7 8 9 10 11 12 13 14 15 16 99 1").unwrap();
-        assert_eq!((s.state, s.ppid, s.pgrp, s.session), ('S', 1, 2, 3));
-        assert_eq!(s.start, 99);
-        assert_eq!(parse_stat("7 (a"), None);
-    }
 
     #[test]
     fn this_process_is_the_root_of_its_tree() {

@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fencepost_nemesis::Stat;
 use serde::{Deserialize, Serialize};
 
 use super::namespace::real_uid;
@@ -28,7 +29,7 @@ impl Born {
     /// None if there is no such process.
     #[must_use]
     pub fn of(pid: i32) -> Option<Self> {
-        let start = proc::stat(pid)?.start;
+        let start = Stat::of(pid)?.start;
         Some(Self { pid, start })
     }
 

@@ -9,6 +9,7 @@ use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::ExecInspectResponse;
+use fencepost_nemesis::Stat;
 use futures_util::{Stream, StreamExt};
 use nix::sys::signal::Signal;
 
@@ -17,7 +18,7 @@ use crate::host::machine::KILL_WITHIN;
 use crate::host::ran::{OUTPUT, late};
 use crate::host::spawn::{self, RUN_VAR};
 use crate::host::unprivileged::NOBODY;
-use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId, proc};
+use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId};
 
 pub(in crate::host) struct Exec<'a> {
     pub engine: &'a Docker,
@@ -68,7 +69,7 @@ impl Exec<'_> {
         for _ in 0..200 {
             let seen = self.inspect(&exec).await?;
             let pid = seen.pid.and_then(|p| i32::try_from(p).ok()).unwrap_or(0);
-            if pid > 0 && proc::stat(pid).is_some() {
+            if pid > 0 && Stat::of(pid).is_some() {
                 return Ok((pid, exec));
             }
             if let Some(code) = seen.exit_code.filter(|_| seen.running != Some(true)) {

@@ -67,7 +67,7 @@ mod tests {
         let mut child = std::process::Command::new(write(dir.path()).unwrap())
             .spawn()
             .unwrap();
-        while crate::host::proc::stat(child.id() as i32).is_none_or(|s| s.state != 'S') {
+        while fencepost_nemesis::Stat::of(child.id() as i32).is_none_or(|s| s.state != 'S') {
             assert_eq!(child.try_wait().unwrap(), None);
         }
         child.kill().unwrap();
