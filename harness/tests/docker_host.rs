@@ -51,7 +51,8 @@ async fn redis_lives_dies_and_leaves_nothing() {
     let node = host.start_node(0, spec).await.unwrap();
     let service = redis.join(&host, WITHIN).await.unwrap();
     println!("redis {} from {:?}", service.version, host.images().await);
-    let addr = redis.client(host.site()).endpoints[0].addr;
+    let told = redis.client(host.site()).endpoints.remove(0);
+    let addr: std::net::SocketAddr = told.addr.parse().unwrap();
     assert_eq!(addr.ip(), host.site().node_addr(0));
 
     ask(addr, "SET k v").await.unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
-use fencepost_workloads::protocol::{self, Endpoint, Init, StoreConf, SystemConf};
+use fencepost_workloads::protocol::{self, Init, StoreConf};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -18,7 +18,7 @@ use crate::host::{self, Host, HostKind, HostOptions, Process, ProcessSpec, Runni
 use crate::out::raw;
 use crate::record::RunFolder;
 use crate::scenario::longest;
-use crate::system::{self, System, Which};
+use crate::system::{System, Which};
 use crate::worker::Link;
 use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
@@ -181,21 +181,13 @@ fn terms(
     store: String,
     store_log: PathBuf,
 ) -> Terms {
-    let (facts, client) = (system.facts(), system.client(host.site()));
-    let endpoint = |e: system::Endpoint| Endpoint {
-        name: e.name,
-        addr: e.addr.to_string(),
-    };
+    let facts = system.facts();
     let init = Init {
         protocol: protocol::VERSION,
         worker: 0,
         clients: 2,
         seed: 1,
-        system: SystemConf {
-            name: client.name,
-            endpoints: client.endpoints.into_iter().map(endpoint).collect(),
-            params: client.params,
-        },
+        system: system.client(host.site()),
         store: StoreConf {
             kind: "witness".into(),
             addr: store,

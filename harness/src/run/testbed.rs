@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
-use fencepost_workloads::protocol::{self, Endpoint, Init, StoreConf, SystemConf};
+use fencepost_workloads::protocol::{self, Init, StoreConf};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
 use parking_lot::Mutex;
@@ -210,11 +210,7 @@ impl Testbed {
             }
             Home::Server | Home::Cluster => {
                 let client = self.system.client(host.site());
-                let addrs: Vec<String> = client
-                    .endpoints
-                    .iter()
-                    .map(|e| e.addr.to_string())
-                    .collect();
+                let addrs: Vec<String> = client.endpoints.into_iter().map(|e| e.addr).collect();
                 if addrs.is_empty() || !client.name.starts_with(kind.name) {
                     return Err(RunError::Unfit(format!(
                         "store `{}` needs a system of that kind, not `{}`",
@@ -339,25 +335,12 @@ impl Testbed {
                 }
             }
         };
-        let client = self.system.client(host.site());
-        let endpoints = client
-            .endpoints
-            .iter()
-            .map(|e| Endpoint {
-                name: e.name.clone(),
-                addr: e.addr.to_string(),
-            })
-            .collect();
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
             clients: s.clients + u32::from(!s.story.lock.is_empty()),
             seed: options.seed,
-            system: SystemConf {
-                name: client.name,
-                endpoints,
-                params: client.params,
-            },
+            system: self.system.client(host.site()),
             store: self.store.clone(),
             ttl_ms: self.file.lease.ttl_ms,
             timeout_ms: s.timeout().as_millis() as u64,

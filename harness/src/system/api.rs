@@ -11,13 +11,10 @@ use fencepost_nemesis::env::{
     Admin, Elsewhere, LeaderHint, Membership, Promote, ServerClock, ServerVersion, TransferLeader,
 };
 use fencepost_workloads::locks;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+pub use fencepost_workloads::protocol::{Endpoint, Params, SystemConf};
+use serde_json::Value;
 
 use crate::host::{Host, NodeSpec, Running, Site};
-
-/// Parameters of a system, from a scenario's `params` or `--param`.
-pub type Params = Map<String, Value>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
@@ -33,21 +30,6 @@ pub enum SystemError {
     },
 }
 
-/// The `system` of a worker's `init` request (docs/worker-protocol.md).
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ClientInit {
-    /// Which client implementation a worker uses; several systems may share one.
-    pub name: String,
-    pub endpoints: Vec<Endpoint>,
-    pub params: Params,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Endpoint {
-    pub name: String,
-    pub addr: SocketAddr,
-}
-
 /// A configured lock service.
 #[async_trait]
 pub trait System: Send + Sync {
@@ -61,8 +43,9 @@ pub trait System: Send + Sync {
         None
     }
 
-    /// What clients are told. Pure.
-    fn client(&self, site: &Site) -> ClientInit;
+    /// What clients are told: the `system` of a worker's `init`, whose name is that of a lock
+    /// client. Several systems may share one. Pure.
+    fn client(&self, site: &Site) -> SystemConf;
 
     /// The TCP port that answers a connection at a node, for probes.
     fn port(&self, node: usize) -> Option<u16>;
@@ -150,7 +133,7 @@ pub(crate) fn addr(site: &Site, index: usize, port: u16) -> SocketAddr {
 pub(crate) fn servers(name: &str, nodes: usize, site: &Site, port: u16) -> Vec<Endpoint> {
     let one = |i| Endpoint {
         name: format!("{name}-{i}"),
-        addr: addr(site, i, port),
+        addr: addr(site, i, port).to_string(),
     };
     (0..nodes).map(one).collect()
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use fencepost_nemesis::release::is_release;
 use serde::Deserialize;
 
-use super::{ClientInit, Facts, Params, Service, System, SystemError};
+use super::{Facts, Params, Service, System, SystemConf, SystemError};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Running, Site};
 use crate::images;
 
@@ -104,7 +104,7 @@ impl System for Configured {
         self.inner.running()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
         self.inner.client(site)
     }
 

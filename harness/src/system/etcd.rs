@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, addr, http, servers,
+    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http, servers,
     until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -90,8 +90,8 @@ impl System for Etcd {
         (0..self.nodes).map(node).collect()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "etcd".into(),
             endpoints: servers("etcd", self.nodes, site, PORT),
             params: self.client.clone(),

@@ -24,7 +24,7 @@ mod which;
 mod zookeeper;
 
 pub use self::api::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError,
+    Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError,
 };
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
 pub use self::common::is_of_disk;

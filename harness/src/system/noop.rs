@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::Deserialize;
 
-use super::{ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, client_params};
+use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
 #[derive(Deserialize)]
@@ -41,8 +41,8 @@ impl System for Noop {
         Vec::new()
     }
 
-    fn client(&self, _site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, _site: &Site) -> SystemConf {
+        SystemConf {
             name: "noop".into(),
             endpoints: Vec::new(),
             params: self.client.clone(),

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::api::cause;
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
+    Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
@@ -113,12 +113,12 @@ impl System for Postgres {
         vec![spec]
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "postgres".into(),
             endpoints: vec![Endpoint {
                 name: "postgres-0".into(),
-                addr: addr(site),
+                addr: addr(site).to_string(),
             }],
             params: self.client.clone(),
         }

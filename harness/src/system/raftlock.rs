@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::api::odd;
 use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, addr, http, servers,
+    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http, servers,
     until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -116,8 +116,8 @@ impl System for Raftlock {
         (0..self.nodes).map(node).collect()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "raftlock".into(),
             endpoints: servers("raftlock", self.founders(), site, PORT),
             params: self.client.clone(),

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::cluster::Cluster;
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
+    Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -68,8 +68,8 @@ impl System for Redis {
         vec![server(site, 0, self.aof)]
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "redis".into(),
             endpoints: endpoints(site, 1),
             params: self.client.clone(),

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::redis::{self, Aof, Clock, PORT};
 use super::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemEntry, SystemError, client_params,
+    Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
@@ -134,16 +134,16 @@ impl System for Failover {
             .collect()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        let sentinel = |(i, addr)| Endpoint {
+    fn client(&self, site: &Site) -> SystemConf {
+        let sentinel = |(i, addr): (usize, SocketAddr)| Endpoint {
             name: format!("sentinel-{i}"),
-            addr,
+            addr: addr.to_string(),
         };
         let mut endpoints = redis::endpoints(site, SERVERS);
         endpoints.extend(sentinels(site).into_iter().enumerate().map(sentinel));
         let mut params = self.client.clone();
         params.insert("master".into(), MASTER.into());
-        ClientInit {
+        SystemConf {
             name: "redis-failover".into(),
             endpoints,
             params,

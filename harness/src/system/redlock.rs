@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::cluster::Cluster;
 use super::redis::{self, Aof, Clock, PORT, Versions};
-use super::{ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, client_params};
+use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
 #[derive(Deserialize)]
@@ -60,8 +60,8 @@ impl System for Redlock {
         (0..self.nodes).map(server).collect()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "redlock".into(),
             endpoints: redis::endpoints(site, self.nodes),
             params: self.client.clone(),

@@ -15,7 +15,7 @@ use zookeeper_client::{Client, EnsembleUpdate};
 
 use super::cluster::Cluster;
 use super::{
-    ClientInit, Facts, Params, Service, System, SystemEntry, SystemError, servers, until_ready,
+    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, servers, until_ready,
     voting,
 };
 use crate::host::{FileSpec, Host, NodeSpec, Site};
@@ -145,8 +145,8 @@ impl System for ZooKeeper {
         (0..self.nodes).map(node).collect()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
-        ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
+        SystemConf {
             name: "zookeeper".into(),
             endpoints: servers("zookeeper", self.nodes, site, PORT),
             params: self.client.clone(),

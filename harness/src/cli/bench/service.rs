@@ -7,7 +7,6 @@ use std::time::Duration;
 use fencepost_checker::exit;
 use fencepost_workloads::locks;
 use fencepost_workloads::locks::client::{BoxedLock, ConfError, LockContext, Signals};
-use fencepost_workloads::protocol::{Endpoint, SystemConf};
 
 use crate::host::{self, Host, HostError, HostKind, HostOptions};
 use crate::system::{self, Params, System, SystemError};
@@ -100,17 +99,7 @@ impl Service {
     /// # Errors
     /// Parameters that its lock client does not take.
     pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, ServiceError> {
-        let told = self.system.client(self.host.site());
-        let name = told.name.clone();
-        let endpoint = |e: system::Endpoint| Endpoint {
-            name: e.name,
-            addr: e.addr.to_string(),
-        };
-        let system = SystemConf {
-            name: told.name,
-            endpoints: told.endpoints.into_iter().map(endpoint).collect(),
-            params: told.params,
-        };
+        let system = self.system.client(self.host.site());
         let client = |number: usize| {
             let context = LockContext {
                 system: system.clone(),
@@ -121,7 +110,7 @@ impl Service {
                 signals: Signals::new(|_| ()),
                 mistake: None,
             };
-            Ok(locks::open(&name, context)?)
+            Ok(locks::open(&system.name, context)?)
         };
         (0..count).map(client).collect()
     }

@@ -13,7 +13,7 @@ use super::fill::Known;
 use super::{hooks, promises, ready};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site};
 use crate::system::{
-    ClientInit, Endpoint, Facts, Params, Service, System, SystemError, client_params, files,
+    Endpoint, Facts, Params, Service, System, SystemConf, SystemError, addr, client_params, files,
     until_ready,
 };
 
@@ -201,19 +201,19 @@ impl System for Described {
         self.known.definition.running()
     }
 
-    fn client(&self, site: &Site) -> ClientInit {
+    fn client(&self, site: &Site) -> SystemConf {
         let d = &self.known.definition;
         let endpoint = |i| {
             Some(Endpoint {
                 name: d.node_name(i),
-                addr: (site.node_addr(i), self.port(i)?).into(),
+                addr: addr(site, i, self.port(i)?).to_string(),
             })
         };
         let like = self.known.like.as_ref().map(|like| like.client(site));
         if let Some(like) = like.filter(|_| d.client.is_empty() && d.worker.is_empty()) {
             return like;
         }
-        ClientInit {
+        SystemConf {
             name: if d.client.is_empty() {
                 &d.name
             } else {
