@@ -226,26 +226,54 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
     }
 }
 
+/// The files of these crates, from the root, whose code has this name as a text. Tests may.
+fn naming(crates: &[&str], name: &str) -> Vec<String> {
+    let names = |file: &PathBuf| {
+        let text = std::fs::read_to_string(file).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut lines = code.lines().filter(|l| !l.trim_start().starts_with("//"));
+        lines.any(|line| line.contains(&format!("\"{name}\"")))
+    };
+    let files = crates.iter().flat_map(|of| sources(of).1).filter(names);
+    files
+        .map(|file| file.strip_prefix(root()).unwrap().display().to_string())
+        .filter(|file| !file.ends_with("tests.rs") && !file.contains("/testing"))
+        .collect()
+}
+
 /// What a fault does is asked of the fault: a new one needs no change in the harness.
 #[test]
 fn a_run_knows_no_fault_by_name() {
-    let (_, files) = sources("harness");
-    for file in files.iter().filter(|f| {
-        ["/src/run/", "/src/selftest/"]
-            .iter()
-            .any(|dir| f.to_string_lossy().contains(dir))
-    }) {
-        let text = std::fs::read_to_string(file).unwrap();
-        let text = text.split("#[cfg(test)]").next().unwrap();
-        for fault in fencepost_nemesis::registry::FAULTS {
-            let word = format!("\"{}\"", fault.name);
-            let tests = file.ends_with("tests.rs");
-            assert!(
-                tests || !text.contains(&word),
-                "{} names {word}",
-                file.display()
-            );
-        }
+    let dirs = ["/src/run/", "/src/selftest/", "/src/batch/"];
+    for fault in fencepost_nemesis::registry::FAULTS {
+        let mut files = naming(&["harness"], fault.name);
+        files.retain(|file| dirs.iter().any(|dir| file.contains(dir)));
+        assert!(files.is_empty(), "{files:?} name {}", fault.name);
+    }
+}
+
+/// What a service has or can do is asked of it. Its servers, its client and its store are in files
+/// of its name.
+#[test]
+fn the_name_of_a_system_is_written_in_its_own_files() {
+    let excused = [
+        // Images lie below systems, and are called as what they bring.
+        "harness/src/images/recipe.rs",
+        // A seeded mistake says whose client has it.
+        "workloads/src/locks/seeded/",
+        // Advice on one product's settings; `run.json` tells which that was by its name alone.
+        "reports/src/headline/remedy.rs",
+    ];
+    let systems = fencepost::system::SYSTEMS.iter().map(|s| s.name);
+    let clients = fencepost_workloads::locks::LOCKS.iter().map(|l| l.name);
+    let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
+    let crates: Vec<&str> = crates.collect();
+    for name in systems.chain(clients).collect::<BTreeSet<_>>() {
+        let own = format!("/{}", name.replace('-', "_"));
+        let mut files = naming(&crates, name);
+        assert!(files.iter().any(|file| file.contains(&own)), "{name}");
+        files.retain(|file| !file.contains(&own) && !excused.iter().any(|e| file.starts_with(e)));
+        assert!(files.is_empty(), "{files:?} name {name}");
     }
 }
 
@@ -253,17 +281,9 @@ fn a_run_knows_no_fault_by_name() {
 /// mean other things too.
 #[test]
 fn the_name_of_a_check_is_written_in_its_own_file() {
-    for file in ["harness", "reports"]
-        .into_iter()
-        .flat_map(|of| sources(of).1)
-    {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let text = text.split("#[cfg(test)]").next().unwrap();
-        let tests = file.to_string_lossy().ends_with("tests.rs");
-        for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
-            let written = text.contains(&format!("\"{name}\""));
-            assert!(tests || !written, "{} names {name}", file.display());
-        }
+    for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
+        let files = naming(&["harness", "reports"], name);
+        assert!(files.is_empty(), "{files:?} name {name}");
     }
 }
 

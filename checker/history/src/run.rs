@@ -126,6 +126,11 @@ pub struct StoreFacts {
     pub faulted: bool,
 }
 
+impl StoreFacts {
+    /// The `kind` that keeps nothing.
+    pub const NONE: &str = "none";
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LeaseFacts {

@@ -7,6 +7,7 @@
 //! final value must have covered them all, so whichever of two branches lost is seen by its tip.
 
 use fencepost_history::body::Body;
+use fencepost_history::run::StoreFacts;
 use fencepost_history::{EventType, RunFile, Value};
 use hashbrown::HashMap;
 
@@ -182,7 +183,7 @@ impl Register {
 /// Read, work and write back is an update only under a lock of one's own, in a store that keeps it.
 fn undemanded(run: &RunFile) -> Option<&'static str> {
     let mode = run.mode;
-    if run.store.kind == "none" {
+    if run.store.kind == StoreFacts::NONE {
         return Some("the store keeps no values");
     }
     match mode {

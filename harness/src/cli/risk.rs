@@ -26,7 +26,7 @@ use crate::scenario::longest;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Lock service to test
-    #[arg(long, default_value = "raftlock")]
+    #[arg(long, default_value = crate::system::DEFAULT)]
     system: String,
     /// Where its servers run
     #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker", "swarm"])]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
 use fencepost_workloads::protocol::{self, Init, StoreConf};
+use fencepost_workloads::stores::witness;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -34,7 +35,7 @@ const LINES: usize = 3;
 pub(crate) struct Args {
     /// Lock service that is started for the worker (`fencepost list systems`), or the path of the
     /// .toml that describes yours
-    #[arg(long, default_value = "raftlock")]
+    #[arg(long, default_value = crate::system::DEFAULT)]
     system: String,
     /// Where its servers run
     #[arg(long, value_name = "HOST", default_value = "local")]
@@ -189,7 +190,7 @@ fn terms(
         seed: 1,
         system: system.client(host.site()),
         store: StoreConf {
-            kind: "witness".into(),
+            kind: witness::KIND.name.into(),
             addr: store,
             fenced: true,
             params: protocol::Params::new(),

@@ -7,6 +7,7 @@ use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_workloads::stores::store::Home;
+use fencepost_workloads::stores::witness::SEQUENCER;
 use fencepost_workloads::stores::{self};
 
 use super::error::RunError;
@@ -74,11 +75,10 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
             "`store.sequencer` needs `store.kind = \"witness\"` and `store.fenced = true`".into(),
         ));
     }
-    if s.store.sequencer && facts.name != "raftlock" {
-        return unfit(
-            "cannot be asked whether a token is current, as `store.sequencer` does; raftlock can"
-                .into(),
-        );
+    if s.store.sequencer && facts.name != SEQUENCER {
+        return unfit(format!(
+            "cannot be asked whether a token is current, as `store.sequencer` does; {SEQUENCER} can"
+        ));
     }
     Ok(())
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use fencepost_history::{Expected, HostKind, Mode, Workload};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::Promises;
+use fencepost_workloads::stores::witness;
 use serde::{Deserialize, Serialize};
 
 use crate::host::Placement;
-use crate::system::Which;
+use crate::system::{self, Which};
 
 /// A scenario as read, with every default filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -139,7 +140,7 @@ impl Default for Scenario {
             name: String::new(),
             about: String::new(),
             source: String::new(),
-            system: "raftlock".into(),
+            system: system::DEFAULT.into(),
             host: HostKind::Local,
             placement: Placement::default(),
             workers: 3,
@@ -186,7 +187,7 @@ impl Default for Load {
 impl Default for Store {
     fn default() -> Self {
         Store {
-            kind: "witness".into(),
+            kind: witness::KIND.name.into(),
             fenced: true,
             raise_on_read: true,
             sequencer: false,

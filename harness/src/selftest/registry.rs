@@ -102,7 +102,7 @@ impl Control {
     fn demanding(&self, text: &str) -> String {
         let (head, _) = text.split_once("\n[expect]").unwrap_or((text, ""));
         let mut out = format!("{head}\n[expect]\n");
-        for check in result_names().filter(|c| *c != "coverage") {
+        for check in result_names().filter(|c| *c != fencepost_checker::checks::COVERAGE) {
             let listed = |checks: &[String]| checks.iter().any(|c| c == check);
             let answer = match (listed(&self.flagged), listed(&self.never)) {
                 (true, _) => "violated",

@@ -29,5 +29,6 @@ pub use self::api::{
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
 pub use self::common::is_of_disk;
 pub use self::described::{Definition, Promises};
+pub(crate) use self::registry::DEFAULT;
 pub use self::registry::{SYSTEMS, all, open};
 pub use self::which::{FileError, Which};

@@ -14,6 +14,9 @@ pub const SYSTEMS: &[SystemEntry] = &[
     super::noop::ENTRY,
 ];
 
+/// The one that is run where none is named: it needs nothing installed.
+pub(crate) const DEFAULT: &str = super::raftlock::ENTRY.name;
+
 /// Name and description of every lock service that can be run by name.
 #[must_use]
 pub fn all() -> Vec<(String, String)> {

@@ -8,7 +8,7 @@ pub mod client;
 mod etcd;
 mod noop;
 mod postgres;
-mod raftlock;
+pub(crate) mod raftlock;
 mod redis;
 mod redis_failover;
 mod redlock;

@@ -2,6 +2,7 @@
 //! alone, and what the harness itself costs.
 
 use async_trait::async_trait;
+use fencepost_history::run::StoreFacts;
 
 use super::store::{
     Access, Armed, BoxedStore, Change, Home, Store, StoreContext, StoreKind, no_admin,
@@ -10,7 +11,7 @@ use crate::locks::client::{CallError, ConfError};
 use crate::protocol::Item;
 
 pub(crate) const KIND: StoreKind = StoreKind {
-    name: "none",
+    name: StoreFacts::NONE,
     about: "accepts everything, remembers nothing",
     home: Home::Nowhere,
     new,

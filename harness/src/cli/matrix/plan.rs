@@ -125,7 +125,8 @@ fn holds(s: &Scenario) -> bool {
 /// Those that a service makes, and not the harness itself or a file of somebody's own.
 fn lock_services() -> Vec<String> {
     let coded = system::SYSTEMS.iter().map(|s| s.name);
-    coded.filter(|n| *n != "noop").map(String::from).collect()
+    let has_servers = |name: &&str| shape(name, &Params::new()).is_ok_and(|it| it.nodes > 0);
+    coded.filter(has_servers).map(String::from).collect()
 }
 
 fn chosen_systems(args: &Args) -> Result<Vec<String>, String> {

@@ -20,6 +20,9 @@ pub use self::client::KIND;
 pub use self::server::{Witness, serve};
 pub use self::state::Rules;
 
+/// The lock service that it can ask whether a fence is current.
+pub const SEQUENCER: &str = crate::locks::raftlock::KIND.name;
+
 /// Longest wait for the lock service's word on a fence.
 const CHECK: Duration = Duration::from_secs(1);
 
