@@ -1,11 +1,8 @@
 //! Times, counts and outcomes in plain words.
 
+use fencepost_checker::checks::plural;
+pub use fencepost_checker::checks::seconds;
 use fencepost_checker::verdict::Outcome;
-
-/// Nanoseconds as seconds, to the millisecond: `4.207 s`.
-pub fn seconds(ns: i64) -> String {
-    format!("{:.3} s", ns as f64 / 1e9)
-}
 
 /// A length of time with a unit that fits it: `40 ms`, `2.35 s`.
 pub fn span(ns: i64) -> String {
@@ -77,8 +74,7 @@ pub(crate) fn plainly(text: &str) -> String {
 
 /// `1 check`, `2 checks`.
 pub fn of(n: usize, thing: &str) -> String {
-    let s = if n == 1 { "" } else { "s" };
-    format!("{n} {thing}{s}")
+    plural(n as u64, thing)
 }
 
 /// How good an outcome is, for its mark and colour.

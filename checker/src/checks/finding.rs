@@ -120,7 +120,7 @@ fn step(at: Stamp, text: impl Into<String>) -> Step {
 }
 
 /// `1.250 s`, from nanoseconds.
-pub(crate) fn seconds(ns: i64) -> String {
+pub fn seconds(ns: i64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
 }
 

@@ -211,33 +211,9 @@ fn flow(file: tokio::fs::File) -> Body {
 
 /// The values of a name in the query of an address, as a form sends them.
 fn asked(query: Option<&str>, name: &str) -> Vec<String> {
-    let pairs = query
-        .unwrap_or_default()
-        .split('&')
-        .filter_map(|p| p.split_once('='));
-    pairs
-        .filter(|(n, _)| *n == name)
-        .map(|(_, v)| decoded(v))
-        .collect()
-}
-
-fn decoded(text: &str) -> String {
-    let (bytes, mut out, mut at) = (text.as_bytes(), Vec::new(), 0);
-    while at < bytes.len() {
-        let hex = text
-            .get(at + 1..at + 3)
-            .and_then(|h| u8::from_str_radix(h, 16).ok());
-        match (bytes[at], hex) {
-            (b'%', Some(byte)) => {
-                out.push(byte);
-                at += 2;
-            }
-            (b'+', _) => out.push(b' '),
-            (byte, _) => out.push(byte),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    let pairs = form_urlencoded::parse(query.unwrap_or_default().as_bytes());
+    let named = pairs.filter(|(n, _)| n == name);
+    named.map(|(_, value)| value.into_owned()).collect()
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub(super) fn object<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, Protoc
 }
 
 /// Appends a value and its newline.
-pub(super) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
+pub(crate) fn put(value: &impl Serialize, out: &mut Vec<u8>) {
     serde_json::to_writer(&mut *out, value).expect("invariant: maps have string keys");
     out.push(b'\n');
 }

@@ -9,6 +9,7 @@ mod reply;
 mod request;
 mod scalar;
 
+pub(crate) use self::error::put;
 pub use self::error::{MAX_LINE, ProtocolError};
 pub use self::event::WorkerEvent;
 pub use self::lines::{FromWorker, ToWorker};

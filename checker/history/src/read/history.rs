@@ -28,16 +28,6 @@ pub struct History {
 }
 
 impl History {
-    /// A history made in memory; precedence is by index.
-    pub fn from_events(mut events: Vec<Event>) -> History {
-        events.sort_by_key(|e| e.index);
-        History {
-            lines: (1..=events.len() as u64).collect(),
-            events,
-            ..History::default()
-        }
-    }
-
     /// Real-time rank of event number `i`: lower came first, equal is concurrent.
     pub fn rank(&self, i: usize) -> u64 {
         match &self.ranks {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::wire::{Ask, Told, Verb, put};
+use super::wire::{Ask, Told, Verb};
 use crate::locks::client::{CallError, ConfError};
-use crate::protocol::Item;
+use crate::protocol::{Item, put};
 use crate::stores::store::{
     Access, Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };

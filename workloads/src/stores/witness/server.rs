@@ -11,8 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 
 use super::state::{Rules, State};
-use super::wire::{Ask, Told, put};
-use crate::protocol::MAX_LINE;
+use super::wire::{Ask, Told};
+use crate::protocol::{MAX_LINE, put};
 
 struct Inner {
     state: State,

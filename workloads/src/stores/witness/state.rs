@@ -6,8 +6,8 @@ use std::sync::Arc;
 use fencepost_history::Refusal;
 use serde::Serialize;
 
-use super::wire::{Ask, Told, Verb, put};
-use crate::protocol::{Fence, Item};
+use super::wire::{Ask, Told, Verb};
+use crate::protocol::{Fence, Item, put};
 
 /// What a witness checks.
 #[derive(Clone, Copy, Debug)]

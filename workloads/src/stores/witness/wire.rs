@@ -53,9 +53,3 @@ pub(crate) struct Told {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
-
-/// Appends one line and its newline.
-pub(crate) fn put<T: Serialize>(line: &T, out: &mut Vec<u8>) {
-    serde_json::to_writer(&mut *out, line).expect("invariant: plain structs encode");
-    out.push(b'\n');
-}
