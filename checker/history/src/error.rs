@@ -52,16 +52,17 @@ impl std::fmt::Display for Warning {
     }
 }
 
-pub const TORN: &str = "the last line is torn and was left out";
-pub const STEPS_BACK: &str = "time steps back";
-pub const UNINDEXED: &str =
+pub(crate) const TORN: &str = "the last line is torn and was left out";
+pub(crate) const STEPS_BACK: &str = "time steps back";
+pub(crate) const UNINDEXED: &str =
     "bytes behind the last block are in no index: the last events may not have been saved";
-pub const UNENDED: &str = "the last line does not end with a newline: its value may have been cut";
-pub const OVERLAPPING: &str = "clients whose calls overlap are taken for several processes";
-pub const NO_EVENTS: &str = "no event, as logs have other lines too";
+pub(crate) const UNENDED: &str =
+    "the last line does not end with a newline: its value may have been cut";
+pub(crate) const OVERLAPPING: &str = "clients whose calls overlap are taken for several processes";
+pub(crate) const NO_EVENTS: &str = "no event, as logs have other lines too";
 pub const NAMED: &str =
     "clients named by text are numbered from 1000000000, in the order in which they come";
-pub const BY_TIME: &str = "the file is not in the order of its times, but each process's events are: they were sorted by time, as one clock has it";
+pub(crate) const BY_TIME: &str = "the file is not in the order of its times, but each process's events are: they were sorted by time, as one clock has it";
 
 /// Warnings, one entry a kind, so that a long file cannot fill memory with them.
 #[derive(Clone, Debug, Default)]

@@ -72,7 +72,7 @@ impl Finding {
     /// How the hold of `g` ended: a fault across the end of its lease, the end itself, or its
     /// release.
     #[must_use]
-    pub fn ran_out(mut self, g: &Grant, fault: Option<&Fault>) -> Finding {
+    pub(crate) fn ran_out(mut self, g: &Grant, fault: Option<&Fault>) -> Finding {
         if let Some(fault) = fault {
             let hit = g.who.whole();
             let begin = fault.sure.unwrap_or(fault.start);
@@ -166,7 +166,7 @@ impl Findings {
     }
 
     /// Violated by the findings; without any, `otherwise` holds or is unknown.
-    pub fn conclude(self, exercised: u64, otherwise: Otherwise) -> CheckResult {
+    pub(crate) fn conclude(self, exercised: u64, otherwise: Otherwise) -> CheckResult {
         let Some(best) = self.best else {
             let (verdict, reason) = match otherwise {
                 Otherwise::Holds(why) if exercised > 0 => (Verdict::Holds, why),
@@ -184,7 +184,7 @@ impl Findings {
     }
 }
 
-pub enum Otherwise {
+pub(crate) enum Otherwise {
     Holds(String),
     Unknown(String),
 }

@@ -75,7 +75,7 @@ pub struct Grant {
 impl Grant {
     /// Has no lease, and may end when its session was silent for too long: by a setting of the
     /// server, no promise.
-    pub fn ends_idle(&self) -> bool {
+    pub(crate) fn ends_idle(&self) -> bool {
         self.ttl.is_none() && self.promised.is_some()
     }
 
@@ -168,7 +168,7 @@ impl Grant {
     }
 
     /// `, fence 33` where there is one.
-    pub fn fence_words(&self) -> String {
+    pub(crate) fn fence_words(&self) -> String {
         self.fence
             .map(|f| format!(", fence {f}"))
             .unwrap_or_default()

@@ -270,7 +270,7 @@ impl Fold {
     }
 
     /// First invocation of an acquire of this key whose outcome is unknown for good.
-    pub fn unknown_acquire(&self, key: KeyId) -> Option<Stamp> {
+    pub(crate) fn unknown_acquire(&self, key: KeyId) -> Option<Stamp> {
         self.unknown.get(&key).copied()
     }
 

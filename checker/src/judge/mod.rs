@@ -101,7 +101,7 @@ pub fn judge_observed(
 ///
 /// # Errors
 /// When it is missing, unreadable or malformed.
-pub fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
+pub(crate) fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
     let text = std::fs::read_to_string(folder.join("run.json"));
     let text = text.map_err(|source| JudgeError::Read {
         file: "run.json".to_owned(),

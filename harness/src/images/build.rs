@@ -24,7 +24,7 @@ const BUILD_NAME: &str = "fencepost-build-";
 const PACKAGES_LABEL: &str = "fencepost.packages";
 const BASE_LABEL: &str = "fencepost.base";
 /// Where this program is inside a container that runs it.
-pub const OURSELVES: &str = "/usr/local/bin/fencepost";
+pub(crate) const OURSELVES: &str = "/usr/local/bin/fencepost";
 const MARK: &str = "fencepost-version: ";
 
 /// What a node of a run was started from: for `run.json`.
@@ -230,7 +230,7 @@ async fn remove(docker: &Docker, id: &str) {
 }
 
 /// Removes the containers of builds whose process is gone. Answers how many.
-pub async fn remove_leftovers(docker: &Docker) -> usize {
+pub(crate) async fn remove_leftovers(docker: &Docker) -> usize {
     let filters = HashMap::from([("name", vec![BUILD_NAME])]);
     let options = ListContainersOptionsBuilder::default()
         .all(true)

@@ -5,7 +5,8 @@ mod build;
 mod recipe;
 mod say;
 
-pub use self::build::{Image, OURSELVES, agent, ensure, named, remove_leftovers};
-pub(crate) use self::recipe::fnv;
-pub use self::recipe::{AGENT, RECIPES, Recipe, package_of, recipe_in, recipe_of};
+pub use self::build::{Image, agent, ensure, named};
+pub(crate) use self::build::{OURSELVES, remove_leftovers};
+pub(crate) use self::recipe::{AGENT, RECIPES, fnv, package_of, recipe_in};
+pub use self::recipe::{Recipe, recipe_of};
 pub use self::say::Say;

@@ -1,6 +1,6 @@
 //! What images are made of.
 
-/// How the image of a service is made. A new service is one line in [`RECIPES`].
+/// How the image of a service is made. A new service is one line in `RECIPES`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recipe<'a> {
     pub name: &'a str,
@@ -33,7 +33,7 @@ const REDIS: &[&str] = &["redis-server", "redis-sentinel", "redis-cli"];
 
 /// Every image that `fencepost images build` makes.
 #[rustfmt::skip]
-pub const RECIPES: &[Recipe<'static>] = &[
+pub(crate) const RECIPES: &[Recipe<'static>] = &[
     recipe("redis", "8.0", "trixie", &["redis-server", "redis-sentinel"], REDIS),
     recipe("redis-7.0", "7.0", "bookworm", &["redis-server", "redis-sentinel"], REDIS),
     recipe("etcd", "3.5", "trixie", &["etcd-server"], &["etcd"]),
@@ -46,7 +46,7 @@ pub const RECIPES: &[Recipe<'static>] = &[
 
 /// What a swarm's agents need beside this program: the tools of faults, and Python for the workers
 /// of built-in systems.
-pub const AGENT: Recipe<'static> = recipe(
+pub(crate) const AGENT: Recipe<'static> = recipe(
     "agent",
     "",
     "trixie",
@@ -72,7 +72,7 @@ pub fn recipe_of(name: &str) -> Option<&'static Recipe<'static>> {
 
 /// The recipe of the same service as the one of that name, in this release.
 #[must_use]
-pub fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> {
+pub(crate) fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> {
     let service = |r: &Recipe<'static>| r.name.trim_end_matches(r.release).trim_end_matches('-');
     let wanted = service(recipe_of(name)?);
     RECIPES
@@ -82,7 +82,7 @@ pub fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> 
 
 /// The Debian package that brings a program.
 #[must_use]
-pub fn package_of(program: &str) -> Option<&'static str> {
+pub(crate) fn package_of(program: &str) -> Option<&'static str> {
     let recipe = RECIPES.iter().find(|r| r.programs.contains(&program))?;
     recipe.packages.first().copied()
 }

@@ -18,7 +18,7 @@ const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];
 
 /// Whether a parameter is of the disk under a node: it means the same to every system.
 #[must_use]
-pub fn is_of_disk(name: &str) -> bool {
+pub(crate) fn is_of_disk(name: &str) -> bool {
     ["disk_mb", "disk"].contains(&name)
 }
 

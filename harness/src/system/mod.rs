@@ -27,7 +27,7 @@ pub use self::api::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError,
 };
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
-pub use self::common::is_of_disk;
+pub(crate) use self::common::is_of_disk;
 pub use self::described::{Definition, Promises};
 pub(crate) use self::registry::DEFAULT;
 pub use self::registry::{SYSTEMS, all, open};

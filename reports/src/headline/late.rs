@@ -87,7 +87,7 @@ impl<'a> Late<'a> {
 }
 
 /// What a fault did to a client, for so long: `was paused for 2.5 s`.
-pub fn suffered(fault: &Fault, last: i64) -> String {
+pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
     let span = fault.span();
     let length = span.map(|(from, to)| about(to.map_or(last, |t| t.time) - from.time));
     let length = length.map_or(String::new(), |l| format!(" for {l}"));

@@ -13,7 +13,8 @@ use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::FaultKind;
 
-pub use self::late::{Late, suffered};
+pub use self::late::Late;
+pub(crate) use self::late::suffered;
 use self::remedy::Remedy;
 use crate::load::Run;
 use crate::load::cause::Cause;

@@ -36,7 +36,7 @@ pub async fn engine() -> Result<Engine, HostError> {
 }
 
 /// Words for what the engine answered.
-pub fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
+pub(crate) fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
     let reason = match e {
         bollard::errors::Error::DockerResponseServerError { message, .. } => message.clone(),
         other => other.to_string(),

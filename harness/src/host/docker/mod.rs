@@ -38,10 +38,11 @@ mod plug;
 mod seats;
 
 pub(super) use self::engine::DATA;
-pub use self::engine::{LABEL, docker_error, engine, volume};
+pub(crate) use self::engine::docker_error;
+pub use self::engine::{LABEL, engine, volume};
 pub(super) use self::exec::{Exec, in_words};
-pub use self::network::{Removed, remove_interfaces, remove_run, remove_settled};
 pub(super) use self::network::{bridge_name, create_overlay, gone};
+pub(crate) use self::network::{remove_interfaces, remove_run, remove_settled};
 pub(super) use self::plug::plug_controller;
 pub(super) use self::seats::Seats;
 

@@ -161,13 +161,13 @@ fn parse_routes(text: &str) -> Vec<Range> {
 
 /// How many of each were removed.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct Removed {
+pub(crate) struct Removed {
     pub containers: usize,
     pub networks: usize,
 }
 
 /// Removes every container and network that carries the run's label, and the run's volumes.
-pub async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
+pub(crate) async fn remove_run(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
     let mut removed = Removed::default();
     let label = format!("{LABEL}={run_id}");
     let filters = HashMap::from([("label", vec![label.as_str()])]);
@@ -238,7 +238,7 @@ async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), Error> {
 
 /// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although
 /// nobody waits for it.
-pub async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
+pub(crate) async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
     /// Once an engine has shown nothing of a run for so long, nothing more comes.
     const SETTLED: Duration = Duration::from_secs(2);
     let (mut all, mut found) = (Removed::default(), Instant::now());
@@ -261,7 +261,7 @@ pub(in crate::host) fn bridge_name(run_id: &str) -> String {
 
 /// Removes interfaces of the run that are in this namespace still. A veth goes with the namespace
 /// of its other end, a bridge with its network: there are some only where that failed.
-pub async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
+pub(crate) async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
     let prefix = bridge_name(run_id);
     let mine: Vec<String> = nix::net::if_::if_nameindex()
         .map_err(|e| HostError::io("interfaces")(e.into()))?
