@@ -118,10 +118,8 @@ fn strip(run: &Run) -> (String, f64) {
         }
     }
     let all = &scan.latencies;
-    let buckets = all
-        .series
-        .get(F::Acquire.name())
-        .map_or(&[][..], |s| &s.buckets);
+    let acquires = all.series.get(F::Acquire.name());
+    let buckets = acquires.map_or(&[][..], |s| &s.buckets);
     let most = buckets.iter().map(|b| b.ok).max().unwrap_or(0).max(1);
     for (n, bucket) in buckets.iter().enumerate().filter(|(_, b)| b.ok > 0) {
         let (a, b) = (x(n as i64 * all.width), x((n as i64 + 1) * all.width));
