@@ -287,7 +287,7 @@ impl Script {
         let told = Told {
             id: id.into(),
             fault: kind.into(),
-            kind: kind.parse().map(Some),
+            kind: fencepost_history::FaultKind::named(kind).map(Some),
             action: action.parse().expect("an action"),
             targets: vec![target.into()],
             affects: vec![target.into()],
@@ -295,6 +295,7 @@ impl Script {
             serves: None,
             status: Some(status.parse().expect("a status")),
             reason: None,
+            receipt: Default::default(),
         };
         self.named("nemesis", "fault", Body::Fault(Box::new(told)))
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
-use fencepost_workloads::protocol::{self, Endpoint, Init, StoreConf, SystemConf};
+use fencepost_workloads::protocol::{self, Init, StoreConf};
+use fencepost_workloads::stores::witness;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -18,7 +19,7 @@ use crate::host::{self, Host, HostKind, HostOptions, Process, ProcessSpec, Runni
 use crate::out::raw;
 use crate::record::RunFolder;
 use crate::scenario::longest;
-use crate::system::{self, System, Which};
+use crate::system::{System, Which};
 use crate::worker::Link;
 use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
@@ -34,7 +35,7 @@ const LINES: usize = 3;
 pub(crate) struct Args {
     /// Lock service that is started for the worker (`fencepost list systems`), or the path of the
     /// .toml that describes yours
-    #[arg(long, default_value = "raftlock")]
+    #[arg(long, default_value = crate::system::DEFAULT)]
     system: String,
     /// Where its servers run
     #[arg(long, value_name = "HOST", default_value = "local")]
@@ -181,23 +182,15 @@ fn terms(
     store: String,
     store_log: PathBuf,
 ) -> Terms {
-    let (facts, client) = (system.facts(), system.client(host.site()));
-    let endpoint = |e: system::Endpoint| Endpoint {
-        name: e.name,
-        addr: e.addr.to_string(),
-    };
+    let facts = system.facts();
     let init = Init {
         protocol: protocol::VERSION,
         worker: 0,
         clients: 2,
         seed: 1,
-        system: SystemConf {
-            name: client.name,
-            endpoints: client.endpoints.into_iter().map(endpoint).collect(),
-            params: client.params,
-        },
+        system: system.client(host.site()),
         store: StoreConf {
-            kind: "witness".into(),
+            kind: witness::KIND.name.into(),
             addr: store,
             fenced: true,
             params: protocol::Params::new(),

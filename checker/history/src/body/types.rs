@@ -40,6 +40,12 @@ impl F {
         matches!(self, Acquire | Renew | Release | Read | Write | Add)
     }
 
+    /// Whether an event's `f` is this.
+    #[inline]
+    pub fn is(self, f: &str) -> bool {
+        f == self.name()
+    }
+
     /// Whether it changes what a store holds.
     pub fn changes(self) -> bool {
         matches!(self, F::Write | F::Add)
@@ -168,6 +174,8 @@ pub struct Told {
     pub serves: Option<Serves>,
     pub status: Option<FaultStatus>,
     pub reason: Option<Arc<str>>,
+    /// What was read back of its effect, in each fault's own words; null where nothing is said.
+    pub receipt: Value,
 }
 
 /// The end of a server that neither a fault nor the run ended.
