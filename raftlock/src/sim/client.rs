@@ -5,11 +5,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fencepost_history::{EventType, Value as Word};
+use fencepost_history::body::{Call, Granted};
+use fencepost_history::{Body, EventType, F, Mode};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::record::{self, int, map, word};
+use super::record;
 use super::session::{Held, Session, TTL_MS, Told};
 use super::shape::{LOCKS, Shape};
 use crate::{chance, host};
@@ -116,35 +117,30 @@ impl Client {
         self.request += 1;
         let worker = self.session.worker;
         let begun = host::now();
-        let value = map([
-            ("worker", int(worker)),
-            ("mode", word(self.shape.mode)),
-            ("ttl_ms", int(TTL_MS)),
-            ("wait_ms", int(wait_ms)),
-        ]);
-        record::op(
-            self.process,
-            EventType::Invoke,
-            "acquire",
-            &lock,
-            value,
-            None,
-        );
+        let call = Call {
+            f: F::Acquire,
+            worker: Some(worker),
+            mode: self.shape.mode,
+            ttl_ms: Some(TTL_MS as f64),
+            wait_ms: wait_ms as f64,
+            ..Call::default()
+        };
+        self.invoke(&lock, call);
         let mut ask = json!({"op": "acquire", "session": id, "lock": lock, "wait_ms": wait_ms, "request_id": self.request});
-        if self.shape.mode != "exclusive" {
+        if self.shape.mode != Mode::Exclusive {
             ask["mode"] = json!(self.shape.mode);
         }
-        if self.shape.mode == "semaphore" {
+        if self.shape.mode == Mode::Semaphore {
             ask["permits"] = json!(self.shape.permits);
         }
-        let process = self.process;
+        let process = Some(self.process);
         let queued = || {
             record::note(
                 &format!("w{worker}"),
-                "queued",
+                F::Queued,
                 None,
-                map([("process", int(process))]),
-            );
+                Body::Queued { process },
+            )
         };
         let (told, unsure) = self.ask_until_sure(&ask, wait_ms, begun, queued).await;
         match told {
@@ -174,8 +170,19 @@ impl Client {
         }
     }
 
+    fn invoke(&self, lock: &str, call: Call) {
+        record::op(
+            self.process,
+            EventType::Invoke,
+            call.f,
+            lock,
+            Body::Call(call),
+            None,
+        );
+    }
+
     fn not_granted(&self, how: EventType, lock: &str, error: &str) {
-        record::op(self.process, how, "acquire", lock, Word::Null, Some(error));
+        record::op(self.process, how, F::Acquire, lock, Body::Done, Some(error));
     }
 
     /// The last answer, and whether one before it may have been lost.
@@ -247,12 +254,20 @@ impl Client {
             begun
         };
         let ttl_ms = end.saturating_duration_since(begun).as_millis() as u64;
-        let value = map([
-            ("owner", word(&owner)),
-            ("fence", int(token)),
-            ("ttl_ms", int(ttl_ms)),
-        ]);
-        record::op(self.process, EventType::Ok, "acquire", &lock, value, None);
+        let granted = Body::Granted(Granted {
+            owner: fencepost_history::Value::Str(owner.as_str().into()),
+            fence: Some(token),
+            ttl_ms: Some(Some(ttl_ms as f64)),
+            after: None,
+        });
+        record::op(
+            self.process,
+            EventType::Ok,
+            F::Acquire,
+            &lock,
+            granted,
+            None,
+        );
         SEEN.with_borrow_mut(|seen| seen.insert(lock.clone(), token));
         let held = Held { lock, owner, token };
         self.session.held.push(held);
@@ -316,19 +331,15 @@ impl Client {
 
     fn begin_release(&mut self, held: &Held) {
         self.request += 1;
-        let value = map([
-            ("worker", int(self.session.worker)),
-            ("owner", word(&held.owner)),
-            ("fence", int(held.token)),
-        ]);
-        record::op(
-            self.process,
-            EventType::Invoke,
-            "release",
-            &held.lock,
-            value,
-            None,
-        );
+        let grant = held.claim();
+        let call = Call {
+            f: F::Release,
+            worker: Some(self.session.worker),
+            owner: grant.owner,
+            fence: grant.fence,
+            ..Call::default()
+        };
+        self.invoke(&held.lock, call);
     }
 
     async fn say_release(&mut self, held: &Held) -> Told {
@@ -338,11 +349,11 @@ impl Client {
     }
 
     fn end_release(&mut self, lock: &str, held: Option<bool>) {
-        let (kind, value) = match held {
-            Some(held) => (EventType::Ok, map([("held", Word::Bool(held))])),
-            None => (EventType::Info, Word::Null),
+        let (kind, body) = match held {
+            Some(_) => (EventType::Ok, Body::Released { held }),
+            None => (EventType::Info, Body::Done),
         };
-        record::op(self.process, kind, "release", lock, value, None);
+        record::op(self.process, kind, F::Release, lock, body, None);
         if held.is_none() {
             self.process = record::process();
         }

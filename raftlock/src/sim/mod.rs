@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fencepost_history::Event;
+use fencepost_history::body::Phase;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
@@ -97,19 +98,19 @@ impl Run {
 async fn simulate(shape: Shape, rng: &mut SmallRng) {
     let start = tokio::time::Instant::now();
     record::begin(start);
-    phase("load");
+    phase(Phase::Load);
     let mut world = World::new(shape, rng);
     let calm = world.calm.clone();
     let mut nemesis = Nemesis::new(&mut world, rng);
     nemesis.run(start + FAULTS).await;
-    phase("faults-end");
+    phase(Phase::FaultsEnd);
     let _ = calm.send_replace(true);
     sleep(CALM / 6).await;
-    phase("healed");
+    phase(Phase::Healed);
     nemesis.kill_client();
     sleep(CALM / 6).await;
     nemesis.kill_client();
     sleep(CALM * 2 / 3).await;
-    phase("end");
+    phase(Phase::End);
     world.end();
 }

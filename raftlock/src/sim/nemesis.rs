@@ -3,18 +3,19 @@
 
 use std::time::Duration;
 
-use fencepost_history::Value;
+use fencepost_history::body::{Action, FaultStatus, Phase, Told};
+use fencepost_history::names::{CONTROLLER, NEMESIS};
+use fencepost_history::{Body, F, FaultKind, Value};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::record::{self, map, word};
 use super::session::TTL_MS;
 use super::shape::{CLIENTS, MACHINES};
 use super::world::{FIRST_CLIENT, World};
-use super::{net, operator};
+use super::{net, operator, record};
 
 /// Faults in force at once.
 const AT_ONCE: usize = 3;
@@ -52,7 +53,7 @@ enum Fault {
 }
 
 impl Fault {
-    fn kind(&self) -> &'static str {
+    fn kind(&self) -> FaultKind {
         match self {
             Fault::Kill(..)
             | Fault::KillAll(_)
@@ -60,13 +61,13 @@ impl Fault {
             | Fault::Restore
             | Fault::KillClient(_)
             | Fault::Stop(_)
-            | Fault::Replace(..) => "kill",
-            Fault::Isolate(_) | Fault::OneWay(..) | Fault::Client(..) => "cut",
-            Fault::Slow(_) => "packets",
-            Fault::Pause(_) => "pause",
-            Fault::Stall(..) | Fault::BreakDisk(_) => "disk",
-            Fault::Wall(..) | Fault::StepBack(..) => "clock",
-            Fault::Resize(..) | Fault::Move => "failover",
+            | Fault::Replace(..) => FaultKind::Kill,
+            Fault::Isolate(_) | Fault::OneWay(..) | Fault::Client(..) => FaultKind::Cut,
+            Fault::Slow(_) => FaultKind::Packets,
+            Fault::Pause(_) => FaultKind::Pause,
+            Fault::Stall(..) | Fault::BreakDisk(_) => FaultKind::Disk,
+            Fault::Wall(..) | Fault::StepBack(..) => FaultKind::Clock,
+            Fault::Resize(..) | Fault::Move => FaultKind::Failover,
         }
     }
 
@@ -307,9 +308,9 @@ impl<'a> Nemesis<'a> {
             fault,
             until: Instant::now() + Duration::from_millis(length),
         };
-        tell(&running, "install", "started");
+        tell(&running, Action::Install, FaultStatus::Started);
         self.begin(&running.fault.clone());
-        tell(&running, "install", "installed");
+        tell(&running, Action::Install, FaultStatus::Installed);
         self.running.push(running);
     }
 
@@ -352,7 +353,7 @@ impl<'a> Nemesis<'a> {
     }
 
     fn undo(&mut self, running: Running) {
-        tell(&running, "heal", "started");
+        tell(&running, Action::Heal, FaultStatus::Started);
         match running.fault {
             Fault::Kill(id, _) => self.world.start_replica(id),
             Fault::KillAll(ref all) => all.iter().for_each(|id| self.world.start_replica(*id)),
@@ -377,7 +378,7 @@ impl<'a> Nemesis<'a> {
             // A monotonic clock that is set forward may end leases early.
             Fault::KillClient(_) | Fault::Wall(..) | Fault::StepBack(..) => {}
         }
-        tell(&running, "heal", "healed");
+        tell(&running, Action::Heal, FaultStatus::Healed);
     }
 }
 
@@ -389,25 +390,32 @@ fn links(id: u64) -> Vec<(u16, u16)> {
         .collect()
 }
 
-fn tell(running: &Running, action: &str, status: &str) {
-    let words = |list: &[String]| Value::List(list.iter().map(|text| word(text)).collect());
-    record::note(
-        "nemesis",
-        "fault",
-        None,
-        map([
-            ("id", word(&format!("f{}", running.number))),
-            ("fault", word(&format!("{:?}", running.fault))),
-            ("kind", word(running.fault.kind())),
-            ("action", word(action)),
-            ("targets", words(&running.affects)),
-            ("affects", words(&running.affects)),
-            ("status", word(status)),
-        ]),
-    );
+fn tell(running: &Running, action: Action, status: FaultStatus) {
+    let hit = || {
+        running
+            .affects
+            .iter()
+            .map(|one| one.as_str().into())
+            .collect()
+    };
+    let told = Told {
+        id: format!("f{}", running.number).into(),
+        fault: format!("{:?}", running.fault).into(),
+        kind: Ok(Some(running.fault.kind())),
+        action,
+        targets: hit(),
+        affects: hit(),
+        may_end: false,
+        serves: None,
+        status: Some(status),
+        reason: None,
+        receipt: Value::Null,
+    };
+    record::note(NEMESIS, F::Fault, None, Body::Fault(Box::new(told)));
 }
 
 /// The run's part that begins now.
-pub(crate) fn phase(name: &str) {
-    record::note("controller", "phase", None, map([("phase", word(name))]));
+pub(crate) fn phase(phase: Phase) {
+    let (phase, check) = (Some(phase), None);
+    record::note(CONTROLLER, F::Phase, None, Body::Phase { phase, check });
 }

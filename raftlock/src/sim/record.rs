@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_history::{Event, EventType, Process, Value, Writer};
+use fencepost_history::{Body, Event, EventType, F, Process, Stamp, Writer};
 use tokio::time::Instant;
 
 use super::process;
@@ -57,9 +57,9 @@ impl Record {
         &mut self,
         process: Process,
         kind: EventType,
-        f: &str,
+        f: F,
         key: Option<&str>,
-        value: Value,
+        body: Body,
         error: Option<&str>,
     ) {
         let event = Event {
@@ -67,9 +67,9 @@ impl Record {
             time: self.time(),
             process,
             kind,
-            f: Arc::from(f),
+            f: f.shared(),
             key: key.map(Arc::from),
-            value,
+            value: body.encode(),
             error: error.map(Arc::from),
         };
         self.events.push(event);
@@ -85,27 +85,20 @@ pub(crate) fn process() -> u64 {
 }
 
 /// An operation of a client begins or ends.
-pub(crate) fn op(
-    process: u64,
-    kind: EventType,
-    f: &str,
-    key: &str,
-    value: Value,
-    error: Option<&str>,
-) {
-    with(|record| record.push(Process::Client(process), kind, f, Some(key), value, error));
+pub(crate) fn op(process: u64, kind: EventType, f: F, key: &str, body: Body, error: Option<&str>) {
+    with(|record| record.push(Process::Client(process), kind, f, Some(key), body, error));
 }
 
 /// An event of somebody else.
-pub(crate) fn note(who: &str, f: &str, key: Option<&str>, value: Value) {
+pub(crate) fn note(who: &str, f: F, key: Option<&str>, body: Body) {
     with(|record| {
-        record.faulted |= f == "fault";
+        record.faulted |= f == F::Fault;
         record.push(
             Process::Named(Arc::from(who)),
             EventType::Info,
             f,
             key,
-            value,
+            body,
             None,
         )
     });
@@ -130,10 +123,11 @@ pub(crate) fn broken(what: String) {
 }
 
 /// The present moment: what is sent now was sent after the last event.
-pub(crate) fn stamp() -> Value {
-    let (index, time) =
-        with(|record| (record.events.len().saturating_sub(1) as u64, record.time()));
-    map([("index", int(index)), ("time", int(time))])
+pub(crate) fn stamp() -> Stamp {
+    with(|record| Stamp {
+        index: record.events.len().saturating_sub(1) as u64,
+        time: record.time(),
+    })
 }
 
 /// The history as `history.jsonl` has it.
@@ -141,24 +135,4 @@ pub(crate) fn text(events: &[Event]) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     let _ = writer.write_all(events);
     writer.into_inner()
-}
-
-/// A value with these members.
-pub(crate) fn map<const N: usize>(members: [(&str, Value); N]) -> Value {
-    Value::Map(
-        members
-            .into_iter()
-            .map(|(name, value)| (Arc::from(name), value))
-            .collect(),
-    )
-}
-
-/// A number.
-pub(crate) fn int(number: impl Into<i128>) -> Value {
-    Value::Int(number.into())
-}
-
-/// A text.
-pub(crate) fn word(text: &str) -> Value {
-    Value::Str(Arc::from(text))
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use fencepost_history::Value as Word;
+use fencepost_history::body::Claim;
+use fencepost_history::{Body, F, Stamp};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::operator;
-use super::record::{self, int, map, word};
 use super::wire::Wire;
+use super::{operator, record};
 use crate::host;
 
 /// TTL that clients ask for.
@@ -24,10 +24,21 @@ pub(crate) struct Held {
     pub token: u64,
 }
 
+impl Held {
+    /// As a history names it.
+    pub(crate) fn claim(&self) -> Claim {
+        Claim {
+            key: None,
+            owner: fencepost_history::Value::Str(self.owner.as_str().into()),
+            fence: Some(self.token),
+        }
+    }
+}
+
 struct Ping {
     line: u64,
     sent: Instant,
-    stamp: Word,
+    stamp: Stamp,
     /// The latest that had begun anywhere when it was sent, which no real client knows.
     epoch: u64,
 }
@@ -110,13 +121,12 @@ impl Session {
         self.ping = None;
         let after = record::stamp();
         for held in std::mem::take(&mut self.held) {
-            let value = map([
-                ("owner", word(&held.owner)),
-                ("fence", int(held.token)),
-                ("reason", word(why)),
-                ("after", after.clone()),
-            ]);
-            record::note(&self.named(), "lost", Some(&held.lock), value);
+            let lost = Body::Lost {
+                grant: held.claim(),
+                reason: Some(why.into()),
+                after: Some(after),
+            };
+            record::note(&self.named(), F::Lost, Some(&held.lock), lost);
         }
     }
 
@@ -282,14 +292,13 @@ impl Session {
                 self.deadline = self.deadline.max(ping.sent + Self::lease());
                 let ttl_ms = Self::lease().as_millis() as u64;
                 for held in &self.held {
-                    let value = map([
-                        ("owner", word(&held.owner)),
-                        ("fence", int(held.token)),
-                        ("ok", Word::Bool(true)),
-                        ("ttl_ms", int(ttl_ms)),
-                        ("after", ping.stamp.clone()),
-                    ]);
-                    record::note(&self.named(), "renew", Some(&held.lock), value);
+                    let renewal = Body::OwnRenewal {
+                        grant: held.claim(),
+                        ok: Some(true),
+                        ttl_ms: Some(ttl_ms as f64),
+                        after: Some(ping.stamp),
+                    };
+                    record::note(&self.named(), F::Renew, Some(&held.lock), renewal);
                 }
             }
             Told::No(code) if code == "session_unknown" => self.ended("a keepalive found none"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fencepost_history::Mode;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -17,7 +18,7 @@ pub(super) const PEER_PORT: u16 = 71;
 /// What a run's locks are like.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
-    pub mode: &'static str,
+    pub mode: Mode,
     pub permits: u64,
     pub lock_delay: Duration,
     /// Groups of locks; all buckets begin in the first.
@@ -28,12 +29,12 @@ impl Shape {
     pub(crate) fn draw(rng: &mut SmallRng) -> Self {
         Shape {
             mode: [
-                "exclusive",
-                "exclusive",
-                "exclusive",
-                "exclusive",
-                "shared",
-                "semaphore",
+                Mode::Exclusive,
+                Mode::Exclusive,
+                Mode::Exclusive,
+                Mode::Exclusive,
+                Mode::Shared,
+                Mode::Semaphore,
             ][rng.random_range(0..6)],
             permits: 2,
             lock_delay: Duration::from_millis([0, 0, 0, 300][rng.random_range(0..4)]),

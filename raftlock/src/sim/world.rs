@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::{Body, F};
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -12,9 +13,8 @@ use tokio::time::Instant;
 
 use super::disk::SimDisk;
 use super::process::{Clock, Process};
-use super::record::{self, map, word};
 use super::shape::{CLIENTS, MACHINES, PEER_PORT, REPLICAS, Shape};
-use super::{client, leads, maps, net, node, operator, votes};
+use super::{client, leads, maps, net, node, operator, record, votes};
 use crate::backup::{Backup, begin_with};
 use crate::format::{self, FORMAT};
 use crate::http::Change;
@@ -370,15 +370,11 @@ impl World {
         let at = usize::from(machine - FIRST_CLIENT);
         self.clients[at].kill();
         let dead = self.workers[at];
-        record::note(
-            &format!("w{dead}"),
-            "exit",
-            None,
-            map([
-                ("reason", word("killed")),
-                ("expected", fencepost_history::Value::Bool(true)),
-            ]),
-        );
+        let exit = Body::Exit {
+            reason: Some("killed".into()),
+            expected: true,
+        };
+        record::note(&format!("w{dead}"), F::Exit, None, exit);
         let clock = Clock {
             rate: 1.0 + f64::from(rng.random_range(-9..=9_i32)) / 1000.0,
             wall_ms: 0,
