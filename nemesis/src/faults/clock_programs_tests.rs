@@ -91,7 +91,7 @@ fn a_go_server_rides_it_out() {
     let s = Started::new(&mut command);
     std::thread::sleep(Duration::from_millis(500));
     if !s.proc(N).alive() {
-        return eprintln!("skipped: this etcd does not start without fixed ports");
+        return fencepost_testkit::needs::left_out("this etcd does not start without fixed ports");
     }
     rides_it_out(&s, "both", None);
 }

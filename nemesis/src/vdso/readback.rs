@@ -361,15 +361,16 @@ mod tests {
         if code::native().is_err() {
             return;
         }
-        let mut s = Started::shell("exec sleep 1");
-        std::thread::sleep(std::time::Duration::from_millis(50));
-        for _ in 0..20 {
+        let mut s = Started::shell("exec sleep 6");
+        let name = format!("/proc/{}/comm", s.pid());
+        while std::fs::read_to_string(&name).unwrap() != "sleep\n" {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        // On a busy machine fewer: it must not end meanwhile.
+        let begun = std::time::Instant::now();
+        for _ in (0..20).take_while(|_| begun.elapsed().as_secs() < 1) {
             let (w, m) = (wall_now(), monotonic_now());
-            let (wall, mono) = match clocks(s.pid()) {
-                Ok(t) => t,
-                // Beside many others its process was seen to have ended.
-                Err(r) => return eprintln!("skipped: {r}"),
-            };
+            let (wall, mono) = clocks(s.pid()).unwrap();
             assert!((w..=wall_now()).contains(&wall));
             assert!((m..=monotonic_now()).contains(&mono));
         }
