@@ -43,7 +43,10 @@ impl LeaseOverrun {
         let Some(a) = op.grant.and_then(|id| cx.fold.grant(id)) else {
             return;
         };
-        if a.ends_idle() || a.passed.is_none_or(|p| op.act.time <= p) {
+        // Who has told of its loss is in no doubt about when its lease began.
+        let knew = a.given_up().is_some_and(|told| told.index < op.act.index);
+        let end = if knew { a.promised } else { a.passed };
+        if a.ends_idle() || end.is_none_or(|end| op.act.time <= end) {
             return;
         }
         match successor(cx.fold, a, op.act) {

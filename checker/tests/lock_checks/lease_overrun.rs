@@ -211,6 +211,18 @@ fn a_paused_holder_is_past_its_lease_at_a_takeover_after_its_promised_end() {
 }
 
 #[test]
+fn a_holder_that_has_reported_its_loss_is_past_its_lease_at_its_promised_end() {
+    let lost = |s: Script, ms| s.t(ms).lost(0, "a", 1, ms);
+    let taken = |s: Script, ms| s.t(ms).grant(1, "b", 2);
+    let zombie = taken(lost(answered_slowly(), 900), 1010);
+    assert_eq!(overruns(&writes(zombie, 1050).ok(0)), 1);
+    let within_it = taken(lost(answered_slowly(), 800), 900);
+    assert_eq!(overruns(&writes(within_it, 950).ok(0)), 0);
+    let unaware = writes(taken(answered_slowly(), 1010), 1050);
+    assert_eq!(overruns(&lost(unaware, 1060).ok(0)), 0);
+}
+
+#[test]
 fn the_log_is_read_again_only_where_the_history_leaves_a_question() {
     let plain = || in_flight().ok(0).log("write", "a", 1, "v", true);
     assert!(!plain().lineup().asks_store());
