@@ -33,6 +33,8 @@ pub(crate) struct Crossing {
 struct Suspect {
     change: ChangeId,
     a: Grant,
+    /// From then on this write is past the lease of `a`.
+    passed: i64,
     op: Stamp,
     done: Option<Stamp>,
     rivals: Vec<Arc<Grant>>,
@@ -77,7 +79,7 @@ impl Crossings {
             afloat.retain(|n| {
                 let s = &mut self.suspects[*n as usize];
                 s.looked += 1;
-                if rivals(&s.a, &b) {
+                if rivals(&s.a, s.passed, &b) {
                     s.rivals.push(b.clone());
                 }
                 s.rivals.len() < RIVALS && s.looked < LOOK
@@ -93,18 +95,20 @@ impl Crossings {
             return;
         };
         // Without a promised end nobody is granted the lock after it.
-        let Some(promised) = a.passed else { return };
-        let late = afloat || done.is_none_or(|d| d.time > promised);
+        let Some(passed) = a.passed_for(op.act) else {
+            return;
+        };
+        let late = afloat || done.is_none_or(|d| d.time > passed);
         if !late {
             return;
         }
         // Where the stamps alone show that it came after another's grant, the log adds nothing.
-        if !afloat && op.act.time > promised && successor(fold, a, op.act).is_some() {
+        if !afloat && op.act.time > passed && successor(fold, a, op.act).is_some() {
             return;
         }
         let rivals: Vec<Arc<Grant>> = fold
             .grants_of(op.key)
-            .filter(|b| rivals(a, b))
+            .filter(|b| rivals(a, passed, b))
             .take(RIVALS)
             .map(|b| Arc::new(b.clone()))
             .collect();
@@ -118,6 +122,7 @@ impl Crossings {
         self.suspects.push(Suspect {
             change: (op.f, value_hash(&op.value)),
             a: a.clone(),
+            passed,
             op: op.invoke,
             done: if afloat { None } else { done },
             rivals,
@@ -201,9 +206,9 @@ pub(crate) fn successor<'f>(fold: &'f Fold, a: &Grant, by: Stamp) -> Option<&'f 
         .find(|b| b.conflicts(a) && b.ok.index <= by.index && b.later_than(a))
 }
 
-/// `b` is a later, conflicting grant that was answered after the promised end of `a`.
-fn rivals(a: &Grant, b: &Grant) -> bool {
-    b.conflicts(a) && b.later_than(a) && a.passed.is_some_and(|p| b.ok.time > p)
+/// `b` is a later, conflicting grant that was answered after the lease of `a` had passed.
+fn rivals(a: &Grant, passed: i64, b: &Grant) -> bool {
+    b.conflicts(a) && b.later_than(a) && b.ok.time > passed
 }
 
 /// The line is of an operation under this grant.

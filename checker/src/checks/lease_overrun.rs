@@ -43,10 +43,7 @@ impl LeaseOverrun {
         let Some(a) = op.grant.and_then(|id| cx.fold.grant(id)) else {
             return;
         };
-        // Who has told of its loss is in no doubt about when its lease began.
-        let knew = a.given_up().is_some_and(|told| told.index < op.act.index);
-        let end = if knew { a.promised } else { a.passed };
-        if a.ends_idle() || end.is_none_or(|end| op.act.time <= end) {
+        if a.ends_idle() || a.passed_for(op.act).is_none_or(|p| op.act.time <= p) {
             return;
         }
         match successor(cx.fold, a, op.act) {

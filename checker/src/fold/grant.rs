@@ -94,6 +94,16 @@ impl Grant {
         self.until.is_some_and(|u| s.index >= u.index) || self.passed.is_some_and(|p| s.time > p)
     }
 
+    /// [`Grant::passed`] for an operation that took effect no earlier than `act`. Who goes on after
+    /// it has reported its loss is owed no doubt about when its lease began. What it did before
+    /// still is: a loss says nothing of that, and so cannot correct `passed` itself.
+    pub(crate) fn passed_for(&self, act: Stamp) -> Option<i64> {
+        match self.end {
+            Some((End::Lost, told)) if told.index < act.index => self.promised,
+            _ => self.passed,
+        }
+    }
+
     /// Time at which its lease passed or will pass, or its hold ended otherwise; `i64::MAX` while
     /// that is open.
     pub fn end_time(&self) -> i64 {

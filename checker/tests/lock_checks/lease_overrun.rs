@@ -223,6 +223,29 @@ fn a_holder_that_has_reported_its_loss_is_past_its_lease_at_its_promised_end() {
 }
 
 #[test]
+fn the_log_too_counts_from_the_promised_end_for_who_has_reported_its_loss() {
+    let zombie = || writes(answered_slowly().t(900).lost(0, "a", 1, 900), 950);
+    let taken = |s: Script, ms| s.t(ms).grant(1, "b", 2);
+    for (outcome, s, count) in [
+        ("answered", taken(zombie(), 1010).t(1050).ok(0), 1),
+        ("unknown", taken(zombie().info(0), 1010), 1),
+        ("never answered", taken(zombie(), 1010), 1),
+        ("within its lease", taken(zombie(), 960).t(1050).ok(0), 0),
+    ] {
+        assert_eq!(overruns(&lands_after(s, 2)), count, "{outcome}");
+    }
+}
+
+/// Its lease may have stood until 1185 ms, and the service have ended it early.
+#[test]
+fn a_loss_does_not_shorten_the_lease_for_a_write_that_was_under_way() {
+    let s = writes(answered_slowly(), 900).t(990);
+    let s = s.lost_for(0, "a", 1, 990, "not-held").t(1010);
+    let s = lands_after(s.grant(1, "b", 2).t(1050).ok(0), 2);
+    assert_eq!((overruns(&s), answer(&s, "double-holder").count), (0, 0));
+}
+
+#[test]
 fn the_log_is_read_again_only_where_the_history_leaves_a_question() {
     let plain = || in_flight().ok(0).log("write", "a", 1, "v", true);
     assert!(!plain().lineup().asks_store());
