@@ -6,11 +6,10 @@ mod runfile;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 
+use fencepost_history::Event;
 pub(crate) use fencepost_history::Stamp;
-use fencepost_history::{Event, EventType, Process, Value};
 use thiserror::Error;
 
 pub(crate) use self::folder::{FolderError, RunFolder};
@@ -28,17 +27,6 @@ pub(crate) enum RecordError {
     Full { path: String },
     #[error("cannot write {path}: {cause}; the run ends here and keeps what it has")]
     Write { path: String, cause: io::Error },
-}
-
-/// An event before the recorder has given it its place.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Draft {
-    pub process: Process,
-    pub kind: EventType,
-    pub f: Arc<str>,
-    pub key: Option<Arc<str>>,
-    pub value: Value,
-    pub error: Option<Arc<str>>,
 }
 
 /// Appends events to a file, in batches.
@@ -107,19 +95,9 @@ impl<W: Write> Recorder<W> {
     }
 
     /// Gives the event its index and stamp. It reaches the OS at the next [`flush`](Self::flush).
-    pub(crate) fn record(&mut self, draft: Draft) -> Event {
-        let time = self.now().max(self.last);
-        self.last = time;
-        let event = Event {
-            index: self.next,
-            time,
-            process: draft.process,
-            kind: draft.kind,
-            f: draft.f,
-            key: draft.key,
-            value: draft.value,
-            error: draft.error,
-        };
+    pub(crate) fn record(&mut self, mut event: Event) -> Event {
+        self.last = self.now().max(self.last);
+        (event.index, event.time) = (self.next, self.last);
         self.next += 1;
         fencepost_history::json::write_event(&mut self.pending, &event);
         event
@@ -183,6 +161,8 @@ impl<W: Write> Recorder<W> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::{EventType, Process, Value};
+
     use super::*;
 
     /// A disk with room for so many bytes, which can be made larger.
@@ -206,8 +186,10 @@ mod tests {
         }
     }
 
-    fn draft(n: i128) -> Draft {
-        Draft {
+    fn event(n: i128) -> Event {
+        Event {
+            index: 0,
+            time: 0,
             process: Process::Named("controller".into()),
             kind: EventType::Info,
             f: "phase".into(),
@@ -222,7 +204,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut r = Recorder::create(dir.path(), Instant::now()).unwrap();
         assert!(dir.path().join(".reserve").exists());
-        let events: Vec<Event> = (0..100).map(|n| r.record(draft(n))).collect();
+        let events: Vec<Event> = (0..100).map(|n| r.record(event(n))).collect();
         assert!(
             events
                 .windows(2)
@@ -246,14 +228,14 @@ mod tests {
             Instant::now(),
         );
         for n in 0..5 {
-            r.record(draft(n));
+            r.record(event(n));
         }
         let error = r.flush().unwrap_err().to_string();
         assert!(
             error.starts_with("the disk is full while recording history.jsonl"),
             "{error}"
         );
-        r.record(draft(5));
+        r.record(event(5));
         r.out.room = 10_000;
         r.close().unwrap();
         let text = String::from_utf8(std::mem::take(&mut r.out.taken)).unwrap();

@@ -1,17 +1,17 @@
-//! From requests and answers of the worker protocol to events of the history.
+//! From requests and answers of the worker protocol to events of the history. Their index and time
+//! are 0 until the recorder gives them.
 
 use std::sync::Arc;
 
 use fencepost_history::body::{Body, Call, Claim as Named, Granted, NodeExit, Phase, PointState};
-use fencepost_history::{EventType, F, Process, Stamp, Value, names};
+use fencepost_history::{Event, EventType, F, Process, Stamp, Value, names};
 use fencepost_nemesis::Report;
 use fencepost_workloads::protocol::{Answer, Claim, Fence, Hold, Item, Op, OpName, WorkerEvent};
 
 use super::ended::Ended;
-use crate::record::Draft;
 
 /// An operation's name in the history; none for requests that are not operations.
-fn operation(op: OpName) -> Option<F> {
+pub(crate) fn operation(op: OpName) -> Option<F> {
     Some(match op {
         OpName::Acquire => F::Acquire,
         OpName::Renew => F::Renew,
@@ -23,14 +23,9 @@ fn operation(op: OpName) -> Option<F> {
     })
 }
 
-/// The same, as events share it.
-pub(crate) fn name(op: OpName) -> Option<Arc<str>> {
-    operation(op).map(F::shared)
-}
-
 /// The invocation of an operation by a client of `worker`, and when the load meant it to be asked;
 /// none for requests that are not operations.
-pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Draft> {
+pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Event> {
     let call = Call {
         f: operation(op.name())?,
         worker: Some(worker as u32),
@@ -88,36 +83,36 @@ pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>)
         }
         Op::Init(_) | Op::Ping | Op::Close => return None,
     };
-    Some(Draft {
-        process: Process::Client(process),
-        kind: EventType::Invoke,
-        f: call.f.shared(),
-        key: Some(key.clone()),
-        value: Body::Call(call).encode(),
-        error: None,
-    })
+    Some(of_client(
+        process,
+        EventType::Invoke,
+        call.f,
+        key,
+        Body::Call(call),
+    ))
+}
+
+/// An invocation or a completion.
+pub(crate) fn of_client(process: u64, kind: EventType, f: F, key: &Arc<str>, body: Body) -> Event {
+    event(Process::Client(process), kind, f, Some(key), body)
 }
 
 /// The completion of an operation.
 pub(crate) fn completion(
     process: u64,
-    f: &Arc<str>,
+    f: F,
     key: &Arc<str>,
     answer: &Answer,
     after: Option<Stamp>,
-) -> Draft {
+) -> Event {
     let (kind, body, error) = match answer {
         Answer::Fail(e) => (EventType::Fail, Body::Done, Some(e.clone())),
         Answer::Info(e) => (EventType::Info, Body::Done, Some(e.clone())),
         ok => (EventType::Ok, answered(ok, after), None),
     };
-    Draft {
-        process: Process::Client(process),
-        kind,
-        f: f.clone(),
-        key: Some(key.clone()),
-        value: body.encode(),
+    Event {
         error,
+        ..of_client(process, kind, f, key, body)
     }
 }
 
@@ -142,12 +137,12 @@ fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
 }
 
 /// The completion of an operation whose answer never came.
-pub(crate) fn unknown(process: u64, f: &Arc<str>, key: &Arc<str>, why: &str) -> Draft {
+pub(crate) fn unknown(process: u64, f: F, key: &Arc<str>, why: &str) -> Event {
     completion(process, f, key, &Answer::Info(why.into()), None)
 }
 
 /// A worker's claims, made no earlier than `after`. The lock is inside each grant.
-pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Draft {
+pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event {
     let grants = claims.iter().map(|c| named(&c.key, &c.owner, c.fence));
     let body = Body::Claims {
         grants: grants.collect(),
@@ -157,7 +152,7 @@ pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Draft
 }
 
 /// What a worker said unasked about a grant of its own; `None` for points and queues.
-pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Option<Draft> {
+pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Option<Event> {
     let after = Some(after);
     match event {
         WorkerEvent::Renew {
@@ -195,16 +190,16 @@ pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) 
 }
 
 /// A worker is about to be asked to free everything.
-pub(crate) fn close(worker: &Arc<str>) -> Draft {
+pub(crate) fn close(worker: &Arc<str>) -> Event {
     note(worker, F::Close, None, Body::Close)
 }
 
-pub(crate) fn queued(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
+pub(crate) fn queued(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Event {
     let process = Some(process);
     note(worker, F::Queued, Some(key), Body::Queued { process })
 }
 
-pub(crate) fn woken(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Draft {
+pub(crate) fn woken(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Event {
     let process = Some(process);
     note(worker, F::Woken, Some(key), Body::Woken { process })
 }
@@ -216,7 +211,7 @@ pub(crate) fn point(
     name: &Arc<str>,
     process: u64,
     go: bool,
-) -> Draft {
+) -> Event {
     let state = if go {
         PointState::Go
     } else {
@@ -231,28 +226,28 @@ pub(crate) fn point(
 }
 
 /// The run enters a phase.
-pub(crate) fn phase(phase: Phase) -> Draft {
+pub(crate) fn phase(phase: Phase) -> Event {
     told_phase(phase, None)
 }
 
 /// The run ends here, since this check is surely violated.
-pub(crate) fn fail_fast(check: &str) -> Draft {
+pub(crate) fn fail_fast(check: &str) -> Event {
     told_phase(Phase::FailFast, Some(check.into()))
 }
 
-fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Draft {
+fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Event {
     let phase = Some(phase);
     let body = Body::Phase { phase, check };
     note(&names::CONTROLLER.into(), F::Phase, None, body)
 }
 
 /// What the nemesis reports.
-pub(crate) fn fault(report: &Report) -> Draft {
+pub(crate) fn fault(report: &Report) -> Event {
     note(&names::NEMESIS.into(), F::Fault, None, report.body())
 }
 
 /// Another server leads, or none.
-pub(crate) fn leader(node: Option<Arc<str>>) -> Draft {
+pub(crate) fn leader(node: Option<Arc<str>>) -> Event {
     note(
         &names::CONTROLLER.into(),
         F::Leader,
@@ -261,13 +256,13 @@ pub(crate) fn leader(node: Option<Arc<str>>) -> Draft {
     )
 }
 
-pub(crate) fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Draft {
+pub(crate) fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Event {
     let reason = Some(reason.into());
     note(worker, F::Exit, None, Body::Exit { reason, expected })
 }
 
 /// A server ended by itself: `node:1` is `n1` in the history, as worker 1 is `w1`.
-pub(crate) fn node_exit(ended: &Ended) -> Draft {
+pub(crate) fn node_exit(ended: &Ended) -> Event {
     let exit = NodeExit {
         node: Some(ended.node.as_str().into()),
         name: Some(ended.name.as_str().into()),
@@ -278,10 +273,22 @@ pub(crate) fn node_exit(ended: &Ended) -> Draft {
     note(&process.into(), F::Exit, None, Body::NodeExit(exit))
 }
 
-fn note(process: &Arc<str>, f: F, key: Option<&Arc<str>>, body: Body) -> Draft {
-    Draft {
-        process: Process::Named(process.clone()),
-        kind: EventType::Info,
+fn note(process: &Arc<str>, f: F, key: Option<&Arc<str>>, body: Body) -> Event {
+    event(
+        Process::Named(process.clone()),
+        EventType::Info,
+        f,
+        key,
+        body,
+    )
+}
+
+fn event(process: Process, kind: EventType, f: F, key: Option<&Arc<str>>, body: Body) -> Event {
+    Event {
+        index: 0,
+        time: 0,
+        process,
+        kind,
         f: f.shared(),
         key: key.cloned(),
         value: body.encode(),
@@ -312,18 +319,8 @@ mod tests {
 
     use super::*;
 
-    fn line(draft: Draft) -> String {
+    fn line(event: Event) -> String {
         let mut out = Vec::new();
-        let event = fencepost_history::Event {
-            index: 0,
-            time: 0,
-            process: draft.process,
-            kind: draft.kind,
-            f: draft.f,
-            key: draft.key,
-            value: draft.value,
-            error: draft.error,
-        };
         fencepost_history::json::write_event(&mut out, &event);
         String::from_utf8(out)
             .unwrap()
@@ -368,20 +365,14 @@ mod tests {
             after: None,
         });
         assert_eq!(
-            line(completion(
-                7,
-                &"acquire".into(),
-                &"L0".into(),
-                &granted,
-                None
-            )),
+            line(completion(7, F::Acquire, &"L0".into(), &granted, None)),
             r#"{"process":7,"type":"ok","f":"acquire","key":"L0","value":{"owner":"o","fence":3,"ttl_ms":null}}"#
         );
         let after = Some(Stamp { index: 5, time: 6 });
-        let told = completion(7, &"acquire".into(), &"L0".into(), &granted, after);
+        let told = completion(7, F::Acquire, &"L0".into(), &granted, after);
         assert!(line(told).ends_with(r#""ttl_ms":null,"after":{"index":5,"time":6}}}"#));
         assert_eq!(
-            line(unknown(7, &"write".into(), &"L0".into(), "gone")),
+            line(unknown(7, F::Write, &"L0".into(), "gone")),
             r#"{"process":7,"type":"info","f":"write","key":"L0","value":null,"error":"gone"}"#
         );
     }

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use fencepost_history::body::{self, Body, Call};
-use fencepost_history::{EventType, F, Process, Status, Value};
+use fencepost_history::{EventType, F, Status, Value};
 use fencepost_reports::Pass;
 use fencepost_workloads::protocol::Item;
 use fencepost_workloads::stores::store::{Home, StoreAdmin};
@@ -15,7 +15,7 @@ use super::error::RunError;
 use super::events;
 use super::options::{Options, Report};
 use super::testbed::Testbed;
-use crate::record::{Draft, RunFolder};
+use crate::record::RunFolder;
 
 /// Longest time that one final read may take.
 const READ: Duration = Duration::from_secs(5);
@@ -124,24 +124,18 @@ async fn final_state(
     let story = &options.scenario.story.lock;
     let story = (!story.is_empty()).then(|| story.as_str().into());
     for key in testbed.holders.locks().iter().cloned().chain(story) {
-        let process = Process::Client(ending.next_process);
+        let process = ending.next_process;
         ending.next_process += 1;
-        let read = |kind, value, error: Option<String>| Draft {
-            process: process.clone(),
-            kind,
-            f: F::Read.shared(),
-            key: Some(key.clone()),
-            value,
-            error: error.map(Into::into),
-        };
+        let read = |kind, body| events::of_client(process, kind, F::Read, &key, body);
         let asked = Call {
             f: F::Read,
             last: true,
             ..Call::default()
         };
-        let asked = Body::Call(asked).encode();
-        ending.recorder.record(read(EventType::Invoke, asked, None));
-        let draft = match admin.final_state(&key).await {
+        ending
+            .recorder
+            .record(read(EventType::Invoke, Body::Call(asked)));
+        let completion = match admin.final_state(&key).await {
             Ok(state) => {
                 let set = state
                     .set
@@ -150,11 +144,11 @@ async fn final_state(
                     .collect();
                 let value = Item::to_history(state.value.as_ref());
                 let set = Some(Value::List(set));
-                read(EventType::Ok, Body::Values { value, set }.encode(), None)
+                read(EventType::Ok, Body::Values { value, set })
             }
-            Err(e) => read(EventType::Info, Value::Null, Some(e.to_string())),
+            Err(e) => events::unknown(process, F::Read, &key, &e.to_string()),
         };
-        ending.recorder.record(draft);
+        ending.recorder.record(completion);
     }
     export_log(testbed, admin.as_ref()).await
 }

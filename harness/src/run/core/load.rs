@@ -116,10 +116,10 @@ impl State {
         answer: &Answer,
         after: Option<Stamp>,
     ) {
-        let Some(f) = events::name(op) else { return };
+        let Some(f) = events::operation(op) else { return };
         let s = &self.clients[slot];
         let (worker, key, since) = (s.worker, s.key.clone(), s.op_start);
-        let draft = events::completion(s.process, &f, &key, answer, after);
+        let draft = events::completion(s.process, f, &key, answer, after);
         let event = self.record(draft);
         self.figures.answered(op, answer, event.time - since);
         match op {
@@ -188,10 +188,10 @@ impl State {
 
     /// The outcome of a client's operation will never be known.
     pub(crate) fn give_up(&mut self, slot: usize, op: OpName, why: &str) {
-        let Some(f) = events::name(op) else { return };
+        let Some(f) = events::operation(op) else { return };
         let s = &self.clients[slot];
         let (worker, key) = (s.worker as u32, s.key.clone());
-        let draft = events::unknown(s.process, &f, &key, why);
+        let draft = events::unknown(s.process, f, &key, why);
         self.record(draft);
         if op == OpName::Acquire {
             self.holders.answered(&key, worker, false);

@@ -4,7 +4,7 @@ use std::sync::mpsc::Sender;
 
 use fencepost_history::Event;
 
-use crate::record::{Draft, RecordError, Recorder, Stamp};
+use crate::record::{RecordError, Recorder, Stamp};
 
 pub(crate) struct Recording {
     recorder: Recorder,
@@ -27,8 +27,8 @@ impl Recording {
         self.observer = Some(observer);
     }
 
-    pub(crate) fn record(&mut self, draft: Draft) -> Event {
-        let event = self.recorder.record(draft);
+    pub(crate) fn record(&mut self, event: Event) -> Event {
+        let event = self.recorder.record(event);
         if let Some(observer) = &self.observer
             && observer.send(event.clone()).is_err()
         {

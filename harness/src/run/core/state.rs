@@ -15,7 +15,7 @@ use super::recording::Recording;
 use super::schedule::Schedule;
 use super::timers::Timers;
 use super::workers::Workers;
-use crate::record::{Draft, Recorder};
+use crate::record::Recorder;
 use crate::run::ended::last_lines;
 use crate::worker::WorkerError;
 
@@ -78,8 +78,8 @@ impl State {
         }
     }
 
-    pub(crate) fn record(&mut self, draft: Draft) -> Event {
-        self.recording.record(draft)
+    pub(crate) fn record(&mut self, event: Event) -> Event {
+        self.recording.record(event)
     }
 
     /// Events first, then the requests that they announce.
