@@ -30,7 +30,7 @@ pub(crate) async fn finish(
     options: &Options,
 ) -> Result<Report, RunError> {
     let mut warnings = Vec::new();
-    if let Some(check) = ending.stopped_by {
+    if let Some(check) = ending.early.stopped_by {
         let text = format!("the run was ended before its time (fail_fast): {check} is violated");
         warnings.push(text);
     }
@@ -40,7 +40,7 @@ pub(crate) async fn finish(
     }
     ending.recorder.record(events::phase(body::Phase::End));
     if let Err(e) = ending.recorder.close() {
-        ending.failure.get_or_insert(e.to_string());
+        ending.early.failure.get_or_insert(e.to_string());
     }
     let figures = ending.figures;
     testbed.file.achieved_rate = Some(figures.achieved());
@@ -51,8 +51,8 @@ pub(crate) async fn finish(
             .enumerate()
             .map(|(n, name)| (format!("worker:{n}"), name.clone())),
     );
-    testbed.file.failure = ending.failure.clone();
-    let status = match (&ending.failure, ending.interrupted) {
+    testbed.file.failure = ending.early.failure.clone();
+    let status = match (&ending.early.failure, ending.early.interrupted) {
         (Some(_), _) => Status::Failed,
         (None, true) => Status::Interrupted,
         (None, false) => Status::Complete,

@@ -158,15 +158,32 @@ impl CoreHandle {
     }
 }
 
+/// Why a run ends before its time.
+#[derive(Default)]
+pub(crate) struct Early {
+    pub interrupted: bool,
+    /// The violated check that ends it.
+    pub stopped_by: Option<&'static str>,
+    /// The first thing that went wrong with the harness or a worker.
+    pub failure: Option<String>,
+}
+
+impl Early {
+    pub(crate) fn any(&self) -> bool {
+        self.interrupted || self.stopped_by.is_some() || self.failure.is_some()
+    }
+
+    /// The run ends in order; the first reason is the one that is told.
+    pub(crate) fn fail(&mut self, why: String) {
+        self.failure.get_or_insert(why);
+    }
+}
+
 /// How a run ended.
 pub(crate) struct Ending {
     pub recorder: Recorder,
     pub figures: Figures,
-    pub interrupted: bool,
-    /// The violated check that ended it before its time.
-    pub stopped_by: Option<&'static str>,
-    /// The first thing that went wrong with the harness or a worker.
-    pub failure: Option<String>,
+    pub early: Early,
     /// Per worker, what it called itself.
     pub names: Vec<String>,
     pub next_process: u64,

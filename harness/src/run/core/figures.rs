@@ -131,6 +131,16 @@ impl Figures {
         Some((text, *n))
     }
 
+    /// Why a run in which no acquire was served can show nothing.
+    pub(crate) fn useless(&self) -> String {
+        let (_, asked) = self.acquires();
+        let (error, n) = self.most_frequent_error().unwrap_or(("", 0));
+        format!(
+            "no acquire was granted before any fault: {asked} failed, the most frequent error of the worker ({n} times): {error}; \
+             is it made for this service?"
+        )
+    }
+
     /// Counts a cycle that ran through, from its intended start.
     pub(crate) fn cycled(&mut self, ns: i64) {
         if let Some(s) = self.of(None) {

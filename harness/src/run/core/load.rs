@@ -1,211 +1,269 @@
-//! The load: cycles begin, operations are recorded and asked, answers are recorded and lead on.
+//! The load: cycles that are due meet free clients, and answers lead to the next operation. What is
+//! to be asked, recorded or told to the schedule comes out as a value. Pure.
 
-use fencepost_history::Refusal;
+use std::sync::Arc;
+
+use fencepost_history::{Event, Stamp};
 use fencepost_nemesis::schedule::{Cue, CueKind};
-use fencepost_workloads::protocol::{Answer, Op, OpName};
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Op, OpName, WorkerEvent};
 
-use super::phases::Phase;
+use super::api::Settings;
+use super::arrivals::Arrivals;
+use super::clients::Clients;
+use super::figures::Figures;
+use super::holders::Holders;
 use super::slot::{Next, Role};
-use super::state::State;
-use super::timers::Timer;
-use crate::record::Stamp;
+use super::timers::Timers;
 use crate::run::events;
-use crate::worker::Asked;
 
-impl State {
-    /// Begins with the cycles of the load.
-    pub(crate) fn begin_load(&mut self, now: i64) {
+/// What a client waits for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Wait {
+    Work,
+    /// Between two cycles of the story.
+    Pause,
+}
+
+pub(crate) struct Load {
+    pub clients: Clients,
+    pub figures: Figures,
+    pub holders: Arc<Holders>,
+    arrivals: Arrivals,
+    /// By slot; the process id tells one that went on meanwhile.
+    waits: Timers<(Wait, usize, u64)>,
+}
+
+impl Load {
+    pub(crate) fn new(cfg: Arc<Settings>, holders: Arc<Holders>) -> Self {
+        Load {
+            arrivals: Arrivals::new(cfg.rate, cfg.locks, cfg.seed),
+            clients: Clients::new(cfg),
+            figures: Figures::default(),
+            holders,
+            waits: Timers::default(),
+        }
+    }
+
+    pub(crate) fn begin(&mut self, now: i64) {
         self.arrivals.start(now);
         for slot in self.clients.begin() {
-            self.story_later(slot);
+            self.rest(slot, now);
         }
     }
 
-    /// Gives what is due to free clients, the oldest first.
-    pub(crate) fn arrive(&mut self, now: i64) {
-        while self.arrivals.come(now) {
-            let workers = &self.workers;
-            let Some(slot) = self.clients.free(|w| workers.is_stopped(w)) else {
-                return;
-            };
-            let op = match self.clients.again(slot, now) {
-                Some(again) => Some(again),
-                None => {
-                    let locks = self.holders.locks();
-                    let arrival = self.arrivals.take();
-                    arrival.map(|a| self.clients.cycle(slot, a, locks))
+    /// No cycle arrives any more.
+    pub(crate) fn stop(&mut self) {
+        self.arrivals.stop();
+    }
+
+    /// It is over, after so many nanoseconds.
+    pub(crate) fn end(&mut self, lasted: i64) {
+        (self.figures.load_ns, self.figures.due) = (lasted, self.arrivals.due());
+        self.stop();
+    }
+
+    /// When a cycle arrives next, or a client has waited long enough.
+    pub(crate) fn next(&self) -> Option<i64> {
+        self.waits
+            .next()
+            .into_iter()
+            .chain(self.arrivals.next())
+            .min()
+    }
+
+    /// Gives the oldest cycle that is due to a free client, of a worker that is not stopped.
+    pub(crate) fn arrive(
+        &mut self,
+        now: i64,
+        stopped: impl Fn(usize) -> bool,
+    ) -> Option<(usize, Op)> {
+        if !self.arrivals.come(now) {
+            return None;
+        }
+        let slot = self.clients.free(stopped)?;
+        let op = match self.clients.again(slot, now) {
+            Some(again) => again,
+            None => self
+                .clients
+                .cycle(slot, self.arrivals.take()?, self.holders.locks()),
+        };
+        Some((slot, op))
+    }
+
+    /// The next client that has waited long enough, and what it asks.
+    pub(crate) fn wake(&mut self, now: i64, under_load: bool) -> Option<(usize, Op)> {
+        while let Some((wait, slot, process)) = self.waits.pop_due(now) {
+            let op = match wait {
+                Wait::Work => {
+                    let next = self.clients.worked(slot, process);
+                    next.and_then(|next| self.proceed(slot, next, now))
                 }
+                Wait::Pause if under_load && self.clients[slot].process == process => {
+                    self.clients.story_cycle(slot, now)
+                }
+                Wait::Pause => None,
             };
             if let Some(op) = op {
-                self.ask(slot, op);
+                return Some((slot, op));
             }
         }
+        None
     }
 
-    /// A client's time has come: its work is done, or its pause between two cycles of the story.
-    pub(crate) fn go_on(&mut self, timer: Timer) {
-        let now = self.recording.now();
-        match timer {
-            Timer::Worked { slot, process } => {
-                if let Some(next) = self.clients.worked(slot, process) {
-                    self.proceed(slot, next);
-                }
-            }
-            Timer::Again { slot, process } => {
-                let due = self.clients[slot].process == process && self.phases.under_load();
-                if due && let Some(op) = self.clients.story_cycle(slot, now) {
-                    self.ask(slot, op);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn story_later(&mut self, slot: usize) {
-        if let Some(pause) = self.clients.story_pause() {
-            let process = self.clients[slot].process;
-            let at = self.recording.now() + pause;
-            self.timers.set(at, Timer::Again { slot, process });
-        }
-    }
-
-    /// Records and stages an operation of a client.
-    fn ask(&mut self, slot: usize, mut op: Op) {
-        let s = &self.clients[slot];
-        let (worker, process, key) = (s.worker, s.process, s.key.clone());
-        if self.phases.now() == Phase::Load {
-            let now = self
-                .phases
-                .since_load(self.recording.now())
-                .unwrap_or_default();
-            self.schedule
-                .stop_at_point(worker as u32, &key, &mut op, now);
-        }
-        let due = self.clients[slot].due(&op);
-        let Some(draft) = events::invocation(worker, process, &op, due) else {
-            return;
-        };
-        let event = self.record(draft);
-        self.clients.asks(slot, &op, event.time);
+    /// The invocation of a client's operation was recorded at this time.
+    pub(crate) fn invoked(&mut self, slot: usize, op: &Op, at: i64) -> Option<Cue> {
+        self.clients.asks(slot, op, at);
         self.figures.requests += 1;
-        let name = op.name();
-        if name == OpName::Acquire {
-            self.workers.asks_for_lock(worker);
-            self.holders.waits(&key, worker as u32);
-            self.cue_of(CueKind::Acquire, slot);
-        }
-        let asked = Asked {
-            op: name,
-            slot: Some(slot),
-            stamp: Stamp {
-                index: event.index,
-                time: event.time,
-            },
-            budget: self.cfg.patience(),
-        };
-        if !self.workers.ask(worker, op, asked) {
-            self.answered(slot, name, &Answer::Info("its worker is gone".into()), None);
-        }
+        let s = &self.clients[slot];
+        matches!(op, Op::Acquire(_)).then(|| {
+            self.holders.waits(&s.key, s.worker as u32);
+            self.cue(CueKind::Acquire, slot)
+        })
     }
 
-    /// Records a completion and lets the client go on.
-    pub(crate) fn answered(
+    /// Its completion was recorded at this time.
+    pub(crate) fn completed(
         &mut self,
         slot: usize,
         op: OpName,
         answer: &Answer,
-        after: Option<Stamp>,
-    ) {
-        let Some(f) = events::operation(op) else { return };
+        at: i64,
+    ) -> (Next, Option<Cue>) {
         let s = &self.clients[slot];
-        let (worker, key, since) = (s.worker, s.key.clone(), s.op_start);
-        let draft = events::completion(s.process, f, &key, answer, after);
-        let event = self.record(draft);
-        self.figures.answered(op, answer, event.time - since);
+        let (worker, key) = (s.worker as u32, s.key.clone());
+        self.figures.answered(op, answer, at - s.op_start);
         match op {
             OpName::Acquire => {
-                let granted = matches!(answer, Answer::Granted(_));
-                if served(answer) {
-                    self.workers.served(worker, granted);
-                }
                 self.figures.busy += u64::from(matches!(answer, Answer::Fail(_)));
-                self.holders.answered(&key, worker as u32, granted);
+                self.holders
+                    .answered(&key, worker, matches!(answer, Answer::Granted(_)));
             }
-            OpName::Release => self.holders.leaves(&key, worker as u32),
+            OpName::Release => self.holders.leaves(&key, worker),
             _ => {}
         }
         let next = self.clients.answered(slot, answer);
-        if let Some(kind) = cue_kind(op, answer) {
+        let cue = cue_kind(op, answer).map(|kind| {
             let owner = match answer {
                 Answer::Granted(g) => Some(g.owner.clone()),
                 _ => self.clients[slot].owner(),
             };
-            self.cue(Cue::new(kind, worker as u32, Some(key)).owner(owner));
-        }
-        self.proceed(slot, next);
+            Cue::new(kind, worker, Some(key)).owner(owner)
+        });
+        (next, cue)
     }
 
-    fn proceed(&mut self, slot: usize, next: Next) {
+    /// Lets a client go on; what it asks, if it does so at once.
+    pub(crate) fn proceed(&mut self, slot: usize, next: Next, now: i64) -> Option<Op> {
+        let s = &self.clients[slot];
         match next {
-            Next::Ask(op) => self.ask(slot, op),
-            Next::Work => {
-                let (work, process) = (self.clients[slot].work, self.clients[slot].process);
-                let at = self.recording.now() + work;
-                self.timers.set(at, Timer::Worked { slot, process });
-            }
+            Next::Ask(op) => return Some(op),
+            Next::Work => self.waits.set(now + s.work, (Wait::Work, slot, s.process)),
             Next::Over { whole } => {
-                let s = &self.clients[slot];
                 if s.role == Role::Load {
                     self.figures.ended += 1;
                     if whole {
-                        self.figures.cycled(self.recording.now() - s.cycle_start);
+                        self.figures.cycled(now - s.cycle_start);
                     }
                 }
-                self.rest(slot);
+                self.rest(slot, now);
             }
-            Next::Rest => self.rest(slot),
+            Next::Rest => self.rest(slot, now),
         }
+        None
     }
 
     /// A client waits for its next cycle.
-    fn rest(&mut self, slot: usize) {
-        match self.clients[slot].role {
-            Role::Load => self.clients.rest(slot),
-            Role::Story => self.story_later(slot),
+    fn rest(&mut self, slot: usize, now: i64) {
+        let s = &self.clients[slot];
+        let wait = (Wait::Pause, slot, s.process);
+        if s.role == Role::Load {
+            self.clients.rest(slot);
+        } else if let Some(pause) = self.clients.story_pause() {
+            self.waits.set(now + pause, wait);
         }
     }
 
-    /// A worker is there: its clients can work. Those of one that was started again go on under new
-    /// process ids.
-    pub(crate) fn revive(&mut self, worker: usize, carries: u32) {
+    /// A worker is there: its clients can work. Those of one that comes when the load has `begun`
+    /// go on under new process ids.
+    pub(crate) fn revive(&mut self, worker: usize, carries: u32, begun: bool, now: i64) {
         for slot in self.clients.unpark(worker, carries) {
-            if self.phases.now() >= Phase::Load {
+            if begun {
                 self.clients.renumber(slot);
-                self.rest(slot);
+                self.rest(slot, now);
             }
         }
     }
 
-    /// The outcome of a client's operation will never be known.
-    pub(crate) fn give_up(&mut self, slot: usize, op: OpName, why: &str) {
-        let Some(f) = events::operation(op) else { return };
+    /// The outcome of a client's operation will never be known: its completion.
+    pub(crate) fn give_up(&mut self, slot: usize, op: OpName, why: &str) -> Option<Event> {
         let s = &self.clients[slot];
-        let (worker, key) = (s.worker as u32, s.key.clone());
-        let draft = events::unknown(s.process, f, &key, why);
-        self.record(draft);
+        let event = events::unknown(s.process, events::operation(op)?, &s.key, why);
         if op == OpName::Acquire {
-            self.holders.answered(&key, worker, false);
+            self.holders.answered(&s.key, s.worker as u32, false);
         }
         self.figures.answered(op, &Answer::Info(why.into()), 0);
         self.clients.renumber(slot);
+        Some(event)
     }
-}
 
-/// Whether an acquire was answered by the service: a lock that is busy is one that is there.
-fn served(answer: &Answer) -> bool {
-    match answer {
-        Answer::Fail(why) => Refusal::Busy.is(why),
-        other => matches!(other, Answer::Granted(_)),
+    /// A worker, `name` in the history, has renewed or lost a grant.
+    pub(crate) fn grant_event(
+        &self,
+        (worker, name): (usize, &Arc<str>),
+        said: &WorkerEvent,
+        after: Stamp,
+    ) -> Option<(Event, Option<Cue>)> {
+        let cue = |kind, key: &Arc<str>, owner: &Arc<str>| {
+            Some(Cue::new(kind, worker as u32, Some(key.clone())).owner(Some(owner.clone())))
+        };
+        let cue = match said {
+            WorkerEvent::Lost { key, owner, .. } => {
+                self.holders.leaves(key, worker as u32);
+                cue(CueKind::Lost, key, owner)
+            }
+            WorkerEvent::Renew { key, owner, ok, .. } if *ok == Some(true) => {
+                cue(CueKind::Renew, key, owner)
+            }
+            _ => None,
+        };
+        Some((events::grant_event(name, said, after)?, cue))
+    }
+
+    /// A worker, `name` in the history, has said where a client's operation stands.
+    pub(crate) fn client_event(
+        &self,
+        name: &Arc<str>,
+        slot: usize,
+        said: WorkerEvent,
+    ) -> Option<(Event, Option<Cue>)> {
+        let s = &self.clients[slot];
+        Some(match said {
+            WorkerEvent::Queued { .. } => {
+                let cue = self.cue(CueKind::Queued, slot);
+                (events::queued(name, &s.key, s.process), Some(cue))
+            }
+            WorkerEvent::Woken { .. } => (events::woken(name, &s.key, s.process), None),
+            WorkerEvent::Point { name: point, id } => {
+                let event = events::point(name, &s.key, &point, s.process, false);
+                (
+                    event,
+                    Some(self.cue(CueKind::Point, slot).at_point(point, id)),
+                )
+            }
+            WorkerEvent::Renew { .. } | WorkerEvent::Lost { .. } => return None,
+        })
+    }
+
+    /// A client goes on from its point.
+    pub(crate) fn let_go(&self, name: &Arc<str>, slot: usize) -> Event {
+        let s = &self.clients[slot];
+        events::point(name, &s.key, &BEFORE_STORE_WRITE.into(), s.process, true)
+    }
+
+    /// Something that a client did, for the schedule.
+    fn cue(&self, kind: CueKind, slot: usize) -> Cue {
+        let s = &self.clients[slot];
+        Cue::new(kind, s.worker as u32, Some(s.key.clone())).owner(s.owner())
     }
 }
 

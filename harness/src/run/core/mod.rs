@@ -3,25 +3,24 @@
 //! Everything that is recorded passes through it, so index and stamp need no lock; everything
 //! that is sent leaves after the batch of events before it was handed to the OS.
 //!
-//! [`state`] lists the parts, each with its own state: [`arrivals`] and [`clients`] are the load,
-//! [`workers`] the sessions, [`recording`] the history, [`schedule`] the faults, [`phases`] what
-//! comes when. Between them go, from below: [`faults`], [`load`], [`hear`], and the loop here.
+//! Each part owns its state, and takes and gives values: [`load`] (with [`arrivals`] and
+//! [`clients`]) the cycles, [`workers`] the sessions, [`recording`] the history, [`schedule`] the
+//! faults, [`phases`] what comes when. [`router`] hands those values from one to another; the loop
+//! is here.
 
 mod api;
 mod arrivals;
 mod clients;
-mod faults;
 mod figures;
-mod hear;
 mod holders;
 mod jobs;
 mod load;
 mod phases;
 mod poll;
 mod recording;
+mod router;
 mod schedule;
 mod slot;
-mod state;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -35,23 +34,36 @@ use fencepost_history::{Event, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use tokio::sync::mpsc as tokio_mpsc;
 
+use self::api::Early;
 pub(crate) use self::api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
 pub(crate) use self::clients::clients_of_each;
 pub(crate) use self::figures::{Figures, Progress};
 pub(crate) use self::holders::Holders;
-use self::phases::{Phase, Turn};
+use self::load::Load;
+use self::phases::{Phase, Phases, Turn};
 use self::poll::Wakes;
+use self::recording::Recording;
+use self::router::Router;
 use self::schedule::Schedule;
-use self::state::State;
-use self::timers::Timer;
+use self::timers::Timers;
+use self::workers::Workers;
 use super::events;
 use crate::record::Recorder;
 
 /// How often the core looks for workers that hang, and at its own phases.
 const WATCH: i64 = 100_000_000;
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// Look for workers that do not answer.
+    Watch,
+    /// Every worker has answered `init` by now.
+    Greeted,
+}
+
 pub(crate) struct Core {
-    state: State,
+    router: Router,
+    timers: Timers<Timer>,
     commands: mpsc::Receiver<Command>,
     wakes: Wakes,
     /// Nothing new begins any more.
@@ -82,9 +94,20 @@ impl Core {
         let (waker, wakes) = poll::waker()?;
         let (tx, commands) = mpsc::channel();
         let (nemesis, actions) = tokio_mpsc::unbounded_channel();
-        let schedule = Schedule::new(scheduler, schedule, nemesis);
+        let cfg = Arc::new(cfg);
+        let mut timers = Timers::default();
+        timers.set(cfg.start_timeout, Timer::Greeted);
         let core = Core {
-            state: State::new(cfg, recorder, schedule, holders, progress),
+            router: Router {
+                recording: Recording::new(recorder),
+                load: Load::new(cfg.clone(), holders),
+                schedule: Schedule::new(scheduler, schedule, nemesis),
+                phases: Phases::new(&cfg),
+                workers: Workers::new(cfg),
+                early: Early::default(),
+                progress,
+            },
+            timers,
             commands,
             wakes,
             winding_up: false,
@@ -98,96 +121,103 @@ impl Core {
 
     /// Shows every event to somebody, from the first on.
     pub(crate) fn show_to(&mut self, observer: mpsc::Sender<Event>) {
-        self.state.recording.show_to(observer);
+        self.router.recording.show_to(observer);
     }
 
     /// Runs until the workers are gone.
     pub(crate) fn run(mut self) -> Ending {
-        self.state.record(events::phase(body::Phase::Setup));
-        self.state
-            .timers
-            .set(self.state.cfg.start_timeout, Timer::Greeted);
-        while self.state.phases.now() != Phase::Done {
+        self.router
+            .recording
+            .record(events::phase(body::Phase::Setup));
+        while self.router.phases.now() != Phase::Done {
             while let Ok(command) = self.commands.try_recv() {
                 self.take(command);
             }
-            let now = self.state.recording.now();
+            let now = self.router.recording.now();
             self.ring(now);
-            self.state.tick();
-            self.state.arrive(now);
+            self.router.tick(now);
             self.turn(now);
-            self.state.flush();
-            let limit = self.until_next(self.state.recording.now());
-            for worker in self.state.workers.wait(&mut self.wakes, limit) {
-                self.state.hear(worker);
+            self.router.flush();
+            let limit = self.until_next(self.router.recording.now());
+            for worker in self.router.workers.wait(&mut self.wakes, limit) {
+                self.router.hear(worker);
             }
         }
-        self.state.flush();
-        let State {
+        self.router.flush();
+        let Router {
             recording,
-            figures,
-            early,
+            load,
             workers,
-            clients,
+            early,
             ..
-        } = self.state;
+        } = self.router;
         Ending {
             recorder: recording.end(),
-            figures,
-            interrupted: early.interrupted,
-            stopped_by: early.stopped_by,
-            failure: early.failure,
+            figures: load.figures,
+            early,
             names: workers.names(),
-            next_process: clients.next_process(),
+            next_process: load.clients.next_process(),
         }
     }
 
     fn take(&mut self, command: Command) {
-        let state = &mut self.state;
+        let router = &mut self.router;
         match command {
-            Command::Attach { worker, link, init } => state.attach(worker, link, init),
+            Command::Attach { worker, link, init } => {
+                let stamp = router.recording.stamp();
+                router.workers.attach(worker, link, init, stamp);
+            }
             Command::Report {
                 report,
                 holds,
                 recorded,
-            } => state.reported(&report, holds, recorded),
-            Command::NothingToHeal { id } => state.nothing_to_heal(&id),
-            Command::ExpectExit { worker } => state.workers.expect_exit(worker),
-            Command::Exited { worker, how } => state.exited(worker, &how),
+            } => router.reported(&report, holds, recorded),
+            Command::NothingToHeal { id } => {
+                router.schedule.nothing_to_heal(&id, router.since_load())
+            }
+            Command::ExpectExit { worker } => router.workers.expect_exit(worker),
+            Command::Exited { worker, how } => router.exited(worker, &how),
             Command::NodeEnded(ended) => {
                 let note = format!("{} ended by itself: {}", ended.node, ended.how);
-                state.progress.set_note(note);
-                state.record(events::node_exit(&ended));
+                router.progress.set_note(note);
+                router.recording.record(events::node_exit(&ended));
             }
-            Command::Leads(node) => drop(state.record(events::leader(node))),
-            Command::Interrupt if !state.early.interrupted => {
-                state.early.interrupted = true;
-                state.record(events::phase(body::Phase::Interrupted));
+            Command::Leads(node) => {
+                router.recording.record(events::leader(node));
+            }
+            Command::Interrupt if !router.early.interrupted => {
+                router.early.interrupted = true;
+                router
+                    .recording
+                    .record(events::phase(body::Phase::Interrupted));
             }
             Command::Interrupt => {}
             // Nothing more can be learned of this check; a run that is ending already goes on with
             // that.
             Command::Violated(check) => {
-                if state.phases.now() < Phase::Drain && !state.early.any() {
-                    state.early.stopped_by = Some(check);
-                    state.record(events::fail_fast(check));
+                if router.phases.now() < Phase::Drain && !router.early.any() {
+                    router.early.stopped_by = Some(check);
+                    router.recording.record(events::fail_fast(check));
                 }
             }
-            Command::Fail(why) => state.fail(why),
+            Command::Fail(why) => router.early.fail(why),
         }
     }
 
-    /// Does what is due by time.
+    /// Looks for workers that are late.
     fn ring(&mut self, now: i64) {
-        let state = &mut self.state;
-        while let Some(timer) = state.timers.pop_due(now) {
+        while let Some(timer) = self.timers.pop_due(now) {
             match timer {
-                Timer::Worked { .. } | Timer::Again { .. } => state.go_on(timer),
-                Timer::Ping { worker } => state.ping(worker, now),
-                Timer::Greeted => state.greeted_all(),
+                Timer::Greeted => {
+                    if self.router.phases.now() == Phase::Setup
+                        && let Some((worker, error)) = self.router.workers.slow()
+                    {
+                        self.router.worker_failed(worker, &error);
+                    }
+                }
                 Timer::Watch => {
-                    state.watch(now);
-                    state.timers.set(now + WATCH, Timer::Watch);
+                    self.router.watch(now);
+                    self.timers.set(now + WATCH, Timer::Watch);
                 }
             }
         }
@@ -195,16 +225,18 @@ impl Core {
 
     /// Goes on to the next phase when this one is over.
     fn turn(&mut self, now: i64) {
-        if self.state.early.any() && !self.winding_up {
+        if self.router.early.any() && !self.winding_up {
             self.wind_up();
         }
-        match self.state.phases.turn(now, &self.state) {
+        match self.router.phases.turn(now, &self.router) {
             None => {}
             Some(Turn::To(phase)) => self.enter(phase),
-            Some(Turn::Useless) => self.state.useless(),
+            Some(Turn::Useless) => self.router.early.fail(self.router.load.figures.useless()),
             Some(Turn::Unhealed) => {
-                self.state.schedule.give_up();
-                self.state.fail("faults were not healed in time".into());
+                self.router.schedule.give_up();
+                self.router
+                    .early
+                    .fail("faults were not healed in time".into());
                 self.enter(Phase::Calm);
             }
         }
@@ -213,53 +245,58 @@ impl Core {
     /// No new faults, no new cycles; whatever the phase.
     fn wind_up(&mut self) {
         self.winding_up = true;
-        match self.state.phases.now() {
+        match self.router.phases.now() {
             Phase::Setup => self.enter(Phase::Closing),
             Phase::Load => self.enter(Phase::Healing),
             _ => {}
         }
-        self.state.arrivals.stop();
+        self.router.load.stop();
     }
 
     fn enter(&mut self, phase: Phase) {
-        let state = &mut self.state;
-        let now = state.recording.now();
-        let began = state.phases.since_load(now).unwrap_or_default();
-        state.phases.enter(phase, now);
+        let router = &mut self.router;
+        let now = router.recording.now();
+        let began = router.phases.since_load(now).unwrap_or_default();
+        router.phases.enter(phase, now);
         match phase {
             Phase::Load => {
-                state.record(events::phase(body::Phase::Load));
-                state.timers.set(now, Timer::Watch);
-                state.begin_load(now);
+                router.recording.record(events::phase(body::Phase::Load));
+                self.timers.set(now, Timer::Watch);
+                router.load.begin(now);
             }
             Phase::Healing => {
-                state.record(events::phase(body::Phase::FaultsEnd));
-                state.end_faults();
+                router
+                    .recording
+                    .record(events::phase(body::Phase::FaultsEnd));
+                let actions = router.schedule.end(router.since_load());
+                router.act(actions);
             }
             Phase::Calm => {
-                state.workers.begin_calm();
-                state.record(events::phase(body::Phase::Healed));
+                router.workers.begin_calm();
+                router.recording.record(events::phase(body::Phase::Healed));
             }
             Phase::Drain => {
-                state.figures.load_ns = began.as_nanos() as i64;
-                state.figures.due = state.arrivals.due();
-                state.record(events::phase(body::Phase::Drain));
-                state.arrivals.stop();
+                router.load.end(began.as_nanos() as i64);
+                router.recording.record(events::phase(body::Phase::Drain));
             }
-            Phase::Closing => state.close_workers("no answer when the run ended"),
+            Phase::Closing => router.close_workers("no answer when the run ended"),
             Phase::Setup | Phase::Done => {}
         }
     }
 
     /// How long nothing will be due.
     fn until_next(&self, now: i64) -> Duration {
-        let state = &self.state;
-        let fault = state.schedule.next().filter(|_| state.phases.under_load());
+        let router = &self.router;
+        let fault = router
+            .schedule
+            .next()
+            .filter(|_| router.phases.under_load());
         let due = [
-            state.timers.next(),
-            state.arrivals.next(),
-            fault.and_then(|at| state.phases.in_load(at)),
-            state.phases.due(now),
+            self.timers.next(),
+            router.load.next(),
+            router.workers.next_ping(),
+            fault.and_then(|at| router.phases.in_load(at)),
+            router.phases.due(now),
         ];
         let next = due.into_iter().flatten().min().unwrap_or(now + WATCH);
         Duration::from_nanos((next - now).clamp(0, WATCH) as u64)

@@ -27,14 +27,14 @@ impl Recording {
         self.observer = Some(observer);
     }
 
-    pub(crate) fn record(&mut self, event: Event) -> Event {
+    pub(crate) fn record(&mut self, event: Event) -> Stamp {
         let event = self.recorder.record(event);
         if let Some(observer) = &self.observer
-            && observer.send(event.clone()).is_err()
+            && observer.send(event).is_err()
         {
             self.observer = None;
         }
-        event
+        self.recorder.latest()
     }
 
     /// Nanoseconds since the run began.

@@ -232,7 +232,7 @@ fn run(
 #[test]
 fn a_run_records_every_operation_and_ends_in_order() {
     let ran = run(settings(2), vec![], |_, _, _| None, |_, _| {});
-    assert_eq!(ran.ending.failure, None);
+    assert_eq!(ran.ending.early.failure, None);
     let invoked = ran.count("type", "invoke");
     assert_eq!(ran.count("type", "ok"), invoked);
     let phases: Vec<_> = ran
@@ -306,7 +306,7 @@ fn misbehaviour_ends_the_run_keeps_the_history_and_names_the_line() {
             |_, _| {},
         );
         assert!(began.elapsed() < Duration::from_secs(20));
-        let failure = ran.ending.failure.clone().unwrap();
+        let failure = ran.ending.early.failure.clone().unwrap();
         assert!(failure.starts_with(wanted), "{failure}");
         assert!(ran.count("type", "invoke") > 5);
         let open = ran.count("type", "invoke")
@@ -333,7 +333,7 @@ fn a_worker_that_hangs_is_named_and_a_paused_one_is_not() {
         ..settings(2)
     };
     let ran = run(cfg, vec![], odd, |_, _| {});
-    let failure = ran.ending.failure.unwrap();
+    let failure = ran.ending.early.failure.unwrap();
     assert!(
         failure.starts_with("worker:1 did not answer request"),
         "{failure}"
@@ -389,7 +389,7 @@ fn with_story(again: bool) -> Settings {
 fn a_story_may_release_everything_once_more() {
     for again in [false, true] {
         let ran = run(with_story(again), vec![], |_, _, _| None, |_, _| {});
-        assert_eq!(ran.ending.failure, None);
+        assert_eq!(ran.ending.early.failure, None);
         let invoked = |f: &str| {
             let of_story =
                 |l: &&serde_json::Value| l["type"] == "invoke" && l["key"] == "S" && l["f"] == *f;
@@ -450,7 +450,7 @@ fn a_point_waits_for_its_fault_and_then_goes_on() {
         }
     };
     let ran = run(cfg, vec![plan], |_, _, _| None, act);
-    assert_eq!(ran.ending.failure, None);
+    assert_eq!(ran.ending.early.failure, None);
     let at = |pred: &dyn Fn(&serde_json::Value) -> bool| ran.lines.iter().position(pred).unwrap();
     let reached = at(&|l| l["f"] == "point" && l["value"]["state"] == "reached");
     let held = at(&|l| l["f"] == "fault" && l["value"]["status"] == "installed");

@@ -3,46 +3,28 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Timer {
-    /// A slot has worked long enough; the process id tells a slot that went on meanwhile.
-    Worked {
-        slot: usize,
-        process: u64,
-    },
-    /// A story's slot begins its next cycle.
-    Again {
-        slot: usize,
-        process: u64,
-    },
-    Ping {
-        worker: usize,
-    },
-    /// Look for workers that do not answer.
-    Watch,
-    /// Every worker has answered `init` by now.
-    Greeted,
-}
-
 /// A heap of timers, in nanoseconds since the run began.
-#[derive(Default)]
-pub(crate) struct Timers {
-    heap: BinaryHeap<Reverse<(i64, Timer)>>,
+pub(crate) struct Timers<T>(BinaryHeap<Reverse<(i64, T)>>);
+
+impl<T: Ord> Default for Timers<T> {
+    fn default() -> Self {
+        Timers(BinaryHeap::new())
+    }
 }
 
-impl Timers {
-    pub(crate) fn set(&mut self, at: i64, timer: Timer) {
-        self.heap.push(Reverse((at, timer)));
+impl<T: Ord> Timers<T> {
+    pub(crate) fn set(&mut self, at: i64, timer: T) {
+        self.0.push(Reverse((at, timer)));
     }
 
     pub(crate) fn next(&self) -> Option<i64> {
-        self.heap.peek().map(|Reverse((at, _))| *at)
+        self.0.peek().map(|Reverse((at, _))| *at)
     }
 
-    pub(crate) fn pop_due(&mut self, now: i64) -> Option<Timer> {
+    pub(crate) fn pop_due(&mut self, now: i64) -> Option<T> {
         if self.next()? > now {
             return None;
         }
-        self.heap.pop().map(|Reverse((_, t))| t)
+        self.0.pop().map(|Reverse((_, t))| t)
     }
 }

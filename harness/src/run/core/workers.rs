@@ -3,12 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::Refusal;
 use fencepost_history::body::FaultStatus;
 use fencepost_nemesis::{ProcId, Report};
-use fencepost_workloads::protocol::{Hello, Init, Op, OpName, VERSION};
+use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
 
+use super::api::Settings;
 use super::poll::Wakes;
+use super::timers::Timers;
 use crate::record::Stamp;
+use crate::run::ended::last_lines;
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// A worker that closed its output and has not exited after so long counts as ended.
@@ -45,23 +49,28 @@ pub(crate) enum Silent {
     /// It closed its output and did not exit.
     Closed,
     /// It runs, and a request was left unanswered.
-    Hangs(u64, Asked),
+    Hangs(WorkerError),
 }
 
 pub(crate) struct Workers {
+    cfg: Arc<Settings>,
     sessions: Vec<Option<Session>>,
     known: Vec<Known>,
+    /// Whom to ask for its claims.
+    pings: Timers<usize>,
 }
 
 impl Workers {
-    pub(crate) fn new(workers: usize) -> Self {
+    pub(crate) fn new(cfg: Arc<Settings>) -> Self {
         let known = |n: usize| Known {
             process: format!("w{n}").into(),
             ..Known::default()
         };
         Workers {
-            sessions: (0..workers).map(|_| None).collect(),
-            known: (0..workers).map(known).collect(),
+            sessions: (0..cfg.workers).map(|_| None).collect(),
+            known: (0..cfg.workers).map(known).collect(),
+            pings: Timers::default(),
+            cfg,
         }
     }
 
@@ -95,9 +104,11 @@ impl Workers {
         self.known.iter().all(|k| k.ready)
     }
 
-    /// One that has not answered `init`.
-    pub(crate) fn missing(&self) -> Option<usize> {
-        self.known.iter().position(|k| !k.ready)
+    /// One that has not answered `init`, when the time for that is over.
+    pub(crate) fn slow(&self) -> Option<(usize, WorkerError)> {
+        let worker = self.known.iter().position(|k| !k.ready)?;
+        let ms = self.cfg.start_timeout.unsigned_abs() / 1_000_000;
+        Some((worker, WorkerError::Slow { worker, ms }))
     }
 
     /// Every fault is healed: who asks from now on has to be served.
@@ -107,15 +118,14 @@ impl Workers {
         }
     }
 
-    pub(crate) fn asks_for_lock(&mut self, worker: usize) {
-        self.known[worker].asked = true;
-    }
-
-    /// An acquire of it was answered by the service.
-    pub(crate) fn served(&mut self, worker: usize, granted: bool) {
+    /// An operation of one of its clients was answered. A lock that is busy is one that is there.
+    pub(crate) fn answered(&mut self, worker: usize, op: OpName, answer: &Answer) {
         let known = &mut self.known[worker];
-        known.served = true;
-        known.granted |= granted;
+        match (op, answer) {
+            (OpName::Acquire, Answer::Granted(_)) => (known.served, known.granted) = (true, true),
+            (OpName::Acquire, Answer::Fail(why)) => known.served |= Refusal::Busy.is(why),
+            _ => {}
+        }
     }
 
     /// Whether locks were asked for, and none was granted to anybody.
@@ -136,54 +146,59 @@ impl Workers {
     }
 
     /// A worker was started, maybe again: its first request is `init`.
-    pub(crate) fn attach(
-        &mut self,
-        worker: usize,
-        link: Link,
-        init: Box<Init>,
-        stamp: Stamp,
-        budget: i64,
-    ) {
+    pub(crate) fn attach(&mut self, worker: usize, link: Link, init: Box<Init>, stamp: Stamp) {
         let known = &mut self.known[worker];
         known.wanted = init.clients;
         known.expect_exit = false;
         known.closed = None;
         known.pinged = false;
         self.sessions[worker] = Some(Session::new(worker, link));
-        self.request(worker, OpName::Init, Op::Init(init), stamp, budget);
+        self.request(worker, None, Op::Init(init), stamp);
     }
 
-    /// Stages a request that is no client's.
-    fn request(&mut self, worker: usize, name: OpName, op: Op, stamp: Stamp, budget: i64) {
+    /// Stages a client's operation; it leaves at the next [`send`](Self::send). False when the
+    /// worker is gone.
+    pub(crate) fn ask(&mut self, worker: usize, slot: usize, op: Op, stamp: Stamp) -> bool {
+        self.known[worker].asked |= matches!(op, Op::Acquire(_));
+        self.request(worker, Some(slot), op, stamp)
+    }
+
+    fn request(&mut self, worker: usize, slot: Option<usize>, op: Op, stamp: Stamp) -> bool {
         let asked = Asked {
-            op: name,
-            slot: None,
+            op: op.name(),
+            slot,
             stamp,
-            budget,
+            budget: match op {
+                Op::Init(_) => self.cfg.start_timeout,
+                Op::Close => i64::MAX,
+                _ => self.cfg.patience(),
+            },
         };
-        self.ask(worker, op, asked);
-    }
-
-    /// Stages a request; it leaves at the next [`send`](Self::send). False when the worker is gone.
-    pub(crate) fn ask(&mut self, worker: usize, op: Op, asked: Asked) -> bool {
         let session = self.sessions[worker].as_mut();
         session.map(|s| s.ask(op, asked)).is_some()
     }
 
-    /// Asks for its claims, one ping at a time: a stopped worker's pipe must not fill with them.
-    pub(crate) fn ping(&mut self, worker: usize, stamp: Stamp, budget: i64) {
-        if !self.known[worker].pinged && self.is_there(worker) {
-            self.known[worker].pinged = true;
-            self.request(worker, OpName::Ping, Op::Ping, stamp, budget);
+    /// Asks for claims each twentieth of a TTL until the run is `closing`, one ping at a time: a
+    /// stopped worker's pipe must not fill with them.
+    pub(crate) fn ping(&mut self, now: Stamp, closing: bool) {
+        while let Some(worker) = self.pings.pop_due(now.time) {
+            if closing || !self.known[worker].ready {
+                continue;
+            }
+            let every = (self.cfg.ttl.as_nanos() as i64 / 20).max(5_000_000);
+            self.pings.set(now.time + every, worker);
+            if !self.known[worker].pinged {
+                self.known[worker].pinged = self.request(worker, None, Op::Ping, now);
+            }
         }
+    }
+
+    pub(crate) fn next_ping(&self) -> Option<i64> {
+        self.pings.next()
     }
 
     pub(crate) fn pong(&mut self, worker: usize) {
         self.known[worker].pinged = false;
-    }
-
-    pub(crate) fn is_ready(&self, worker: usize) -> bool {
-        self.known[worker].ready
     }
 
     /// Asks it to free what it holds and to exit; what it was asked before does not matter any
@@ -191,7 +206,7 @@ impl Workers {
     pub(crate) fn close(&mut self, worker: usize, stamp: Stamp) {
         if let Some(session) = &mut self.sessions[worker] {
             session.abandon();
-            self.request(worker, OpName::Close, Op::Close, stamp, i64::MAX);
+            self.request(worker, None, Op::Close, stamp);
         }
     }
 
@@ -239,13 +254,14 @@ impl Workers {
     /// It has answered `init`.
     ///
     /// # Errors
-    /// When it speaks another protocol, or carries no client.
+    /// When it speaks another protocol, carries no client, or promises what cannot be.
     pub(crate) fn greeted(
         &mut self,
         worker: usize,
         hello: &Hello,
         now: i64,
     ) -> Result<(), WorkerError> {
+        let promised = self.cfg.promised.hear(&hello.promises);
         let known = &mut self.known[worker];
         if hello.protocol != VERSION {
             let (theirs, ours) = (hello.protocol, VERSION);
@@ -266,6 +282,8 @@ impl Workers {
         known.name = hello.name.to_string();
         known.ready = true;
         known.resumed = now;
+        promised.map_err(|why| WorkerError::Promises { worker, why })?;
+        self.pings.set(now, worker);
         Ok(())
     }
 
@@ -287,7 +305,8 @@ impl Workers {
             .as_ref()
             .filter(|_| known.pauses.is_empty())?;
         let (id, asked) = session.overdue(now, known.resumed)?;
-        Some(Silent::Hangs(id, asked))
+        let (op, ms) = (asked.op.name(), asked.budget.unsigned_abs() / 1_000_000);
+        Some(Silent::Hangs(WorkerError::Hung { worker, id, op, ms }))
     }
 
     /// Whether its last words may still be in the pipe.
@@ -297,14 +316,20 @@ impl Workers {
             .is_some_and(|s| !s.is_closed())
     }
 
-    /// Whether its exit is a fault's doing.
-    pub(crate) fn exit_expected(&self, worker: usize) -> bool {
-        self.known[worker].expect_exit
+    /// What is wrong with its exit, unless that is a fault's doing.
+    pub(crate) fn died(&self, worker: usize, how: &str) -> Option<WorkerError> {
+        let line = self.sessions[worker].as_ref().map_or(0, Session::lines);
+        let how = how.to_owned();
+        (!self.known[worker].expect_exit).then_some(WorkerError::Died { worker, line, how })
     }
 
-    /// Lines that it has printed.
-    pub(crate) fn lines(&self, worker: usize) -> u64 {
-        self.sessions[worker].as_ref().map_or(0, Session::lines)
+    /// The end of its standard error, for a message.
+    pub(crate) fn last_words(&self, worker: usize) -> String {
+        let said = last_lines(&self.cfg.log_dir.join(format!("worker-{worker}.log")));
+        match said.is_empty() {
+            true => "its standard error is empty".to_owned(),
+            false => format!("its standard error ends: {}", said.join(" | ")),
+        }
     }
 
     /// Gives up what it was asked by clients: their slots and operations, oldest first.
@@ -317,16 +342,14 @@ impl Workers {
             .collect()
     }
 
-    /// Forgets a worker; what it was asked by clients stays unknown.
-    pub(crate) fn forget(&mut self, worker: usize) -> Vec<(usize, OpName)> {
-        let left = self.abandon(worker);
+    /// Ends its session.
+    pub(crate) fn forget(&mut self, worker: usize) {
         self.sessions[worker] = None;
         let known = &mut self.known[worker];
         known.ready = false;
         known.pauses.clear();
         known.pinged = false;
         known.closed = None;
-        left
     }
 
     /// Keeps track of which workers cannot run: they are not hung.

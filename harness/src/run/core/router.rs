@@ -1,0 +1,346 @@
+//! What one part of the core hands to another, and in which order: an event is recorded before the
+//! schedule hears of it, and before anything is asked because of it. The parts know nothing of each
+//! other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_history::Stamp;
+use fencepost_history::body::FaultStatus;
+use fencepost_nemesis::Report;
+use fencepost_nemesis::schedule::{Action, Cue, CueKind};
+use fencepost_workloads::protocol::{Answer, Hello, Op, OpName};
+use tokio::sync::oneshot;
+
+use super::api::Early;
+use super::figures::Progress;
+use super::load::Load;
+use super::phases::{Phase, Phases, Standing};
+use super::recording::Recording;
+use super::schedule::Schedule;
+use super::workers::{Silent, Workers};
+use crate::run::events;
+use crate::worker::{Asked, Heard, WorkerError};
+
+/// Acquires that fail before it counts that none was served.
+const ENOUGH: u64 = 5;
+
+pub(crate) struct Router {
+    pub recording: Recording,
+    pub load: Load,
+    pub workers: Workers,
+    pub schedule: Schedule,
+    pub phases: Phases,
+    pub early: Early,
+    pub progress: Arc<Progress>,
+}
+
+impl Router {
+    /// Does what is due by time.
+    pub(crate) fn tick(&mut self, now: i64) {
+        while let Some((slot, op)) = self.load.wake(now, self.phases.under_load()) {
+            self.ask(slot, op);
+        }
+        self.workers.ping(self.recording.stamp(), self.closing());
+        if self.phases.under_load() {
+            let actions = self.schedule.tick(self.since_load());
+            self.act(actions);
+        }
+        while let Some((slot, op)) = self.load.arrive(now, |w| self.workers.is_stopped(w)) {
+            self.ask(slot, op);
+        }
+    }
+
+    /// Records and stages an operation of a client.
+    fn ask(&mut self, slot: usize, mut op: Op) {
+        let s = &self.load.clients[slot];
+        let (worker, name) = (s.worker, op.name());
+        if self.phases.now() == Phase::Load {
+            self.schedule
+                .stop_at_point(worker as u32, &s.key, &mut op, self.since_load());
+        }
+        let Some(invocation) = events::invocation(worker, s.process, &op, s.due(&op)) else {
+            return;
+        };
+        let stamp = self.recording.record(invocation);
+        let cue = self.load.invoked(slot, &op, stamp.time);
+        self.cue(cue);
+        if !self.workers.ask(worker, slot, op, stamp) {
+            self.answered(slot, name, &Answer::Info("its worker is gone".into()), None);
+        }
+    }
+
+    /// Records a completion and lets the client go on.
+    fn answered(&mut self, slot: usize, op: OpName, answer: &Answer, after: Option<Stamp>) {
+        let Some(f) = events::operation(op) else {
+            return;
+        };
+        let s = &self.load.clients[slot];
+        let completion = events::completion(s.process, f, &s.key, answer, after);
+        let stamp = self.recording.record(completion);
+        self.workers.answered(s.worker, op, answer);
+        let (next, cue) = self.load.completed(slot, op, answer, stamp.time);
+        self.cue(cue);
+        if let Some(op) = self.load.proceed(slot, next, self.recording.now()) {
+            self.ask(slot, op);
+        }
+    }
+
+    /// Reads what a worker has said and takes it in.
+    pub(crate) fn hear(&mut self, worker: usize) {
+        let (heard, wrong) = self.workers.read(worker, self.recording.now());
+        for h in heard {
+            let name = self.workers.process(worker);
+            let told = match h {
+                Heard::Answer {
+                    asked,
+                    answer,
+                    after,
+                } => {
+                    self.answer(worker, asked, answer, after);
+                    None
+                }
+                Heard::Late => None,
+                Heard::Event { event, after } => {
+                    self.load.grant_event((worker, name), &event, after)
+                }
+                Heard::Of { event, slot } => self.load.client_event(name, slot, event),
+            };
+            if let Some((event, cue)) = told {
+                self.recording.record(event);
+                self.cue(cue);
+            }
+        }
+        if let Some(e) = wrong {
+            self.worker_failed(worker, &e);
+            self.gone(worker, "its worker broke the protocol");
+        }
+    }
+
+    fn answer(&mut self, worker: usize, asked: Asked, answer: Answer, after: Option<Stamp>) {
+        match (asked.slot, answer) {
+            (Some(slot), answer) => self.answered(slot, asked.op, &answer, after),
+            (None, Answer::Hello(hello)) => self.greeted(worker, &hello),
+            (None, Answer::Claims(claims)) => {
+                self.workers.pong(worker);
+                let name = self.workers.process(worker);
+                self.recording
+                    .record(events::claims(name, &claims, asked.stamp));
+            }
+            (None, Answer::Fail(why) | Answer::Info(why)) if asked.op == OpName::Init => {
+                let why = why.to_string();
+                self.worker_failed(worker, &WorkerError::Refused { worker, why });
+            }
+            (None, Answer::Fail(_) | Answer::Info(_)) => self.workers.pong(worker),
+            // The answer to `close`: the worker exits at the end of its input.
+            (None, _) => self.workers.hang_up(worker),
+        }
+    }
+
+    fn greeted(&mut self, worker: usize, hello: &Hello) {
+        let now = self.recording.now();
+        if let Err(e) = self.workers.greeted(worker, hello, now) {
+            return self.worker_failed(worker, &e);
+        }
+        self.schedule.worker_has(worker as u32, &hello.points);
+        let begun = self.phases.now() >= Phase::Load;
+        self.load.revive(worker, hello.clients, begun, now);
+    }
+
+    /// Looks for requests that a running worker has left unanswered for too long.
+    pub(crate) fn watch(&mut self, now: i64) {
+        for worker in 0..self.workers.len() {
+            match self.workers.silent(worker, now) {
+                Some(Silent::Closed) => {
+                    self.exited(worker, "it closed its output and did not exit")
+                }
+                Some(Silent::Hangs(error)) if !self.closing() => {
+                    self.worker_failed(worker, &error);
+                    self.gone(worker, "its worker hangs");
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A worker's process has ended.
+    pub(crate) fn exited(&mut self, worker: usize, how: &str) {
+        if !self.workers.is_there(worker) {
+            return;
+        }
+        if self.workers.may_speak(worker) {
+            self.hear(worker);
+        }
+        let died = self.workers.died(worker, how).filter(|_| !self.closing());
+        if let Some(error) = &died {
+            self.worker_failed(worker, error);
+        }
+        let name = self.workers.process(worker);
+        self.recording
+            .record(events::exit(name, how, died.is_none()));
+        self.gone(worker, "its worker ended");
+        self.cue(Some(Cue::new(CueKind::Exit, worker as u32, None)));
+    }
+
+    /// Forgets a worker: what it was asked stays unknown.
+    fn gone(&mut self, worker: usize, why: &str) {
+        self.abandon(worker, why);
+        self.workers.forget(worker);
+        self.load.clients.park(worker);
+    }
+
+    fn abandon(&mut self, worker: usize, why: &str) {
+        for (slot, op) in self.workers.abandon(worker) {
+            if let Some(completion) = self.load.give_up(slot, op, why) {
+                self.recording.record(completion);
+            }
+        }
+    }
+
+    /// Gives up everything that is still unanswered, and asks every worker to free what it holds
+    /// and to exit.
+    pub(crate) fn close_workers(&mut self, why: &str) {
+        for worker in 0..self.workers.len() {
+            self.abandon(worker, why);
+        }
+        for worker in 0..self.workers.len() {
+            if self.workers.is_there(worker) {
+                self.recording
+                    .record(events::close(self.workers.process(worker)));
+                self.workers.close(worker, self.recording.stamp());
+            }
+        }
+    }
+
+    /// Tells the schedule what happened, once the load has begun.
+    fn cue(&mut self, cue: Option<Cue>) {
+        if let Some(cue) = cue
+            && let Some(now) = self.phases.since_load(self.recording.now())
+        {
+            let actions = self.schedule.on_cue(&cue, now);
+            self.act(actions);
+        }
+    }
+
+    /// Does what the schedule says.
+    pub(crate) fn act(&mut self, actions: Vec<Action>) {
+        let installs = actions.iter().any(|a| matches!(a, Action::Install { .. }));
+        if installs && self.never_granted() {
+            return self.early.fail(self.load.figures.useless());
+        }
+        for action in actions {
+            let Action::Go { worker, op } = action else {
+                self.schedule.order(action);
+                continue;
+            };
+            if let Some(slot) = self.workers.go(worker as usize, op) {
+                let name = self.workers.process(worker as usize);
+                self.recording.record(self.load.let_go(name, slot));
+            }
+        }
+    }
+
+    /// Records what the nemesis reports, and lets the schedule go on.
+    pub(crate) fn reported(
+        &mut self,
+        report: &Report,
+        holds: bool,
+        recorded: Option<oneshot::Sender<()>>,
+    ) {
+        self.recording.record(events::fault(report));
+        self.flush();
+        if let Some(recorded) = recorded {
+            // Whoever does not wait any more need not be told.
+            let _ = recorded.send(());
+        }
+        let note = format!("{} {} {}", report.fault, report.action, report.status);
+        self.progress.set_note(note);
+        self.workers.note_pauses(report, self.recording.now());
+        if report.status != FaultStatus::Started {
+            let actions = self.schedule.ended(report, holds, self.since_load());
+            self.act(actions);
+        }
+    }
+
+    /// Events first, then the requests that they announce.
+    pub(crate) fn flush(&mut self) {
+        if let Err(e) = self.recording.flush() {
+            self.early.fail(e.to_string());
+        }
+        if let Err(e) = self.schedule.save() {
+            self.early.fail(format!("cannot write schedule.jsonl: {e}"));
+        }
+        self.workers.send(self.recording.is_mute());
+        let phase = self.phases.now() as u8;
+        self.progress
+            .set(&self.load.figures, phase, self.since_load());
+    }
+
+    /// Ends the run over what a worker did.
+    pub(crate) fn worker_failed(&mut self, worker: usize, error: &WorkerError) {
+        self.early
+            .fail(format!("{error}; {}", self.workers.last_words(worker)));
+    }
+
+    pub(crate) fn since_load(&self) -> Duration {
+        self.phases
+            .since_load(self.recording.now())
+            .unwrap_or_default()
+    }
+
+    fn closing(&self) -> bool {
+        self.phases.now() >= Phase::Closing
+    }
+}
+
+impl Standing for Router {
+    fn ready(&self) -> bool {
+        self.workers.all_ready()
+    }
+
+    fn hurried(&self) -> bool {
+        self.early.any()
+    }
+
+    fn acting(&self) -> bool {
+        self.schedule.acting()
+    }
+
+    fn rolling(&self) -> bool {
+        self.schedule.rolling()
+    }
+
+    fn awaits_end(&self) -> bool {
+        self.schedule.awaits_end()
+    }
+
+    fn awaits_event(&self) -> bool {
+        self.schedule.awaits_event()
+    }
+
+    /// So many acquires have failed, and none was granted or found the lock busy, that faults would
+    /// show nothing.
+    fn never_granted(&self) -> bool {
+        let (served, failed) = self.load.figures.acquires();
+        !self.schedule.begun() && served == 0 && failed >= ENOUGH
+    }
+
+    /// A lock that is busy is an answer, as long as somebody has one.
+    fn unserved(&self) -> bool {
+        let holder = self.load.holders.holder(None);
+        let held = holder.is_some_and(|w| self.workers.is_there(w as usize));
+        self.workers.unserved() || (self.workers.none_granted() && !held)
+    }
+
+    fn at_rest(&self) -> bool {
+        !self.schedule.acting() && self.load.clients.at_rest()
+    }
+
+    fn alone(&self) -> bool {
+        self.workers.all_gone()
+    }
+
+    fn mute(&self) -> bool {
+        self.recording.is_mute()
+    }
+}
