@@ -18,10 +18,11 @@ use serde_json::{Value as Json, json};
 use tonic::transport::Channel;
 
 use super::store::{
-    Access, Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
+    Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };
+use super::text::parse;
 use crate::locks::client::{CallError, ConfError, param};
-use crate::protocol::{Fence, Item};
+use crate::protocol::{Fence, Hold, Item};
 use crate::wire::etcd::{EtcdLink, created_at, etcdserverpb as pb, op, put};
 
 pub(crate) const KIND: StoreKind = StoreKind {
@@ -119,7 +120,7 @@ impl Inner {
         Ok(())
     }
 
-    fn compare(&self, at: &Access, is_read: bool) -> Vec<pb::Compare> {
+    fn compare(&self, at: &Hold, is_read: bool) -> Vec<pb::Compare> {
         if is_read && !self.raise_on_read {
             return vec![];
         }
@@ -148,7 +149,7 @@ impl Inner {
     }
 
     /// The transaction of one operation; `apply` is what it does where accepted.
-    fn txn(&self, word: &str, at: &Access, apply: pb::RequestOp, more: Json) -> pb::TxnRequest {
+    fn txn(&self, word: &str, at: &Hold, apply: pb::RequestOp, more: Json) -> pb::TxnRequest {
         let is_read = word == "read";
         let mut line = json!({"op": word, "key": at.key, "fence": at.fence, "owner": at.owner});
         if let (Some(line), Json::Object(more)) = (line.as_object_mut(), more) {
@@ -172,7 +173,7 @@ impl Inner {
         }
     }
 
-    async fn fetch(&self, at: &Access, part: &str) -> Result<Option<Vec<u8>>, CallError> {
+    async fn fetch(&self, at: &Hold, part: &str) -> Result<Option<Vec<u8>>, CallError> {
         self.prepare(&at.key).await?;
         let txn = self.txn(
             "read",
@@ -204,26 +205,17 @@ impl Inner {
     }
 }
 
-fn parse<T: serde::de::DeserializeOwned>(
-    contents: Option<Vec<u8>>,
-) -> Result<Option<T>, CallError> {
-    contents
-        .map(|c| serde_json::from_slice(&c))
-        .transpose()
-        .map_err(|e| CallError::definite(format!("the store holds rubbish: {e}")))
-}
-
 #[async_trait]
 impl Store for EtcdStore {
-    async fn read(&self, at: &Access) -> Result<Option<Item>, CallError> {
+    async fn read(&self, at: &Hold) -> Result<Option<Item>, CallError> {
         parse(self.0.fetch(at, "value").await?)
     }
 
-    async fn read_set(&self, at: &Access) -> Result<Vec<Item>, CallError> {
+    async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError> {
         Ok(parse(self.0.fetch(at, "set").await?)?.unwrap_or_default())
     }
 
-    async fn arm(&self, at: &Access, change: Change) -> Result<Box<dyn Armed>, CallError> {
+    async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError> {
         self.0.prepare(&at.key).await?;
         let txn = match change {
             Change::Write { value, prev } => {
@@ -355,7 +347,8 @@ mod tests {
         cx.conf.params = crate::testing::params(json!({"guarded": true}));
         let (store, locks) = (new(cx).unwrap(), lock("etcd", &[&server.addr], 0));
         let held = locks.acquire(&want("L0", 2_000, 0)).await.unwrap();
-        let at = Access {
+        let at = Hold {
+            client: 0,
             key: "L0".into(),
             owner: held.owner.clone(),
             fence: held.fence,

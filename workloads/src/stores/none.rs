@@ -4,11 +4,9 @@
 use async_trait::async_trait;
 use fencepost_history::run::StoreFacts;
 
-use super::store::{
-    Access, Armed, BoxedStore, Change, Home, Store, StoreContext, StoreKind, no_admin,
-};
+use super::store::{Armed, BoxedStore, Change, Home, Store, StoreContext, StoreKind, no_admin};
 use crate::locks::client::{CallError, ConfError};
-use crate::protocol::Item;
+use crate::protocol::{Hold, Item};
 
 pub(crate) const KIND: StoreKind = StoreKind {
     name: StoreFacts::NONE,
@@ -26,15 +24,15 @@ fn new(_: StoreContext) -> Result<BoxedStore, ConfError> {
 
 #[async_trait]
 impl Store for Nothing {
-    async fn read(&self, _: &Access) -> Result<Option<Item>, CallError> {
+    async fn read(&self, _: &Hold) -> Result<Option<Item>, CallError> {
         Ok(None)
     }
 
-    async fn read_set(&self, _: &Access) -> Result<Vec<Item>, CallError> {
+    async fn read_set(&self, _: &Hold) -> Result<Vec<Item>, CallError> {
         Ok(Vec::new())
     }
 
-    async fn arm(&self, _: &Access, _: Change) -> Result<Box<dyn Armed>, CallError> {
+    async fn arm(&self, _: &Hold, _: Change) -> Result<Box<dyn Armed>, CallError> {
         Ok(Box::new(Nothing))
     }
 }

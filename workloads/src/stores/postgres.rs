@@ -13,11 +13,11 @@ use serde_json::{Value as Json, json};
 use tokio_postgres::types::Type;
 
 use super::store::{
-    Access, Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
+    Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };
 use super::text::{head, numbered, parse, text};
 use crate::locks::client::{CallError, ConfError, param};
-use crate::protocol::Item;
+use crate::protocol::{Hold, Item};
 use crate::wire::postgres::{PgAddr, PgConn};
 
 pub(crate) const KIND: StoreKind = StoreKind {
@@ -107,7 +107,7 @@ struct Call {
 }
 
 impl Inner {
-    fn call(&self, op: &'static str, field: &'static str, at: &Access, more: Json) -> Call {
+    fn call(&self, op: &'static str, field: &'static str, at: &Hold, more: Json) -> Call {
         let exempt = op == "read" && !self.raise_on_read;
         Call {
             op,
@@ -159,7 +159,7 @@ impl Inner {
         }
     }
 
-    async fn fetch(&self, at: &Access, field: &'static str) -> Result<Option<String>, CallError> {
+    async fn fetch(&self, at: &Hold, field: &'static str) -> Result<Option<String>, CallError> {
         let call = self.call("read", field, at, Json::Null);
         self.run(self.connection().await?, &call).await
     }
@@ -167,15 +167,15 @@ impl Inner {
 
 #[async_trait]
 impl Store for PgStore {
-    async fn read(&self, at: &Access) -> Result<Option<Item>, CallError> {
+    async fn read(&self, at: &Hold) -> Result<Option<Item>, CallError> {
         parse(self.0.fetch(at, "value").await?)
     }
 
-    async fn read_set(&self, at: &Access) -> Result<Vec<Item>, CallError> {
+    async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError> {
         Ok(parse(self.0.fetch(at, "set").await?)?.unwrap_or_default())
     }
 
-    async fn arm(&self, at: &Access, change: Change) -> Result<Box<dyn Armed>, CallError> {
+    async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError> {
         let call = match change {
             Change::Write { value, prev } => Call {
                 new: Some(text(&value)),
@@ -223,8 +223,8 @@ impl StoreAdmin for PgStore {
             return Ok(FinalState::default());
         };
         Ok(FinalState {
-            value: parse(row.get(0))?,
-            set: parse(row.get(1))?.unwrap_or_default(),
+            value: parse(row.get::<_, Option<&str>>(0))?,
+            set: parse(row.get::<_, Option<&str>>(1))?.unwrap_or_default(),
         })
     }
 

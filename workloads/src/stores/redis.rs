@@ -12,11 +12,11 @@ use redis::Value;
 use serde_json::{Value as Json, json};
 
 use super::store::{
-    Access, Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
+    Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };
 use super::text::{head, numbered, parse, text};
 use crate::locks::client::{CallError, ConfError, param};
-use crate::protocol::Item;
+use crate::protocol::{Hold, Item};
 use crate::wire::redis::{RedisLink, RespConn, eval};
 
 pub(crate) const KIND: StoreKind = StoreKind {
@@ -90,7 +90,7 @@ fn slot(key: &str) -> String {
 
 impl Inner {
     /// The script call: `field` is `value` or `set`, `new` its new contents.
-    fn command(&self, op: &str, at: &Access, field: &str, new: &str, more: Json) -> Vec<u8> {
+    fn command(&self, op: &str, at: &Hold, field: &str, new: &str, more: Json) -> Vec<u8> {
         let exempt = op == "read" && !self.raise_on_read;
         let flag = |b: bool| if b { "1" } else { "0" };
         let fence = at.fence.map(|f| format!("{:020}", f.0)).unwrap_or_default();
@@ -117,7 +117,7 @@ impl Inner {
         }
     }
 
-    async fn fetch(&self, at: &Access, field: &str) -> Result<Option<String>, CallError> {
+    async fn fetch(&self, at: &Hold, field: &str) -> Result<Option<String>, CallError> {
         let bytes = self.command("read", at, field, "", Json::Null);
         self.run(self.link.take().await?, bytes).await
     }
@@ -125,15 +125,15 @@ impl Inner {
 
 #[async_trait]
 impl Store for RedisStore {
-    async fn read(&self, at: &Access) -> Result<Option<Item>, CallError> {
+    async fn read(&self, at: &Hold) -> Result<Option<Item>, CallError> {
         parse(self.0.fetch(at, "value").await?)
     }
 
-    async fn read_set(&self, at: &Access) -> Result<Vec<Item>, CallError> {
+    async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError> {
         Ok(parse(self.0.fetch(at, "set").await?)?.unwrap_or_default())
     }
 
-    async fn arm(&self, at: &Access, change: Change) -> Result<Box<dyn Armed>, CallError> {
+    async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError> {
         let bytes = match change {
             Change::Write { value, prev } => {
                 let more = json!({"value": value, "prev": prev});
@@ -202,5 +202,16 @@ impl StoreAdmin for RedisStore {
 }
 
 #[cfg(test)]
-#[path = "redis_tests.rs"]
-mod tests;
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::testing::{redis, store_context, trial};
+
+    #[tokio::test]
+    async fn it_keeps_the_rules_of_every_store() {
+        let Some(server) = redis() else { return };
+        let make = |fenced| store_context("redis", &server.addr, fenced);
+        trial::fenced(&*new(make(true)).unwrap(), &*admin(make(true)).unwrap()).await;
+        trial::unfenced(&*new(make(false)).unwrap(), &*admin(make(false)).unwrap()).await;
+    }
+}

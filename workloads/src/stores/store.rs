@@ -1,20 +1,11 @@
 //! What a store is: registers and sets that are touched under grants.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
 use crate::locks::client::{CallError, ConfError};
-use crate::protocol::{Fence, Item, StoreConf};
-
-/// Who touches what: the lock's key and the grant under which it is touched.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Access {
-    pub key: Arc<str>,
-    pub owner: Arc<str>,
-    pub fence: Option<Fence>,
-}
+use crate::protocol::{Hold, Item, StoreConf};
 
 /// A change of a key's register or set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,13 +22,13 @@ pub enum Change {
 #[async_trait]
 pub trait Store: Send + Sync {
     /// The register's value.
-    async fn read(&self, at: &Access) -> Result<Option<Item>, CallError>;
+    async fn read(&self, at: &Hold) -> Result<Option<Item>, CallError>;
 
     /// The set's elements.
-    async fn read_set(&self, at: &Access) -> Result<Vec<Item>, CallError>;
+    async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError>;
 
     /// Makes a change ready to be sent: connection open, request encoded.
-    async fn arm(&self, at: &Access, change: Change) -> Result<Box<dyn Armed>, CallError>;
+    async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError>;
 }
 
 /// A change of which only the sending is left.

@@ -2,8 +2,8 @@
 
 use serde_json::{Value as Json, json};
 
-use super::store::Access;
 use crate::locks::client::CallError;
+use crate::protocol::Hold;
 
 pub(crate) fn text<T: serde::Serialize>(v: &T) -> String {
     serde_json::to_string(v).expect("invariant: items encode")
@@ -14,16 +14,16 @@ pub(crate) fn text<T: serde::Serialize>(v: &T) -> String {
 /// # Errors
 /// Definite: it is no JSON of this kind.
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(
-    contents: Option<String>,
+    contents: Option<impl AsRef<[u8]>>,
 ) -> Result<Option<T>, CallError> {
     contents
-        .map(|c| serde_json::from_str(&c))
+        .map(|c| serde_json::from_slice(c.as_ref()))
         .transpose()
         .map_err(|e| CallError::definite(format!("the store holds rubbish: {e}")))
 }
 
 /// The beginning of an operation's line in the log; the server knows how it ends, and closes it.
-pub(crate) fn head(op: &str, at: &Access, more: Json) -> String {
+pub(crate) fn head(op: &str, at: &Hold, more: Json) -> String {
     let mut head = json!({"op": op, "key": at.key, "fence": at.fence, "owner": at.owner});
     if let (Some(head), Json::Object(more)) = (head.as_object_mut(), more) {
         head.extend(more);

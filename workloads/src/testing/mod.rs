@@ -13,8 +13,8 @@ use fencepost_testkit::needs::left_out;
 use fencepost_testkit::servers::free_addr;
 
 use crate::locks::client::{BoxedLock, LockContext, Signals, Want};
-use crate::protocol::{Endpoint, Mode, Params, StoreConf, SystemConf};
-use crate::stores::store::{Access, StoreContext};
+use crate::protocol::{Endpoint, Hold, Mode, Params, StoreConf, SystemConf};
+use crate::stores::store::StoreContext;
 
 /// A process that ends with its value.
 pub(crate) struct Server {
@@ -156,8 +156,9 @@ pub(crate) fn want(key: &str, ttl_ms: u64, wait_ms: u64) -> Want {
     }
 }
 
-pub(crate) fn access(key: &str, fence: u64) -> Access {
-    Access {
+pub(crate) fn access(key: &str, fence: u64) -> Hold {
+    Hold {
+        client: 0,
         key: key.into(),
         owner: format!("o{fence}").into(),
         fence: Some(crate::protocol::Fence(fence)),

@@ -11,7 +11,7 @@ use crate::locks::client::{CallError, Grant, Want};
 use crate::protocol::{
     Acquire, Add, Answer, BEFORE_STORE_WRITE, Granted, Hold, Mode, Op, Renew, Write,
 };
-use crate::stores::store::{Access, Change};
+use crate::stores::store::Change;
 
 /// How long a worker with the mistake `early-release` works on after its release.
 const WORKS_ON: Duration = Duration::from_millis(50);
@@ -46,14 +46,6 @@ fn failed(e: CallError) -> Answer {
     match e {
         CallError::Definite(why) => Answer::Fail(why),
         CallError::Unknown(why) => Answer::Info(why),
-    }
-}
-
-fn access(h: &Hold) -> Access {
-    Access {
-        key: h.key.clone(),
-        owner: h.owner.clone(),
-        fence: h.fence,
     }
 }
 
@@ -136,7 +128,7 @@ async fn read(state: &State, client: &Client, h: &Hold) -> Result<Answer, CallEr
     if !state.may_write(&h.owner).await {
         return Err(CallError::definite(Refusal::Deadline.name()));
     }
-    client.store.read(&access(h)).await.map(Answer::Value)
+    client.store.read(h).await.map(Answer::Value)
 }
 
 async fn write(state: &State, client: &Client, id: u64, w: Write) -> Result<Answer, CallError> {
@@ -149,13 +141,9 @@ async fn write(state: &State, client: &Client, id: u64, w: Write) -> Result<Answ
 
 async fn add(state: &State, client: &Client, id: u64, a: Add) -> Result<Answer, CallError> {
     // The read changes nothing: when it is unknown, the add surely did not happen.
-    let mut set = client
-        .store
-        .read_set(&access(&a.hold))
-        .await
-        .map_err(|e| match e {
-            CallError::Unknown(why) | CallError::Definite(why) => CallError::Definite(why),
-        })?;
+    let mut set = client.store.read_set(&a.hold).await.map_err(|e| match e {
+        CallError::Unknown(why) | CallError::Definite(why) => CallError::Definite(why),
+    })?;
     set.push(a.element.clone());
     tokio::time::sleep(Duration::from_millis(a.work_ms)).await;
     let change = Change::Add {
@@ -173,7 +161,7 @@ async fn fire(
     change: Change,
     stop_at: Option<Arc<str>>,
 ) -> Result<Answer, CallError> {
-    let armed = client.store.arm(&access(hold), change).await?;
+    let armed = client.store.arm(hold, change).await?;
     if !state.may_write(&hold.owner).await {
         return Err(CallError::definite(Refusal::Deadline.name()));
     }

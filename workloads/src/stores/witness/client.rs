@@ -8,9 +8,9 @@ use async_trait::async_trait;
 
 use super::wire::{Ask, Told, Verb};
 use crate::locks::client::{CallError, ConfError};
-use crate::protocol::{Item, put};
+use crate::protocol::{Hold, Item, put};
 use crate::stores::store::{
-    Access, Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
+    Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };
 use crate::wire::tcp::{LineConn, Slot};
 
@@ -63,7 +63,7 @@ impl Client {
         }
     }
 
-    fn under(&self, op: Verb, at: &Access) -> Ask {
+    fn under(&self, op: Verb, at: &Hold) -> Ask {
         Ask {
             owner: Some(at.owner.clone()),
             fence: at.fence,
@@ -123,11 +123,11 @@ impl Shot {
 
 #[async_trait]
 impl Store for Client {
-    async fn read(&self, at: &Access) -> Result<Option<Item>, CallError> {
+    async fn read(&self, at: &Hold) -> Result<Option<Item>, CallError> {
         Ok(self.call(&self.under(Verb::Read, at)).await?.value)
     }
 
-    async fn read_set(&self, at: &Access) -> Result<Vec<Item>, CallError> {
+    async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError> {
         Ok(self
             .call(&self.under(Verb::ReadSet, at))
             .await?
@@ -135,7 +135,7 @@ impl Store for Client {
             .unwrap_or_default())
     }
 
-    async fn arm(&self, at: &Access, change: Change) -> Result<Box<dyn Armed>, CallError> {
+    async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError> {
         let ask = match change {
             Change::Write { value, prev } => Ask {
                 value: Some(value),
