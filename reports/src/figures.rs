@@ -87,12 +87,7 @@ impl Figures {
     /// Operations in the order of a lock cycle, then by name.
     pub fn ordered(&self) -> Vec<(&str, &Operation)> {
         const FIRST: [F; 6] = [F::Acquire, F::Read, F::Write, F::Add, F::Renew, F::Release];
-        let rank = |f: &str| {
-            FIRST
-                .iter()
-                .position(|x| x.name() == f)
-                .unwrap_or(FIRST.len())
-        };
+        let rank = |f: &str| FIRST.iter().position(|x| x.is(f)).unwrap_or(FIRST.len());
         let mut all: Vec<(&str, &Operation)> =
             self.operations.iter().map(|(f, o)| (&**f, o)).collect();
         all.sort_by_key(|(f, _)| (rank(f), *f));

@@ -120,6 +120,11 @@ fn engine(from: Receiver<Vec<Event>>, model: &str) -> Answer {
     check_events(from.into_iter().flatten(), model, None, &options())
 }
 
+/// Whether the lock's model is shown this event: a client's acquire or release.
+pub fn is_modelled(e: &Event) -> bool {
+    matches!(e.process, Process::Client(_)) && (F::Acquire.is(&e.f) || F::Release.is(&e.f))
+}
+
 /// A violation of this check once more, with what a picture of it needs, from the acquires and
 /// releases of the violated lock. `None`: no model fits, or they contradict none.
 pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Report> {
@@ -197,9 +202,7 @@ impl Check for Linearizable {
             together.event(cx);
         }
         let e = cx.event;
-        let ours =
-            matches!(e.process, Process::Client(_)) && (F::Acquire.is(&e.f) || F::Release.is(&e.f));
-        if !ours || self.model.is_err() {
+        if !is_modelled(e) || self.model.is_err() {
             return;
         }
         if let Some(granted) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {

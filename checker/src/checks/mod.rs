@@ -38,7 +38,7 @@ mod unheld_write;
 pub use self::check::{Answers, Check, Cx, Entry, New};
 pub use self::coverage::applied;
 pub use self::finding::{Finding, Findings, plural, seconds, unknown};
-pub use self::linearizable::pictured;
+pub use self::linearizable::{is_modelled, pictured};
 pub use self::lineup::{Lineup, Results};
 pub use self::order::shortest_cycle;
 pub use self::registry::*;

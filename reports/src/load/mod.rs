@@ -15,12 +15,10 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use fencepost_checker::Report;
-use fencepost_checker::checks::{
-    pictured, {self},
-};
+use fencepost_checker::checks::{self, is_modelled, pictured};
 use fencepost_checker::judge::history_of;
 use fencepost_checker::verdict::VerdictFile;
-use fencepost_history::{Event, F, Process, RunFile, Status, names};
+use fencepost_history::{Event, Process, RunFile, Status, names};
 
 use self::logs::Log;
 pub use self::pass::Pass;
@@ -149,12 +147,8 @@ impl Run {
         let mut mine = Vec::new();
         // What is odd about the file was said already.
         let _ = events::events(history, |event| {
-            let (go_on, client) = (
-                event.index < *last,
-                matches!(event.process, Process::Client(_)),
-            );
-            let asked = F::Acquire.is(&event.f) || F::Release.is(&event.f);
-            if client && asked && event.key == key {
+            let go_on = event.index < *last;
+            if is_modelled(&event) && event.key == key {
                 mine.push(event);
             }
             go_on
