@@ -39,6 +39,7 @@ pub use self::error::ReportError;
 pub use self::headline::Lines;
 pub use self::load::Pass;
 pub use self::row::{Came, Not};
+pub use self::scan::outage::{Outage, Outages};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
 /// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`

@@ -1,19 +1,18 @@
 //! How long faults kept a service from granting, read from the history of a run.
 
-use std::collections::HashSet;
 use std::path::Path;
-use std::sync::Arc;
 
+use fencepost_checker::fold::Fold;
 use fencepost_checker::judge::history_of;
-use fencepost_history::body::{Action, Body, FaultStatus, Phase};
-use fencepost_history::{Event, Reader};
+use fencepost_history::body::{Body, Phase};
+use fencepost_history::{Reader, RunFile};
+use fencepost_reports::Outages;
 
 /// Both in milliseconds; `None` where no fault was made, or nothing was granted afterwards.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Gaps {
-    /// The longest time from one grant to the next that overlaps a fault: from the last grant
-    /// before its effect to the first one after. A service that serves on throughout has the
-    /// pace of its load here.
+    /// The longest of the faults' [`Outages`]. A service that serves on throughout has the pace of
+    /// its load here.
     pub outage_ms: Option<f64>,
     /// From the moment at which every fault was healed to the next grant.
     pub recovery_ms: Option<f64>,
@@ -21,63 +20,29 @@ pub(crate) struct Gaps {
 
 /// Reads them from a run folder; a history that ends early tells what it can.
 pub(crate) fn read(dir: &Path) -> Gaps {
-    let mut scan = Scan::default();
-    if let Ok(reader) = Reader::open(&history_of(dir)) {
-        for record in reader {
-            let Ok(record) = record else { break };
-            scan.event(&record.event);
-        }
-    }
-    scan.gaps
-}
-
-#[derive(Default)]
-struct Scan {
-    gaps: Gaps,
-    faulted: bool,
-    /// Faults that hold, or may.
-    open: HashSet<Arc<str>>,
-    /// When the last of them ended.
-    ended: Option<i64>,
-    granted: Option<i64>,
-    healed: Option<i64>,
-}
-
-impl Scan {
-    fn event(&mut self, e: &Event) {
-        match Body::decode(e) {
-            Body::Fault(told) => match (told.action, told.status) {
-                (Action::Install, Some(FaultStatus::Skipped)) => drop(self.open.remove(&told.id)),
-                (Action::Install, _) => {
-                    self.faulted = true;
-                    self.open.insert(told.id);
-                }
-                (Action::Heal, None | Some(FaultStatus::Started)) => {}
-                (Action::Heal, _) => {
-                    self.open.remove(&told.id);
-                    self.ended = Some(e.time);
-                }
-            },
+    let (mut fold, mut outages) = (Fold::new(&RunFile::default()), Outages::default());
+    let (mut healed, mut recovery) = (None, None);
+    let records = Reader::open(&history_of(dir)).into_iter().flatten();
+    for event in records.map_while(Result::ok).map(|record| record.event) {
+        match Body::decode(&event) {
+            // Only its faults are asked of the fold.
+            Body::Fault(_) => drop(fold.step(&event)),
             Body::Phase {
                 phase: Some(Phase::Healed),
                 ..
-            } => self.healed = Some(e.time),
-            Body::Granted(_) => self.granted(e.time),
+            } => healed = Some(event.time),
+            Body::Granted(_) => {
+                outages.granted(event.time, &fold.faults.all);
+                recovery = recovery.or(healed.map(|at| event.time - at));
+            }
             _ => {}
         }
     }
-
-    fn granted(&mut self, now: i64) {
-        let ms = |from: i64| (now - from) as f64 / 1e6;
-        if let Some(last) = self.granted.replace(now) {
-            let overlaps = !self.open.is_empty() || self.ended.is_some_and(|end| end > last);
-            if overlaps && self.gaps.outage_ms.is_none_or(|longest| ms(last) > longest) {
-                self.gaps.outage_ms = Some(ms(last));
-            }
-        }
-        if let Some(at) = self.healed.take().filter(|_| self.faulted) {
-            self.gaps.recovery_ms = Some(ms(at));
-        }
+    let faulted = fold.faults.all.iter().any(|fault| !fault.skipped);
+    let ms = |ns: i64| ns as f64 / 1e6;
+    Gaps {
+        outage_ms: outages.of.iter().filter_map(|o| o.longest).max().map(ms),
+        recovery_ms: recovery.filter(|_| faulted).map(ms),
     }
 }
 
@@ -108,6 +73,8 @@ mod tests {
             let events = match *what {
                 "grant" => vec![acquire("invoke"), acquire("ok")],
                 "install" => vec![fault("install", "started"), fault("install", "installed")],
+                "begin" => vec![fault("install", "started")],
+                "prove" => vec![fault("install", "installed")],
                 "skip" => vec![fault("install", "started"), fault("install", "skipped")],
                 "heal" => vec![fault("heal", "started"), fault("heal", "healed")],
                 _ => vec![
@@ -153,6 +120,19 @@ mod tests {
             (250, "grant"),
         ]);
         assert_eq!((g.outage_ms, g.recovery_ms), (Some(250.0), Some(150.0)));
+    }
+
+    /// A server that is replaced serves again before its fault is proven.
+    #[test]
+    fn an_outage_may_be_over_before_the_receipt() {
+        let g = run(&[
+            (0, "grant"),
+            (10, "begin"),
+            (400, "grant"),
+            (410, "prove"),
+            (420, "grant"),
+        ]);
+        assert_eq!(g.outage_ms, Some(400.0));
     }
 
     #[test]

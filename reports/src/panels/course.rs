@@ -170,7 +170,9 @@ fn recoveries(run: &Run) -> (Curves, String) {
         let Some((_, to)) = fault.span(run.scan.last) else {
             continue;
         };
-        curves.dots.extend(outage.recovery.map(|r| (s(to), ms(r))));
+        curves
+            .dots
+            .extend(outage.next_grant.map(|r| (s(to), ms(r))));
         curves.marks.extend(outage.longest.map(|l| (s(to), ms(l))));
     }
     (curves.dots, curves.marks) = (highest(curves.dots), highest(curves.marks));

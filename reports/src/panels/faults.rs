@@ -84,7 +84,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 
 fn row(n: usize, told: &Told, run: &Run) -> Row {
     let outage = run.scan.outages.of.get(n).copied().unwrap_or_default();
-    let outage = match (outage.longest, outage.recovery) {
+    let outage = match (outage.longest, outage.next_grant) {
         (Some(l), Some(r)) => format!(
             "{} at most; the next one {} after its end",
             span(l),

@@ -1,13 +1,16 @@
-//! How long each fault kept everybody from a lock: the longest time from one grant to the next that
-//! overlaps it, and the time from its healing to the next grant.
+//! How long each fault kept everybody from a lock: the one rule of an outage, for the report of a
+//! run and for the figures of many.
 
 use fencepost_checker::fold::Fault;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
+    /// The longest time from one grant to the next that overlaps the fault, from before it was
+    /// tried (its effect may be over when its receipt comes) until it was proven gone.
     /// Nanoseconds; `None` where no grant came before or after.
     pub longest: Option<i64>,
-    pub recovery: Option<i64>,
+    /// From its own end to the next grant, whatever other faults hold then.
+    pub next_grant: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -29,22 +32,14 @@ impl Outages {
         let (of, before) = (&mut self.of, self.last.replace(now));
         self.open.retain(|&number| {
             let fault = &faults[number];
-            let Some(sure) = fault.sure else {
-                return !fault.skipped && fault.end.is_none();
-            };
             let it = &mut of[number];
-            if let Some(before) = before {
-                let gap = now - before;
-                it.longest = Some(it.longest.map_or(gap, |l| l.max(gap)));
+            if fault.skipped {
+                *it = Outage::default();
+                return false;
             }
-            debug_assert!(sure.time <= now);
-            match fault.end {
-                Some(end) => {
-                    it.recovery = Some(now - end.time);
-                    false
-                }
-                None => true,
-            }
+            it.longest = it.longest.max(before.map(|before| now - before));
+            it.next_grant = fault.end.map(|end| now - end.time);
+            fault.end.is_none()
         });
     }
 }
@@ -87,6 +82,6 @@ mod tests {
             outages.granted(at, &fold.faults.all);
         }
         let it = outages.of[0];
-        assert_eq!((it.longest, it.recovery), (Some(170), Some(30)));
+        assert_eq!((it.longest, it.next_grant), (Some(170), Some(30)));
     }
 }
