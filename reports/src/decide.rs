@@ -54,29 +54,29 @@ pub(crate) struct Choice {
 pub(crate) fn choices(rows: &[Row]) -> Vec<Choice> {
     let mut systems: Vec<&str> = Vec::new();
     for row in rows {
-        if !systems.contains(&row.system.as_str()) {
-            systems.push(&row.system);
+        if !systems.contains(&row.planned.system.as_str()) {
+            systems.push(&row.planned.system);
         }
     }
     systems.into_iter().map(|s| choice(rows, s)).collect()
 }
 
 fn choice(rows: &[Row], system: &str) -> Choice {
-    let mine = || rows.iter().filter(|r| r.system == system);
+    let mine = || rows.iter().filter(|r| r.planned.system == system);
     let calm = mine()
-        .find(|r| r.fault == "none")
-        .or_else(|| mine().find(|r| r.outage_ms.is_none()));
+        .find(|r| r.planned.fault == "none")
+        .or_else(|| mine().find(|r| r.figures.outage_ms.is_none()));
     let latency = calm.and_then(|r| {
         Some(format!(
             "{} / {}",
-            ms(r.acquire_p50_ms?),
-            ms(r.acquire_p99_ms?)
+            ms(r.figures.acquire_p50_ms?),
+            ms(r.figures.acquire_p99_ms?)
         ))
     });
-    let longest = mine().filter_map(|r| Some((r.outage_ms?, &r.fault)));
+    let longest = mine().filter_map(|r| Some((r.figures.outage_ms?, &r.planned.fault)));
     let longest = longest.max_by(|a, b| a.0.total_cmp(&b.0));
     let version = mine()
-        .filter_map(|r| r.version.as_deref())
+        .filter_map(|r| r.figures.version.as_deref())
         .next()
         .unwrap_or_default();
     let mut it = Choice {
@@ -93,7 +93,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
             .unwrap_or_default(),
     };
     for row in mine().filter(|r| r.outcome != Came::UNFIT) {
-        let told = (row.fault.clone(), link::report(&row.run));
+        let told = (row.planned.fault.clone(), link::report(&row.planned.run));
         match (broken(row).is_empty(), kept(row)) {
             (false, _) => it.breaks.push(told),
             (true, true) => it.bears.push(told),
@@ -157,17 +157,21 @@ fn needs(facts: &Facts, servers: Option<u64>) -> Vec<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::row::Planned;
 
     fn row(fault: &str, outcome: &str, check: &str, answer: &str) -> Row {
         let checks = [(check.to_owned(), answer.parse().unwrap())].into();
         let (system, run) = ("redis".into(), format!("redis-{fault}-{outcome}"));
-        Row {
+        let planned = Planned {
             system,
             fault: fault.into(),
-            outcome: Came::Judged(outcome.parse().unwrap()),
             run,
+            ..Planned::default()
+        };
+        let outcome = Came::Judged(outcome.parse().unwrap());
+        Row {
             checks,
-            ..Row::default()
+            ..Row::new(&planned, outcome, "")
         }
     }
 

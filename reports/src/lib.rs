@@ -14,6 +14,7 @@ mod findings;
 mod focus;
 pub mod headline;
 pub mod junit;
+pub mod limits;
 mod link;
 mod load;
 mod matrix;
@@ -24,7 +25,7 @@ pub mod picture;
 mod plot;
 pub mod risk;
 pub mod riskmap;
-mod row;
+pub mod row;
 mod scan;
 mod sequence;
 pub mod shelf;
@@ -38,7 +39,6 @@ use std::path::Path;
 pub use self::error::ReportError;
 pub use self::headline::Lines;
 pub use self::load::Pass;
-pub use self::row::{Came, Not};
 pub use self::scan::outage::{Outage, Outages};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder

@@ -66,11 +66,11 @@ pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let mut faults: Vec<String> = Vec::new();
     let mut systems: Vec<&str> = Vec::new();
     for row in &matrix.rows {
-        if !faults.contains(&row.fault) {
-            faults.push(row.fault.clone());
+        if !faults.contains(&row.planned.fault) {
+            faults.push(row.planned.fault.clone());
         }
-        if !systems.contains(&row.system.as_str()) {
-            systems.push(&row.system);
+        if !systems.contains(&row.planned.system.as_str()) {
+            systems.push(&row.planned.system);
         }
     }
     let lines = systems.iter().map(|system| {
@@ -78,7 +78,7 @@ pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
             let here = matrix
                 .rows
                 .iter()
-                .filter(|r| r.system == *system && r.fault == *fault);
+                .filter(|r| r.planned.system == *system && r.planned.fault == *fault);
             here.map(cell).collect()
         };
         Line {
@@ -121,10 +121,7 @@ fn violated(row: &Row) -> Vec<&str> {
 
 /// The scenario, and the seed that tells it from its neighbours.
 fn label(row: &Row) -> String {
-    match row.seed {
-        Some(seed) => format!("{}, seed {seed}", row.scenario),
-        None => row.scenario.clone(),
-    }
+    format!("{}, seed {}", row.planned.scenario, row.planned.seed)
 }
 
 /// What a reader must know beside the mark: of a promise that was kept, nothing more.
@@ -156,10 +153,11 @@ fn cell(row: &Row) -> Cell {
         ([..], _) => (Tone::Bad, "broken".into()),
     };
     let outage = row
+        .figures
         .outage_ms
         .map(|ms| format!("{} without a grant", span((ms * 1e6) as i64)));
     Cell {
-        href: link::report(&row.run),
+        href: link::report(&row.planned.run),
         class: tone.class(),
         mark: tone.mark(),
         scenario: label(row),
@@ -174,10 +172,10 @@ fn detail(row: &Row) -> Detail {
     let time = |value: Option<f64>| value.map_or("–".into(), ms);
     let long = |value: Option<f64>| value.map_or("–".into(), |v| span((v * 1e6) as i64));
     Detail {
-        system: row.system.clone(),
-        fault: row.fault.clone(),
+        system: row.planned.system.clone(),
+        fault: row.planned.fault.clone(),
         scenario: label(row),
-        href: link::report(&row.run),
+        href: link::report(&row.planned.run),
         class: outcome_of(row.outcome.judged()).1.class(),
         outcome: row.outcome.name().replace('-', " "),
         violated: iter::once(violated(row).join(", "))
@@ -188,11 +186,11 @@ fn detail(row: &Row) -> Detail {
         held: answers(Verdict::Holds),
         unknown: answers(Verdict::Unknown),
         figures: [
-            time(row.acquire_p50_ms),
-            time(row.acquire_p99_ms),
-            row.throughput.map_or("–".into(), rate),
-            long(row.outage_ms),
-            long(row.recovery_ms),
+            time(row.figures.acquire_p50_ms),
+            time(row.figures.acquire_p99_ms),
+            row.figures.throughput.map_or("–".into(), rate),
+            long(row.figures.outage_ms),
+            long(row.figures.recovery_ms),
         ],
     }
 }

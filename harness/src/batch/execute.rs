@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::{Came, Not, Pass, render_after};
+use fencepost_reports::row::{Came, Not, Planned, Row};
+use fencepost_reports::{Pass, render_after};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::folder;
-use super::plan::Planned;
-use super::row::Row;
 
 /// A run that was told to end, and has not after so long, is killed.
 const ENDING: Duration = Duration::from_secs(120);

@@ -7,15 +7,14 @@ use std::path::Path;
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::run::Facts;
+use fencepost_reports::limits::{Figures, Quantiles, Updates};
+use fencepost_reports::row::{Planned, Row};
 use fencepost_reports::summary::first_of;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::figures::{Figures, Quantiles, Updates};
-use super::gaps;
-use super::plan::Planned;
-use super::row::Row;
+use super::{gaps, plan};
 use crate::scenario::{Scenario, Workload};
 
 /// What is needed of `run.json`.
@@ -89,7 +88,7 @@ pub fn alone(dir: &Path) -> Result<Row, String> {
     let planned = Planned {
         run: dir.display().to_string(),
         system: ran.system.name.clone(),
-        ..Planned::of(&ran.scenario, &ran.scenario.name, ran.seed)
+        ..plan::planned(&ran.scenario, &ran.scenario.name, ran.seed)
     };
     row(&planned, dir)
 }

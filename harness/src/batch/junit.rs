@@ -4,13 +4,12 @@ use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_history::printable;
-use fencepost_reports::Came;
 use fencepost_reports::junit::xml;
+use fencepost_reports::limits::Measured;
+use fencepost_reports::row::{Came, Row};
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 
-use super::limits::Measured;
 use super::noise::Compared;
-use super::row::Row;
 
 /// # Errors
 /// When the report cannot be rendered.

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use fencepost_reports::risk::{at_most, wilson};
-
-use super::row::Row;
+use fencepost_reports::row::Row;
 
 /// Lost and acknowledged updates of one run.
 type Run = (u64, u64);
@@ -97,10 +96,9 @@ fn student(degrees: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use fencepost_checker::verdict::Outcome;
-    use fencepost_reports::Came;
+    use fencepost_reports::limits::Updates;
+    use fencepost_reports::row::{Came, Planned};
 
-    use super::super::figures::Updates;
-    use super::super::plan::Planned;
     use super::*;
 
     #[test]

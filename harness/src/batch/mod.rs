@@ -2,21 +2,20 @@
 //! and told together.
 
 mod execute;
-mod figures;
 pub mod folder;
 mod gaps;
 mod junit;
-pub mod limits;
 pub mod lost;
 pub mod noise;
 mod plan;
 mod pool;
 mod results;
-mod row;
 pub mod summary;
 pub mod table;
 
-pub use self::plan::{Planned, named};
+pub use fencepost_reports::row::{Planned, Row, exit_code};
+
+pub(crate) use self::plan::fits;
+pub use self::plan::{named, planned};
 pub use self::pool::{Pool, carry_out};
 pub use self::results::{Results, clear};
-pub use self::row::{Row, exit_code};

@@ -11,11 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
+use fencepost_reports::limits::Metric;
+use fencepost_reports::row::{Planned, Row};
 use serde::{Deserialize, Serialize};
-
-use super::limits::Metric;
-use super::plan::Planned;
-use super::row::Row;
 
 /// Worse by less than this is no matter.
 const TOLERATED: f64 = 1.1;

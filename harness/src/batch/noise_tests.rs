@@ -1,5 +1,5 @@
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::Came;
+use fencepost_reports::row::Came;
 
 use super::*;
 

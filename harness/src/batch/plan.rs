@@ -1,118 +1,65 @@
 //! One run of many, as it is planned. Pure.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use fencepost_reports::limits::{Limit, Metric};
+use fencepost_reports::row::Planned;
 
-use super::limits::Limit;
 use crate::images::fnv;
-use crate::scenario::{Scenario, longest};
+use crate::scenario::{Scenario, Workload, longest};
 
-/// What `fencepost run` is told, and what its figures have to be.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Planned {
-    /// Name of its folder beside the others.
-    pub run: String,
-    pub system: String,
-    /// Column of a matrix.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub fault: String,
-    /// The scenario's own name, and the word by which it is found.
-    pub scenario: String,
-    pub found_by: String,
-    pub seed: u64,
-    /// Command line of the workers; our own when there is none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub worker: Option<String>,
-    /// The scenario's own host when there is none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub host: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub params: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rate: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub duration: Option<String>,
-    /// It ends at the first violation that is certain and not allowed.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub fail_fast: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub limits: Vec<Limit>,
-    /// How long its load lasts at most, in seconds.
-    pub lasts: u64,
-    /// Of the scenario: results of another one are none of this.
-    pub fingerprint: String,
+/// One run of a scenario that was found by this word, on its own service with its own load.
+pub fn planned(s: &Scenario, found_by: &str, seed: u64) -> Planned {
+    let ttl = s.ttl();
+    let load = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);
+    // What it says of itself changes nothing that it does.
+    let bare = Scenario {
+        about: String::new(),
+        source: String::new(),
+        ..s.clone()
+    };
+    let text = serde_json::to_vec(&bare).unwrap_or_default();
+    Planned {
+        system: s.system.to_string(),
+        scenario: s.name.clone(),
+        found_by: found_by.into(),
+        seed,
+        lasts: load.as_secs(),
+        fingerprint: format!("{:016x}", fnv(&text)),
+        ..Planned::default()
+    }
 }
 
-impl Planned {
-    /// One run of a scenario that was found by this word, on its own service with its own load.
-    pub fn of(s: &Scenario, found_by: &str, seed: u64) -> Self {
-        let ttl = s.ttl();
-        let load = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);
-        // What it says of itself changes nothing that it does.
-        let bare = Scenario {
-            about: String::new(),
-            source: String::new(),
-            ..s.clone()
-        };
-        let text = serde_json::to_vec(&bare).unwrap_or_default();
-        Planned {
-            system: s.system.to_string(),
-            scenario: s.name.clone(),
-            found_by: found_by.into(),
-            seed,
-            lasts: load.as_secs(),
-            fingerprint: format!("{:016x}", fnv(&text)),
-            ..Planned::default()
+/// Refuses a limit on what a scenario never measures: it would say nothing for ever.
+///
+/// # Errors
+/// What the scenario lacks.
+pub(crate) fn fits(limit: &Limit, s: &Scenario) -> Result<(), String> {
+    let lacks = match &limit.metric {
+        Metric::Latency { operation, .. } if !does(s, operation) => "never does that",
+        Metric::Outage | Metric::Recovery if s.faults.is_empty() => "makes no fault",
+        Metric::Lost if s.load.workload != Workload::Set => {
+            "does not count its updates (workload = \"set\")"
         }
-    }
+        Metric::Served if s.load.rate <= 0.0 => "asks for no load",
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "limit `{}`: scenario `{}` {lacks}",
+        limit.written, s.name
+    ))
+}
 
-    /// The arguments of `fencepost` that carry it out, its folder left out.
-    pub fn command(&self) -> Vec<String> {
-        let mut all = vec!["run".to_owned(), self.found_by.clone()];
-        let mut say = |flag: &str, value: &str| all.extend([flag.to_owned(), value.to_owned()]);
-        say("--system", &self.system);
-        if let Some(host) = &self.host {
-            say("--on", host);
-        }
-        if let Some(rate) = self.rate {
-            say("--rate", &rate.to_string());
-        }
-        if let Some(duration) = &self.duration {
-            say("--duration", duration);
-        }
-        for param in &self.params {
-            say("--param", param);
-        }
-        if let Some(worker) = &self.worker {
-            say("--worker", worker);
-        }
-        say("--seed", &self.seed.to_string());
-        all.extend(self.fail_fast.then(|| "--fail-fast".to_owned()));
-        all
-    }
-
-    pub(crate) fn length(&self) -> Duration {
-        Duration::from_secs(self.lasts)
-    }
-
-    /// What runs have in common that differ by their seed alone: scenario, service, and what else
-    /// was set.
-    pub fn kind(&self) -> [String; 3] {
-        let host = self.host.iter().filter(|host| *host != "local");
-        let settings = host
-            .map(|host| format!("on {host}"))
-            .chain(self.params.iter().cloned())
-            .chain(self.rate.map(|rate| format!("{rate}/s")))
-            .chain(self.duration.iter().map(|time| format!("for {time}")))
-            .chain(self.worker.iter().cloned());
-        [
-            self.scenario.clone(),
-            self.system.clone(),
-            settings.collect::<Vec<_>>().join(", "),
-        ]
+/// Whether a scenario has this operation: its load's, or its story's.
+fn does(s: &Scenario, operation: &str) -> bool {
+    let load = s.load.workload;
+    match operation {
+        "add" => matches!(load, Workload::Set | Workload::Mixed),
+        "read" | "write" => match load {
+            Workload::Set => !s.story.lock.is_empty(),
+            _ => load != Workload::Lock,
+        },
+        _ => true,
     }
 }
 
@@ -163,6 +110,7 @@ fn plain(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn run(scenario: &str, worker: Option<&str>) -> Planned {
@@ -212,5 +160,22 @@ mod tests {
         for other in &others[1..] {
             assert_ne!(one.kind(), other.kind());
         }
+    }
+
+    #[test]
+    fn a_limit_that_a_scenario_never_measures_is_refused() {
+        let healthy = crate::scenario::find("healthy").unwrap();
+        let fits = |text: &str| fits(&text.parse().unwrap(), &healthy);
+        assert!(
+            fits("recovery < 1s")
+                .unwrap_err()
+                .contains("`healthy` makes no fault")
+        );
+        assert!(fits("p99.acquire < 1s").is_ok() && fits("max.write < 1s").is_ok());
+        assert!(
+            fits("p99.add < 1s")
+                .unwrap_err()
+                .contains("never does that")
+        );
     }
 }

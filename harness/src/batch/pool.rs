@@ -3,16 +3,14 @@
 use std::time::{Duration, Instant};
 
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::Came;
+use fencepost_reports::row::{Came, Planned, Row};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::execute;
-use super::plan::Planned;
 use super::results::{Results, put_aside};
-use super::row::Row;
 
 /// A run that takes so much longer than its load hangs.
 const SLACK: Duration = Duration::from_secs(600);

@@ -5,12 +5,10 @@ use std::fs::{self, TryLockError};
 use std::path::{Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::{Came, Not};
+use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use serde::{Deserialize, Serialize};
 
 use super::noise::{self, Compared};
-use super::plan::Planned;
-use super::row::{Row, exit_code, first};
 use super::{execute, junit, summary};
 
 /// `ci.json` or `matrix.json`.

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::exit;
-use fencepost_reports::Came;
+use fencepost_reports::row::{Came, Row, exit_code};
 use fencepost_reports::summary::md;
 use fencepost_reports::words::clip;
 
 use super::lost;
 use super::noise::Compared;
-use super::row::{Row, exit_code};
 use super::table::{HEADER, groups};
 
 /// Bytes of each part; there are five.
@@ -168,9 +167,8 @@ pub fn shell(words: &[String]) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_checker::verdict::Outcome;
-    use fencepost_reports::Came;
+    use fencepost_reports::row::{Came, Planned};
 
-    use super::super::plan::Planned;
     use super::*;
 
     /// GitHub: "supports content up to a size of 1024k".

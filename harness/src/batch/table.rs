@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
-use fencepost_reports::Came;
-
-use super::figures::Figures;
-use super::row::Row;
+use fencepost_reports::limits::Figures;
+use fencepost_reports::row::{Came, Row};
 
 /// Columns of [`Group::cells`].
 pub(crate) const HEADER: [&str; 8] = [
@@ -151,9 +149,8 @@ pub fn plain<'a>(
 #[cfg(test)]
 mod tests {
     use fencepost_checker::verdict::{Outcome, Verdict};
-    use fencepost_reports::Came;
+    use fencepost_reports::row::{Came, Planned};
 
-    use super::super::plan::Planned;
     use super::*;
 
     fn row(seed: u64, outcome: Outcome, p99: f64) -> Row {

@@ -9,7 +9,7 @@ use comfy_table::Table;
 use fencepost_checker::tried::{Hit, Lease};
 
 use super::run::parameters;
-use crate::batch::{Planned, Row, table};
+use crate::batch::{self, Planned, Row, table};
 use crate::hunt::{Explorer, to_toml};
 use crate::run::fits::undemand;
 use crate::scenario::{self, Scenario};
@@ -84,7 +84,7 @@ pub(crate) fn instead(
     let found_by = path.display().to_string();
     let Planned {
         lasts, fingerprint, ..
-    } = Planned::of(&varied, &found_by, planned.seed);
+    } = batch::planned(&varied, &found_by, planned.seed);
     Ok(Planned {
         found_by,
         lasts,

@@ -13,7 +13,9 @@ use fencepost_reports::risk::at_most;
 use super::explored::{Explored, instead};
 use super::process::{block_on, fail};
 use super::{run, show};
-use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, folder, named, summary, table};
+use crate::batch::{
+    self, Planned, Pool, Results, Row, carry_out, clear, folder, named, summary, table,
+};
 use crate::hunt::vary;
 use crate::scenario::{self, Scenario, longest};
 
@@ -94,7 +96,7 @@ fn plan(args: &Args, s: &Scenario, found_by: &str, seed: u64) -> Planned {
         host: args.on.clone(),
         params: args.params.clone(),
         fail_fast: true,
-        ..Planned::of(s, found_by, seed)
+        ..batch::planned(s, found_by, seed)
     }
 }
 

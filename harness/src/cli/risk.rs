@@ -14,7 +14,7 @@ use fencepost_reports::riskmap::{Cell, Map};
 
 use super::process::{block_on, fail};
 use super::{run, show};
-use crate::batch::{Planned, Pool, Results, Row, carry_out, folder, named, table};
+use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named, table};
 use crate::hunt::{Place, to_toml};
 use crate::scenario::longest;
 
@@ -143,7 +143,7 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
             host: Some(args.on.clone()),
             params: args.params.clone(),
             worker: args.worker.clone(),
-            ..Planned::of(&s, &path.display().to_string(), args.seed)
+            ..batch::planned(&s, &path.display().to_string(), args.seed)
         };
         run::check(&planned.command())?;
         all.push(planned);

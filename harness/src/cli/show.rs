@@ -7,7 +7,8 @@ use comfy_table::{ContentArrangement, LineStyle, Table};
 use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
-use fencepost_reports::{Came, Lines};
+use fencepost_reports::Lines;
+use fencepost_reports::row::Came;
 use serde_json::json;
 
 use crate::batch::{Results, lost, summary, table};

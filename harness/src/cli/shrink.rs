@@ -12,7 +12,7 @@ use fencepost_nemesis::schedule::Span;
 
 use super::process::{block_on, fail};
 use super::show;
-use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, folder, summary};
+use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, folder, summary};
 use crate::hunt::{Size, Smaller, smaller, to_toml};
 use crate::scenario::{Scenario, longest};
 
@@ -260,7 +260,7 @@ impl Search<'_> {
     }
 
     fn planned(&self, s: &Scenario, file: &Path, seed: u64) -> Planned {
-        let of = Planned::of(s, &file.display().to_string(), seed);
+        let of = batch::planned(s, &file.display().to_string(), seed);
         let like = &self.like;
         Planned {
             run: format!("try-{seed}"),

@@ -5,7 +5,7 @@ use std::path::Path;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::{EventType, Process, Reader};
-use fencepost_reports::Came;
+use fencepost_reports::row::Came;
 use serde::Serialize;
 
 use super::plan::Line;

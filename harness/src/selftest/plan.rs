@@ -7,7 +7,7 @@ use fencepost_workloads::locks::seeded::MISTAKES;
 
 use super::needs::Machine;
 use super::registry::{By, Control, Way, scenario};
-use crate::batch::{Planned, named};
+use crate::batch::{self, Planned, named};
 use crate::scenario::{self, Scenario};
 
 /// The real servers for which `store.py` stands in.
@@ -160,7 +160,7 @@ fn one(
     wish: &Wish,
     dir: &Path,
 ) -> Planned {
-    let mut run = Planned::of(s, found_by, wish.seed);
+    let mut run = batch::planned(s, found_by, wish.seed);
     if let Some(system) = &way.system {
         run.system.clone_from(system);
     }

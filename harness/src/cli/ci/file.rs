@@ -5,11 +5,11 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Span;
+use fencepost_reports::limits::Limit;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::batch::limits::Limit;
-use crate::batch::{Planned, named};
+use crate::batch::{self, Planned, named};
 use crate::scenario::{self, HostKind, longest};
 
 #[derive(Debug, Deserialize)]
@@ -108,7 +108,9 @@ impl Runs {
         };
         for word in &self.scenarios {
             let s = scenario::find(word).map_err(|e| e.to_string())?;
-            self.limits.iter().try_for_each(|limit| limit.fits(&s))?;
+            self.limits
+                .iter()
+                .try_for_each(|limit| batch::fits(limit, &s))?;
             let own = [s.system.to_string()];
             let systems = if self.systems.is_empty() {
                 &own[..]
@@ -130,7 +132,7 @@ impl Runs {
     }
 
     fn one(&self, s: &scenario::Scenario, word: &str, seed: u64) -> Planned {
-        let mut planned = Planned::of(s, word, seed);
+        let mut planned = batch::planned(s, word, seed);
         planned.host = self.on.map(|host| host.name().to_owned());
         planned.params = self.params.iter().map(param).collect();
         planned.rate = self.rate;

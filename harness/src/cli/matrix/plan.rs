@@ -5,7 +5,7 @@ use std::path::Path;
 use fencepost_checker::verdict::Expected;
 
 use super::args::Args;
-use crate::batch::{Planned, named};
+use crate::batch::{self, Planned, named};
 use crate::cli::run::parameters;
 use crate::host::{HostKind, Site};
 use crate::scenario::{self, Scenario};
@@ -46,7 +46,7 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
             worker: args.worker.clone(),
             host: Some(args.on.clone()),
             params: args.params.clone(),
-            ..Planned::of(&s, &cell.found_by, first.wrapping_add(n))
+            ..batch::planned(&s, &cell.found_by, first.wrapping_add(n))
         }));
     }
     Ok(named(all))

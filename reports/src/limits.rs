@@ -1,13 +1,43 @@
-//! Limits on what a run measured, as `p99.acquire < 50ms`. Pure.
+//! What a run measured, as far as many runs are told of it, and limits on that, as `p99.acquire <
+//! 50ms`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use fencepost_checker::exit;
 use serde::{Deserialize, Serialize};
 
-use super::figures::Figures;
-use crate::scenario::{Scenario, Workload};
+/// Milliseconds by quantile: `p50`, `p90`, `p99`, `p999`, `max`, `mean`.
+pub type Quantiles = BTreeMap<String, f64>;
+
+/// What a run cannot say is null or absent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Figures {
+    pub version: Option<String>,
+    pub acquire_p50_ms: Option<f64>,
+    pub acquire_p99_ms: Option<f64>,
+    /// Lock cycles a second, and how many there should have been.
+    pub throughput: Option<f64>,
+    pub target_rate: Option<f64>,
+    /// The longest time without a grant that overlaps a fault.
+    pub outage_ms: Option<f64>,
+    /// From the last healing to the next grant.
+    pub recovery_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub updates: Option<Updates>,
+    /// Latencies by operation.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub latency_ms: BTreeMap<String, Quantiles>,
+}
+
+/// Of a workload that counts them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Updates {
+    pub acknowledged: u64,
+    pub lost: u64,
+}
 
 /// Quantiles and operations of `latency.json`.
 const QUANTILES: [&str; 6] = ["p50", "p90", "p99", "p999", "max", "mean"];
@@ -42,8 +72,8 @@ enum Sign {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Limit {
-    written: String,
-    metric: Metric,
+    pub written: String,
+    pub metric: Metric,
     sign: Sign,
     /// In the metric's own unit: milliseconds, a share, cycles a second.
     bound: f64,
@@ -148,19 +178,6 @@ impl fmt::Display for Metric {
     }
 }
 
-/// Whether a scenario has this operation: its load's, or its story's.
-fn does(s: &Scenario, operation: &str) -> bool {
-    let load = s.load.workload;
-    match operation {
-        "add" => matches!(load, Workload::Set | Workload::Mixed),
-        "read" | "write" => match load {
-            Workload::Set => !s.story.lock.is_empty(),
-            _ => load != Workload::Lock,
-        },
-        _ => true,
-    }
-}
-
 /// A number with a unit, in the metric's own.
 fn bound(text: &str, metric: &Metric) -> Option<f64> {
     let end = text
@@ -227,26 +244,6 @@ impl From<Limit> for String {
 }
 
 impl Limit {
-    /// Refuses a limit on what a scenario never measures: it would say nothing for ever.
-    ///
-    /// # Errors
-    /// What the scenario lacks.
-    pub(crate) fn fits(&self, s: &Scenario) -> Result<(), String> {
-        let lacks = match &self.metric {
-            Metric::Latency { operation, .. } if !does(s, operation) => "never does that",
-            Metric::Outage | Metric::Recovery if s.faults.is_empty() => "makes no fault",
-            Metric::Lost if s.load.workload != Workload::Set => {
-                "does not count its updates (workload = \"set\")"
-            }
-            Metric::Served if s.load.rate <= 0.0 => "asks for no load",
-            _ => return Ok(()),
-        };
-        Err(format!(
-            "limit `{}`: scenario `{}` {lacks}",
-            self.written, s.name
-        ))
-    }
-
     pub fn measure(&self, run: &Figures) -> Measured {
         let value = self.metric.of(run);
         let within = |x: f64| match self.sign {
@@ -274,7 +271,7 @@ impl Measured {
     }
 
     /// Why it is not well, if so.
-    pub(crate) fn complaint(&self) -> Option<String> {
+    pub fn complaint(&self) -> Option<String> {
         let limit: Limit = self.limit.parse().ok()?;
         match self.within {
             Some(true) => None,
@@ -291,7 +288,6 @@ impl Measured {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::figures::{Quantiles, Updates};
     use super::*;
 
     fn run() -> Figures {
@@ -344,22 +340,5 @@ mod tests {
         assert!(refused("p98.acquire < 5ms").contains("`p98.acquire` is not measured"));
         assert!(refused("p99.acquire < 50").contains("write it as 50ms or 2s"));
         assert!(refused("lost < 3").contains("write it as 95%"));
-    }
-
-    #[test]
-    fn a_limit_that_a_scenario_never_measures_is_refused() {
-        let healthy = crate::scenario::find("healthy").unwrap();
-        let fits = |text: &str| text.parse::<Limit>().unwrap().fits(&healthy);
-        assert!(
-            fits("recovery < 1s")
-                .unwrap_err()
-                .contains("`healthy` makes no fault")
-        );
-        assert!(fits("p99.acquire < 1s").is_ok() && fits("max.write < 1s").is_ok());
-        assert!(
-            fits("p99.add < 1s")
-                .unwrap_err()
-                .contains("never does that")
-        );
     }
 }
