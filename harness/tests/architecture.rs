@@ -252,10 +252,8 @@ fn a_run_knows_no_fault_by_name() {
     }
 }
 
-/// What a service has or can do is asked of it. Its servers, its client and its store are in files
-/// of its name.
-#[test]
-fn the_name_of_a_system_is_written_in_its_own_files() {
+/// The files that have the name of a product as a text, and are not called as it is.
+fn naming_elsewhere(name: &str) -> Vec<String> {
     let excused = [
         // Images lie below systems, and are called as what they bring.
         "harness/src/images/recipe.rs",
@@ -264,16 +262,46 @@ fn the_name_of_a_system_is_written_in_its_own_files() {
         // Advice on one product's settings; `run.json` tells which that was by its name alone.
         "reports/src/headline/remedy.rs",
     ];
+    let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
+    let own = format!("/{}", name.replace('-', "_"));
+    let mut files = naming(&crates.collect::<Vec<_>>(), name);
+    assert!(files.iter().any(|file| file.contains(&own)), "{name}");
+    files.retain(|file| !file.contains(&own) && !excused.iter().any(|e| file.starts_with(e)));
+    files
+}
+
+/// What a service has or can do is asked of it. Its servers, its client and its store are in files
+/// of its name.
+#[test]
+fn the_name_of_a_system_is_written_in_its_own_files() {
     let systems = fencepost::system::SYSTEMS.iter().map(|s| s.name);
     let clients = fencepost_workloads::locks::LOCKS.iter().map(|l| l.name);
-    let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
-    let crates: Vec<&str> = crates.collect();
     for name in systems.chain(clients).collect::<BTreeSet<_>>() {
-        let own = format!("/{}", name.replace('-', "_"));
-        let mut files = naming(&crates, name);
-        assert!(files.iter().any(|file| file.contains(&own)), "{name}");
-        files.retain(|file| !file.contains(&own) && !excused.iter().any(|e| file.starts_with(e)));
+        let files = naming_elsewhere(name);
         assert!(files.is_empty(), "{files:?} name {name}");
+    }
+}
+
+/// What a store needs is asked of it. One that is called as a system shares the name with its
+/// files.
+#[test]
+fn the_name_of_a_store_is_written_in_its_own_file() {
+    use fencepost_workloads::stores::STORES;
+    use fencepost_workloads::stores::store::Home;
+    let excused = [
+        // The witness as a process: its subcommand, its unit and its log.
+        "harness/src/cli/worker_check.rs",
+        "harness/src/host/id.rs",
+        "harness/src/run/testbed.rs",
+        "reports/src/page.rs",
+        // A worker's `init`, in a test.
+        "workloads/src/worker/bench.rs",
+    ];
+    // "none" is said of other things too.
+    for store in STORES.iter().filter(|store| store.home != Home::Nowhere) {
+        let mut files = naming_elsewhere(store.name);
+        files.retain(|file| !excused.contains(&file.as_str()));
+        assert!(files.is_empty(), "{files:?} name {}", store.name);
     }
 }
 
