@@ -96,86 +96,42 @@ fn a_go_server_rides_it_out() {
     rides_it_out(&s, "both", None);
 }
 
-/// Where a program is, if it is linked statically: no interpreter is asked for.
-fn static_program(name: &str) -> Option<std::path::PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    let file = std::env::split_paths(&path)
-        .map(|d| d.join(name))
-        .find(|f| f.is_file())?;
-    let mut header = Vec::new();
-    let all = std::fs::File::open(&file).ok()?;
-    all.take(4096).read_to_end(&mut header).ok()?;
-    let word = |at: usize, n: usize| {
-        let bytes = header.get(at..at + n)?;
-        Some(
-            bytes
-                .iter()
-                .rev()
-                .fold(0, |w, b| (w << 8) | usize::from(*b)),
-        )
-    };
-    let (start, size, n) = (word(32, 8)?, word(54, 2)?, word(56, 2)?);
-    let interpreter = (0..n).any(|i| word(start + i * size, 4) == Some(3));
-    (header.starts_with(b"\x7fELF\x02") && !interpreter).then_some(file)
+/// How far ahead a program is that writes its seconds to this file, again and again.
+fn ahead_by(said: &Path) -> impl Fn() -> i64 {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !said.exists() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    // The file is empty for a moment each time that it is written.
+    move || loop {
+        let text = std::fs::read_to_string(said).unwrap();
+        if let Some(seconds) = text.strip_suffix('\n') {
+            break seconds.parse::<i64>().unwrap() - now_s();
+        }
+    }
 }
 
-/// Docker's command line is a static Go program, and asks for `events --since` by its own clock,
-/// once the daemon has answered its ping. We play the daemon, and bend its clock in between.
+/// No library stands between such a program and the vDSO.
 #[test]
 fn a_static_go_program_tells_the_bent_time() {
-    let Some(docker) = static_program("docker").filter(|_| possible()) else {
-        return eprintln!("skipped: no docker command here that is a static program");
-    };
-    let daemon = TcpListener::bind("127.0.0.1:0").unwrap();
-    let host = format!("tcp://{}", daemon.local_addr().unwrap());
-    let mut command = Command::new(docker);
-    command
-        .env_remove("DOCKER_CONTEXT")
-        .env_remove("DOCKER_HOST");
-    let s = Started::new(command.args(["-H", &host, "events", "--since", "0s"]));
-    let p = s.proc(N);
-    let env = TestEnv::of([p.clone()]);
-    let mut conn = daemon.accept().unwrap().0;
-    assert!(request(&mut conn).contains("/_ping"));
-    let code = Image::of(p.root).unwrap();
-    let asked = block_on(async {
-        let mut done = install(&env, &p, json!({"jump_s": 3600})).await;
-        assert_eq!(
-            done.receipt.status,
-            FaultStatus::Installed,
-            "{:?}",
-            done.receipt
-        );
-        let asked = loop {
-            let pong = b"HTTP/1.1 200 OK\r\nApi-Version: 1.41\r\nOstype: linux\r\nContent-Length: 0\r\n\r\n";
-            conn.write_all(pong).unwrap();
-            let line = request(&mut conn);
-            if let Some((_, rest)) = line.split_once("events?since=") {
-                let digits = rest.split(|c: char| !c.is_ascii_digit()).next();
-                break digits.unwrap().parse::<i64>().unwrap();
-            }
-        };
-        let healed = done.handle.as_mut().unwrap().heal(&env).await;
-        assert_eq!(healed.status, FaultStatus::Healed, "{healed:?}");
-        assert_eq!(Image::of(p.root).unwrap(), code, "byte for byte");
-        asked
-    });
-    let ahead = asked - now_s();
-    assert!((3590..=3602).contains(&ahead), "{ahead}");
-    assert!(p.alive());
-}
-
-/// The first line of the next HTTP request, which has no body.
-fn request(conn: &mut TcpStream) -> String {
-    conn.set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
-    let (mut text, mut byte) = (Vec::new(), [0]);
-    while !text.ends_with(b"\r\n\r\n") {
-        conn.read_exact(&mut byte).unwrap();
-        text.push(byte[0]);
+    if !possible() || !have("go") {
+        return;
     }
-    let text = String::from_utf8_lossy(&text);
-    text.lines().next().unwrap_or_default().to_owned()
+    let dir = tempfile::tempdir().unwrap();
+    // It never sleeps by its own clock, which may be set back.
+    let program = "package main\nimport (\"fmt\"; \"os\"; \"syscall\"; \"time\")\n\
+        func main() { for { os.WriteFile(os.Args[1], []byte(fmt.Sprintln(time.Now().Unix())), 0o600)\n\
+        syscall.Nanosleep(&syscall.Timespec{Nsec: 1e6}, nil) } }\n";
+    std::fs::write(dir.path().join("tick.go"), program).unwrap();
+    let mut build = Command::new("go");
+    build.args(["build", "tick.go"]).env("CGO_ENABLED", "0");
+    assert!(build.current_dir(dir.path()).status().unwrap().success());
+    let said = dir.path().join("said");
+    let s = Started::new(Command::new(dir.path().join("tick")).arg(&said));
+    let tells = ahead_by(&said);
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", s.pid())).unwrap();
+    assert!(!maps.contains(".so"), "{maps}");
+    rides_it_out(&s, "both", Some(&tells));
 }
 
 #[test]
@@ -198,18 +154,7 @@ fn a_java_program_tells_the_bent_time() {
     let mut command = Command::new("java");
     command.arg("-cp").arg(dir.path()).arg("Tick").arg(&said);
     let s = Started::new(&mut command);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !said.exists() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    // The file is empty for a moment each time that it is written.
-    let tells = || loop {
-        let text = std::fs::read_to_string(&said).unwrap();
-        if let Some(seconds) = text.strip_suffix('\n') {
-            break seconds.parse::<i64>().unwrap() - now_s();
-        }
-    };
-    rides_it_out(&s, "wall", Some(&tells));
+    rides_it_out(&s, "wall", Some(&ahead_by(&said)));
 }
 
 #[test]

@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn scalable_vectors_are_as_they_were() {
         if !std::arch::is_aarch64_feature_detected!("sve") {
-            return eprintln!("skipped: this processor has no SVE");
+            return fencepost_testkit::needs::left_out("this processor has no SVE");
         }
         // SAFETY: spins for as long as a predicate register keeps its value, and touches nothing
         // else.
