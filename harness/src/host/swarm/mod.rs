@@ -222,10 +222,10 @@ impl Host for Swarm {
         let (stdin, asked) = pipes::pipe().map_err(HostError::io(id))?;
         let (said, stdout) = pipes::pipe().map_err(HostError::io(id))?;
         let agent = peer.agent.clone();
-        let (pid, wire) = agent
-            .begin(&Call::StartProcess(spec))
-            .await
-            .map_err(HostError::Agent)?;
+        let (pid, wire) = match agent.begin(&Call::StartProcess(spec)).await {
+            Ok(started) => started,
+            Err(why) => return Err(peer.failed(why).await),
+        };
         tokio::spawn(async move { agent.unless_lost(pipes::carry(wire, asked, said)).await });
         let unit = self.unit(id, id.file_name(), peer);
         let exit = peer.watch(&unit, pid);

@@ -57,7 +57,23 @@ impl Peer {
     }
 
     pub(crate) async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, HostError> {
-        self.agent.call(&call).await.map_err(HostError::Agent)
+        match self.agent.call(&call).await {
+            Ok(answer) => Ok(answer),
+            Err(why) => Err(self.failed(why).await),
+        }
+    }
+
+    /// The error of a call: the agent's own, unless a heartbeat shows that it is gone.
+    pub(crate) async fn failed(&self, why: Reason) -> HostError {
+        self.beat().await;
+        match self.lost() {
+            None => HostError::Agent(why),
+            Some((_, why)) => HostError::Unavailable {
+                what: "an agent was lost".into(),
+                reason: why.to_string(),
+                hint: "see with `docker node ls` that its engine is up, and run again (docs/many-machines.md)".into(),
+            },
+        }
     }
 
     /// When it was last known to be there, and why it was given up.
@@ -132,5 +148,37 @@ impl Peer {
         while self.beat().await && stopped.is_ok() {}
         *self.stay.lock() = None;
         stopped
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_nemesis::far::{Dial, Engine, Stream};
+
+    use super::*;
+
+    /// An agent that reads one line, and hangs up.
+    struct HangsUp;
+
+    #[async_trait::async_trait]
+    impl Dial for HangsUp {
+        async fn dial(&self, _: std::net::SocketAddr) -> std::io::Result<Box<dyn Stream>> {
+            let (ours, theirs) = tokio::io::duplex(1024);
+            tokio::spawn(async { Wire::new(Box::new(theirs)).receive::<Call>().await.is_ok() });
+            Ok(Box::new(ours))
+        }
+    }
+
+    #[tokio::test]
+    async fn the_loss_of_an_agent_says_what_to_do() {
+        let addr = ([127, 0, 0, 1], 1).into();
+        let agent = Agent::new(Engine { index: 1, addr }, Arc::new(HangsUp));
+        let stay = Wire::new(HangsUp.dial(addr).await.unwrap());
+        let peer = Peer::new(agent, stay, PathBuf::new());
+        let said = peer.call::<()>(Call::Images).await.unwrap_err().to_string();
+        let advice =
+            "an agent was lost: engine:1: the connection was closed; see with `docker node ls`";
+        assert!(said.starts_with(advice), "{said}");
     }
 }
