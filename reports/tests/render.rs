@@ -56,6 +56,16 @@ fn unexpected_answers_fail_and_unmet_demands_fail() {
 }
 
 #[test]
+fn a_check_leads_to_what_it_means() {
+    let html = rendered(example("L0").path(), "report.html");
+    assert!(html.contains("<a href=\"#means-double-holder\"><code>double-holder."));
+    let (_, meaning) = html.split_once("id=\"means-double-holder\"").unwrap();
+    let (meaning, _) = meaning.split_once("</dd>").unwrap();
+    assert!(meaning.contains("<code>double-holder.limit</code> – the same, but a fault"));
+    assert!(!meaning.contains(['|', '*', '`']), "{meaning}");
+}
+
+#[test]
 fn the_page_is_self_contained() {
     let folder = example("L0");
     let html = rendered(folder.path(), "report.html");

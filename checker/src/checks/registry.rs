@@ -9,6 +9,13 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
+/// What docs/checks.md says of this check, as Markdown.
+pub fn meaning(name: &str) -> Option<&'static str> {
+    let doc = include_str!("../../../docs/checks.md");
+    let (_, rest) = doc.split_once(&format!("\n### `{name}`\n"))?;
+    rest.split("\n#").next().map(str::trim)
+}
+
 /// The line of one check: how other code names it, and its file.
 macro_rules! checks {
     ($($name:ident => $module:ident,)*) => {
@@ -48,10 +55,13 @@ mod tests {
 
     #[test]
     fn every_check_is_explained() {
-        let doc = include_str!("../../../docs/checks.md");
         for check in CHECKS {
-            let heading = format!("\n### `{}`\n", check.name);
-            assert!(doc.contains(&heading), "docs/checks.md lacks: {heading}");
+            let said = meaning(check.name).unwrap_or_default();
+            assert!(
+                !said.is_empty(),
+                "docs/checks.md lacks: ### `{}`",
+                check.name
+            );
         }
     }
 }

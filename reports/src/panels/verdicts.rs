@@ -1,6 +1,7 @@
 //! The verdict table: what each check answered, what was expected, and why.
 
 use askama::Template;
+use fencepost_checker::checks::{self, CHECKS};
 use fencepost_checker::verdict::Verdict;
 
 use super::Panel;
@@ -24,7 +25,7 @@ pub(crate) const PANEL: Panel = Panel {
 <thead><tr><th scope="col">Check</th><th scope="col">Answer</th><th scope="col">Expected</th><th scope="col">Reason and evidence</th><th scope="col" class="num">Findings</th><th scope="col" class="num">Exercised</th></tr></thead>
 <tbody>
 {% for c in checks %}<tr id="check-{{ c.name }}"{% if !c.met %} class="unmet"{% endif %}>
-<th scope="row"><code>{{ c.name }}</code></th>
+<th scope="row">{% if let Some(check) = c.check %}<a href="#means-{{ check }}"><code>{{ c.name }}</code></a>{% else %}<code>{{ c.name }}</code>{% endif %}</th>
 <td><span class="answer {{ c.class }}">{{ c.mark }} {{ c.answer }}</span></td>
 <td>{{ c.expected }}{% if !c.met %}<br><strong class="tag">not met</strong>{% endif %}</td>
 <td>{{ c.reason }}
@@ -34,8 +35,10 @@ pub(crate) const PANEL: Panel = Panel {
 </tr>
 {% endfor %}</tbody></table></div>
 <p class="small">Exercised: how often the situation that the check is about arose. A check that was never exercised is unknown, never a pass.</p>
-<details><summary>What each check looks for</summary><ul>{% for c in fencepost_checker::checks::CHECKS %}<li><code>{{ c.name }}</code>: {{ c.about }}</li>{% endfor %}</ul>
-<p class="small">Whose fault a finding is, and what it rests on: <code>docs/checks.md</code> of Fencepost.</p></details>
+<details><summary>What each check looks for, whose fault a finding is, and what it rests on</summary><dl>
+{%- for c in self::CHECKS %}<dt id="means-{{ c.name }}"><code>{{ c.name }}</code>: {{ c.about }}</dt><dd>
+{%- for p in self::meaning(c.name) %}<p class="small">{% for part in p.split('`') %}{% if loop.index0 % 2 == 1 %}<code>{{ part }}</code>{% else %}{{ part }}{% endif %}{% endfor %}</p>{% endfor %}</dd>
+{%- endfor %}</dl></details>
 "##
 )]
 struct Body {
@@ -44,6 +47,8 @@ struct Body {
 
 struct Row {
     name: String,
+    /// Its name without a class, where this program knows it.
+    check: Option<&'static str>,
     met: bool,
     class: &'static str,
     mark: &'static str,
@@ -78,6 +83,25 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(Body { checks }.render()?))
 }
 
+/// What docs/checks.md says of a check, since a report is read without it: paragraphs, of which
+/// each row of a table is one. Backticks are left to the template.
+fn meaning(check: &str) -> Vec<String> {
+    let mut paragraphs = Vec::new();
+    let text = checks::meaning(check).unwrap_or_default();
+    for block in text.replace('*', "").split("\n\n") {
+        match block.starts_with('|') {
+            true => paragraphs.extend(
+                block
+                    .lines()
+                    .skip(2)
+                    .map(|row| row.trim_matches(['|', ' ']).replace(" | ", " – ")),
+            ),
+            false => paragraphs.push(block.to_owned()),
+        }
+    }
+    paragraphs
+}
+
 fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
     let r = &check.result;
     let tone = match r.verdict {
@@ -100,6 +124,10 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
     let above = told == Some(check.name.as_str());
     Row {
         name: check.name.clone(),
+        check: CHECKS
+            .iter()
+            .map(|c| c.name)
+            .find(|name| check.name.split('.').next() == Some(name)),
         met: check.as_expected(),
         // What nobody demanded and nothing put to the test is no warning.
         class: match r.verdict {
