@@ -1,11 +1,9 @@
-//! The command line: one file a subcommand.
+//! The command line: one file a subcommand, and one for the hidden ones.
 
-mod agent;
 mod bench;
 mod check;
 mod ci;
 mod compare;
-mod disk;
 mod doctor;
 mod explored;
 mod heal;
@@ -13,10 +11,9 @@ mod hunt;
 mod images;
 mod list;
 mod matrix;
-mod node;
+mod parts;
 mod process;
 mod progress;
-mod relay;
 mod report;
 mod risk;
 mod run;
@@ -25,8 +22,6 @@ mod serve;
 mod shell;
 mod show;
 mod shrink;
-mod witness;
-mod worker;
 mod worker_check;
 
 use std::process::ExitCode;
@@ -74,19 +69,8 @@ enum Cmd {
     WorkerCheck(worker_check::Args),
     Completions(shell::Completions),
     Man(shell::Man),
-    /// Carry connections out of a run's own network
-    #[command(hide = true)]
-    Relay,
-    #[command(hide = true)]
-    Agent(agent::Args),
-    #[command(hide = true)]
-    Disk(disk::Args),
-    #[command(hide = true)]
-    Worker(worker::Args),
-    #[command(hide = true)]
-    Witness(witness::Args),
-    #[command(hide = true)]
-    Node(node::Args),
+    #[command(flatten)]
+    Part(parts::Part),
 }
 
 /// Runs the command of this process.
@@ -114,12 +98,7 @@ pub fn main() -> ExitCode {
         Cmd::WorkerCheck(args) => worker_check::main(&args),
         Cmd::Completions(args) => shell::completions(&args, Cli::command()),
         Cmd::Man(args) => shell::man(&args, Cli::command()),
-        Cmd::Relay => relay::main(),
-        Cmd::Agent(args) => agent::main(&args),
-        Cmd::Disk(args) => disk::main(&args),
-        Cmd::Worker(args) => worker::main(args),
-        Cmd::Witness(args) => witness::main(args),
-        Cmd::Node(args) => node::main(args),
+        Cmd::Part(part) => parts::main(part),
     }
 }
 

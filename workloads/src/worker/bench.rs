@@ -9,7 +9,7 @@ use fencepost_testkit::needs::left_out;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, Lines};
 
-use super::{Input, Out, WorkerArgs, serve};
+use super::{Input, Out, serve};
 use crate::protocol::{FromWorker, OpName};
 use crate::stores::witness::{Rules, Witness};
 
@@ -35,8 +35,7 @@ impl Bench {
     pub(crate) async fn new(system: Value, fenced: bool) -> Bench {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         let (input, output) = tokio::io::split(theirs);
-        let args = WorkerArgs { system: None };
-        let task = tokio::spawn(serve(args, Input::over(input), Out::to(output)));
+        let task = tokio::spawn(serve(None, Input::over(input), Out::to(output)));
         let (from, to) = tokio::io::split(ours);
         Bench::begin(
             Box::new(to),

@@ -18,25 +18,19 @@ use self::lines::{Input, Out};
 use self::session::Session;
 use crate::protocol::{MAX_LINE, ProtocolError, Request, ToWorker};
 
-/// Arguments of `fencepost worker`.
-#[derive(Clone, Debug)]
-pub struct WorkerArgs {
-    /// Lock client to use, whatever the controller's `init` names.
-    pub system: Option<String>,
-}
-
 /// Exit status after a line that does not keep to the protocol.
 const EXIT_PROTOCOL: u8 = 3;
 
 /// Runs a worker until its input ends, on a runtime of its own (one thread:
-/// a worker is one small process among many).
-pub fn worker_blocking(args: WorkerArgs) -> ExitCode {
+/// a worker is one small process among many). `system` is the lock client to use, whatever the
+/// controller's `init` names.
+pub fn worker_blocking(system: Option<String>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
     {
         Ok(runtime) => {
-            let code = runtime.block_on(worker_main(args));
+            let code = runtime.block_on(worker_main(system));
             runtime.shutdown_background();
             code
         }
@@ -49,9 +43,9 @@ pub fn worker_blocking(args: WorkerArgs) -> ExitCode {
 
 /// Runs a worker until its input ends. At the end of input without `close` it
 /// stops as if it had crashed: locks stay to their leases.
-pub(crate) async fn worker_main(args: WorkerArgs) -> ExitCode {
+pub(crate) async fn worker_main(system: Option<String>) -> ExitCode {
     match Input::stdin() {
-        Ok(input) => serve(args, input, Out::stdout()).await,
+        Ok(input) => serve(system, input, Out::stdout()).await,
         Err(e) => {
             eprintln!("worker: cannot read standard input: {e}");
             ExitCode::FAILURE
@@ -59,8 +53,8 @@ pub(crate) async fn worker_main(args: WorkerArgs) -> ExitCode {
     }
 }
 
-async fn serve(args: WorkerArgs, mut input: Input, out: Out) -> ExitCode {
-    let mut session = Session::new(args.system, out.clone());
+async fn serve(system: Option<String>, mut input: Input, out: Out) -> ExitCode {
+    let mut session = Session::new(system, out.clone());
     let code = loop {
         match input.fill().await {
             Ok(0) => break ExitCode::SUCCESS,

@@ -1,0 +1,137 @@
+//! The hidden subcommands: the parts of a run that it starts as processes of their own.
+
+use std::fmt::Display;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use fencepost_checker::exit;
+use fencepost_nemesis::layer;
+use fencepost_workloads::stores::witness::{WitnessArgs, witness_main};
+use fencepost_workloads::worker::worker_blocking;
+
+use super::process::{block_on, fail};
+use crate::host::relay;
+use crate::host::swarm::{Brief, agent, task};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Part {
+    /// Carry connections out of a run's own network
+    #[command(hide = true)]
+    Relay,
+    /// Carry out a run's part on one engine of a swarm (a run starts it; docs/many-machines.md)
+    #[command(hide = true)]
+    Agent {
+        /// The run, as JSON
+        #[arg(value_parser = |text: &str| serde_json::from_str::<Brief>(text))]
+        run: Brief,
+        #[command(subcommand)]
+        role: Role,
+    },
+    /// Lay a disk that can be slow, fail and lie over a directory
+    #[command(hide = true)]
+    Disk {
+        /// Where its data is kept
+        below: PathBuf,
+        /// Where it is mounted
+        at: PathBuf,
+        /// The mount namespace in which that is
+        #[arg(long)]
+        inside: Option<PathBuf>,
+    },
+    /// Carry lock clients for a controller (docs/worker-protocol.md)
+    #[command(hide = true)]
+    Worker {
+        /// Lock client to use, whatever the controller names
+        #[arg(long)]
+        system: Option<String>,
+    },
+    /// Serve a fenced register and set, and keep their serial log
+    #[command(hide = true)]
+    Witness {
+        /// Address to listen on; port 0 picks a free one
+        #[arg(long)]
+        listen: String,
+        /// The serial log, store.jsonl
+        #[arg(long)]
+        log: PathBuf,
+        /// Accept every fence
+        #[arg(long)]
+        unfenced: bool,
+        /// Check and raise the fence on writes only
+        #[arg(long)]
+        no_raise_on_read: bool,
+        /// Ask this server of raftlock whether a fence is current, instead of comparing fences;
+        /// once for each server
+        #[arg(long, value_name = "HOST:PORT")]
+        sequencer: Vec<String>,
+    },
+    /// Serve one node of a lock service that is part of this program
+    #[command(hide = true)]
+    Node {
+        #[command(subcommand)]
+        node: Node,
+    },
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Role {
+    /// Start the agent in a privileged container, and clean up after it
+    Keep { subnet: Ipv4Addr },
+    /// Be the agent
+    Serve { subnet: Ipv4Addr, engine: u8 },
+    /// Remove what the run has left on this engine
+    Sweep,
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Node {
+    /// Our own lock service
+    Raftlock(raftlock::ServeArgs),
+}
+
+pub(crate) fn main(part: Part) -> ExitCode {
+    match part {
+        Part::Relay => ended(relay::serve().map_err(|e| format!("relay: {e}"))),
+        Part::Agent { run, role } => {
+            let done = match role {
+                Role::Keep { subnet } => block_on(task::keep(&run, subnet)),
+                Role::Serve { subnet, engine } => {
+                    block_on(agent::serve(&run, subnet, engine.into()))
+                }
+                Role::Sweep => block_on(task::sweep(&run)),
+            };
+            done.map_or_else(|code| code, ended)
+        }
+        Part::Disk { below, at, inside } => {
+            ended(layer::serve(&below, &at, inside.as_deref()).map_err(|e| format!("disk: {e}")))
+        }
+        Part::Worker { system } => worker_blocking(system),
+        Part::Witness {
+            listen,
+            log,
+            unfenced,
+            no_raise_on_read,
+            sequencer,
+        } => {
+            let args = WitnessArgs {
+                listen,
+                log,
+                unfenced,
+                no_raise_on_read,
+                sequencer,
+            };
+            block_on(witness_main(args)).unwrap_or_else(|code| code)
+        }
+        Part::Node {
+            node: Node::Raftlock(serve),
+        } => match raftlock::run_until_signal(serve) {
+            Err(e @ raftlock::ServeError::Config(_)) => fail(exit::USAGE, e),
+            done => ended(done),
+        },
+    }
+}
+
+fn ended(done: Result<(), impl Display>) -> ExitCode {
+    done.map_or_else(|e| fail(exit::HARNESS, e), |()| ExitCode::SUCCESS)
+}
