@@ -4,8 +4,13 @@ use std::sync::Arc;
 
 use fencepost_history::{Mode, Stamp, Value};
 
-use super::id::{GrantId, KeyId};
 use super::who::Who;
+
+/// A lock of this history: `0..`[`Fold::keys`](super::Fold::keys).
+pub type KeyId = u32;
+
+/// Number of a grant within its history.
+pub type GrantId = u64;
 
 /// How the use of a grant by its worker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 use fencepost_history::Value;
 use hashbrown::HashSet;
 
-use super::id::KeyId;
+use super::grant::KeyId;
 
 /// Entries of one generation; two are kept.
 const GENERATION: usize = 1 << 20;

@@ -41,7 +41,6 @@
 
 mod faults;
 mod grant;
-mod id;
 mod known;
 mod op;
 mod step;
@@ -59,8 +58,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 pub use self::faults::{Fault, Faults};
-pub use self::grant::{End, Grant};
-pub use self::id::{GrantId, KeyId};
+pub use self::grant::{End, Grant, GrantId, KeyId};
 pub use self::known::{Known, value_hash};
 pub use self::op::Op;
 pub use self::who::{Clients, Who};

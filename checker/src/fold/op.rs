@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_history::Stamp;
 use fencepost_history::body::Call;
 
-use super::id::{GrantId, KeyId};
+use super::grant::{GrantId, KeyId};
 use super::who::Who;
 
 /// What was asked for ([`Call`], whose members it has), and what the fold knows of it.

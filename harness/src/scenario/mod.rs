@@ -3,8 +3,6 @@
 mod builtin;
 #[cfg(test)]
 mod doc_tests;
-mod error;
-mod expect;
 mod mix;
 mod parse;
 #[cfg(test)]
@@ -14,6 +12,5 @@ mod types;
 pub(crate) use fencepost_history::{HostKind, Mode, Workload};
 
 pub(crate) use self::builtin::{builtin, builtins};
-pub(crate) use self::error::ScenarioError;
-pub(crate) use self::parse::{find, parse, validate};
+pub(crate) use self::parse::{ScenarioError, find, parse, validate};
 pub(crate) use self::types::{Kind, Scenario, longest, shortest};

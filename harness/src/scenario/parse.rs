@@ -6,8 +6,24 @@ use std::time::Duration;
 use fencepost_checker::checks::result_names;
 
 use super::types::{Scenario, longest};
-use super::{Mode, ScenarioError, builtin, builtins, mix};
-use crate::refusal::{self, nearest};
+use super::{Mode, builtin, builtins, mix};
+use crate::refusal::{self, Refusal, nearest};
+use crate::system::FileError;
+
+/// What can be wrong with a scenario: one line each, with the place and a hint.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScenarioError {
+    #[error("no scenario `{name}`: {hint}")]
+    NotFound { name: String, hint: String },
+    #[error("cannot read scenario {path}: {cause}")]
+    Unreadable { path: String, cause: std::io::Error },
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    System(#[from] FileError),
+    #[error("{path}: {what}")]
+    Value { path: String, what: String },
+}
 
 /// Reads a scenario by built-in name, or from a file when the word looks like a path.
 ///

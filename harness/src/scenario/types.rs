@@ -8,7 +8,7 @@ use fencepost_history::{Expected, HostKind, Mode, Workload};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::Promises;
 use fencepost_workloads::stores::witness;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::host::Placement;
 use crate::system::{self, Which};
@@ -39,7 +39,7 @@ pub struct Scenario {
     pub faults: Vec<Plan>,
     #[serde(alias = "fail-fast")]
     pub fail_fast: bool,
-    #[serde(deserialize_with = "super::expect::expect")]
+    #[serde(deserialize_with = "expect")]
     pub expect: BTreeMap<String, Expected>,
     pub allow: Allow,
 }
@@ -251,4 +251,29 @@ pub(crate) fn longest(span: &Span, ttl: Duration) -> Duration {
         Span::Ttl(x) => ttl.mul_f64(*x),
         Span::Between(a, b) => longest(a, ttl).max(longest(b, ttl)),
     }
+}
+
+/// `[expect]`, where `double-holder.limit = "violated"` is TOML's nested table.
+fn expect<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<String, Expected>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Entry {
+        Flat(Expected),
+        Nested(BTreeMap<String, Expected>),
+    }
+    let mut flat = BTreeMap::new();
+    for (name, entry) in BTreeMap::<String, toml::Value>::deserialize(d)? {
+        let entry: Entry = entry.try_into().map_err(|_| {
+            serde::de::Error::custom(format!(
+                "`expect.{name}` must be \"holds\", \"violated\", \"any\" or \"not-violated\""
+            ))
+        })?;
+        match entry {
+            Entry::Flat(e) => drop(flat.insert(name, e)),
+            Entry::Nested(inner) => {
+                flat.extend(inner.into_iter().map(|(k, e)| (format!("{name}.{k}"), e)))
+            }
+        }
+    }
+    Ok(flat)
 }

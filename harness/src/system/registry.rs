@@ -71,5 +71,83 @@ pub(super) fn configured(
 }
 
 #[cfg(test)]
-#[path = "registry_tests.rs"]
-mod tests;
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_workloads::locks;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::system::client_params;
+
+    #[test]
+    fn unknown_names_list_the_known() {
+        let e = open("redi", Params::new()).err().unwrap().to_string();
+        assert!(e.contains("redis") && e.contains("raftlock"), "{e}");
+    }
+
+    #[test]
+    fn parameters_of_the_client_are_taken_out() {
+        let json = r#"{"a":1,"retry_ms":5,"watchdog":false,"client":{"x":2}}"#;
+        let mut all: Params = serde_json::from_str(json).unwrap();
+        let client = client_params(&mut all, "redis");
+        assert_eq!(
+            Value::from(client).to_string(),
+            r#"{"retry_ms":5,"watchdog":false,"x":2}"#
+        );
+        assert_eq!(Value::from(all).to_string(), r#"{"a":1}"#);
+    }
+
+    /// A cell of a table's row, by its number.
+    fn cell(row: &str, n: usize) -> &str {
+        row.split('|').nth(n + 1).unwrap_or_default()
+    }
+
+    fn quoted(text: &str) -> impl Iterator<Item = &str> {
+        text.split('`').skip(1).step_by(2)
+    }
+
+    #[test]
+    fn every_parameter_that_the_docs_name_is_taken() {
+        let clients = include_str!("../../../docs/lock-clients.md");
+        let of_clients = clients.split("| store |").next().unwrap();
+        let mut rows = 0;
+        for kind in locks::LOCKS {
+            let row = format!("\n| `{}` |", kind.name);
+            let at = of_clients.find(&row).expect(kind.name) + 1;
+            let row = of_clients[at..].lines().next().unwrap();
+            let said: Vec<&str> = quoted(cell(row, 3)).collect();
+            for own in kind.params {
+                assert!(said.contains(own), "{}: docs lack {own}", kind.name);
+            }
+            let values = ["session", "transaction", "row", "none"];
+            for name in said.iter().filter(|n| !values.contains(n)) {
+                let given = Params::from_iter([(name.to_string(), Value::from("x"))]);
+                assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
+            }
+            for name in locks::params_of(kind.name) {
+                let given = Params::from_iter([(name.to_string(), Value::from("x"))]);
+                assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
+                let protocol = include_str!("../../../docs/worker-protocol.md");
+                let said =
+                    |doc: &str| quoted(doc).any(|q| q.split([' ', '.']).any(|word| word == name));
+                assert!(said(clients) || said(protocol), "{name}");
+            }
+            rows += 1;
+        }
+        assert_eq!(rows, locks::LOCKS.len());
+    }
+
+    #[test]
+    fn every_system_opens_without_parameters_and_refuses_a_typo() {
+        for s in SYSTEMS {
+            assert_eq!(
+                open(s.name, Params::new()).unwrap().facts().name,
+                s.name,
+                "{}",
+                s.name
+            );
+            let typo = Params::from_iter([("tyop".to_string(), Value::from(1))]);
+            assert!(open(s.name, typo).is_err(), "{}", s.name);
+        }
+    }
+}
