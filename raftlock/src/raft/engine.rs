@@ -294,7 +294,7 @@ impl Engine {
     }
 
     /// Takes a snapshot where the group's log is large. Where the node's log is, and this group
-    /// keeps its oldest segment: a snapshot if that helps much, and otherwise the rest is
+    /// keeps a segment too many: a snapshot if that helps much, and otherwise the rest is
     /// written again, which is little.
     fn keep_house(&mut self) -> io::Result<()> {
         let Parts {
@@ -322,7 +322,9 @@ impl Engine {
         let limit = snapshot_bytes.saturating_mul(if sends { 4 } else { 1 });
         let mut snapshot = std::mem::take(&mut self.wants_snapshot) || bytes > limit;
         if size.must_let_go(group) && !flaw::active(Flaw::KeepOldSegments) {
-            if is_new && unpurged > keep_entries && bytes > snapshot_bytes / 8 {
+            // A snapshot leaves the last entries where they are: a group that writes little would
+            // take one after the other, and free an entry or two each time.
+            if is_new && unpurged > 2 * keep_entries && bytes > snapshot_bytes / 8 {
                 snapshot = true;
             } else if self.rewriting.is_closed() {
                 let writes = self.parts.replica.raft().log().rewritten();

@@ -5,8 +5,10 @@ use tokio::sync::oneshot;
 use super::super::Identity;
 use super::*;
 use crate::consensus::{Body, Message};
+use crate::group::{Answer, Cmd};
+use crate::machine::Op;
 use crate::transport::Tcp;
-use crate::wal::{FlushStats, RealDir, RecordKind, Wal, WalOptions};
+use crate::wal::{FlushStats, Job, RealDir, RecordKind, Wal, WalOptions};
 
 /// Replica 2 of three, whose peers are not there.
 fn setup(path: &std::path::Path) -> (NodeSetup, oneshot::Receiver<()>) {
@@ -78,9 +80,9 @@ async fn other_replicas_than_the_cluster_was_formed_of_are_refused() {
     assert_eq!(start(&[1, 2, 3]).await, None);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_stalled_disk_is_given_the_log_again_only_once() {
-    let [path, long] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+/// Those of a log of which group 0 keeps nine segments, for good.
+fn stats_of_a_long_log() -> Arc<FlushStats> {
+    let long = tempfile::tempdir().unwrap();
     let options = WalOptions {
         segment_bytes: 64,
         sync: false,
@@ -96,11 +98,47 @@ async fn a_stalled_disk_is_given_the_log_again_only_once() {
         }])
         .unwrap();
     }
-    let (stats, (jobs, _never_done)) = (FlushStats::of(&wal), std::sync::mpsc::channel());
+    FlushStats::of(&wal)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_disk_is_given_the_log_again_only_once() {
+    let path = tempfile::tempdir().unwrap();
+    let (stats, (jobs, _never_done)) = (stats_of_a_long_log(), std::sync::mpsc::channel());
     let (mut setup, _) = setup(path.path());
     let stall = move |job| jobs.send(job).map_err(|lost| lost.0);
     setup.flusher = Flusher::custom(stall, Arc::clone(&stats));
     let _node = Node::start(setup, watch::channel(None).0).await.unwrap();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(stats.log.rewritten(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_writes_little_lets_go_by_writing_again_and_not_by_snapshots() {
+    let (path, stats) = (tempfile::tempdir().unwrap(), stats_of_a_long_log());
+    let (mut setup, _) = setup(path.path());
+    let at_once = |job: Job| {
+        (job.done)(Ok(()));
+        Ok(())
+    };
+    setup.flusher = Flusher::custom(at_once, Arc::clone(&stats));
+    setup.peers.retain(|id, _| *id == 2);
+    (setup.keep_entries, setup.snapshot_bytes) = (10, 40_000);
+    let node = Node::start(setup, watch::channel(None).0).await.unwrap();
+    sleep(Duration::from_millis(100)).await;
+    stats.log.trim();
+    // More than a snapshot keeps, and then one between any two looks.
+    for session in 0..24 {
+        let op = Op::Open {
+            session,
+            ttl_ms: 60_000,
+            label: "x".repeat(1000).into(),
+            namespace: "default".into(),
+            max_sessions: 99,
+        };
+        let answer = node.groups[0].call(|to| Cmd::Propose { op, to }).await;
+        assert!(matches!(answer, Answer::Reply(_)), "{answer:?}");
+        sleep(Duration::from_millis(if session < 12 { 0 } else { 100 })).await;
+    }
+    assert!(stats.log.rewritten() > 10);
 }

@@ -1,6 +1,6 @@
 //! Segments: opening, appending, rolling over, dropping what snapshots cover.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -250,7 +250,7 @@ impl Wal {
     /// Removes the oldest segments while snapshots, or entries written again, cover all their
     /// entries.
     fn drop_covered(&mut self) -> Result<(), WalError> {
-        while self.segments.len() > 1 && self.keeping().is_empty() {
+        while self.segments.len() > 1 && self.keepers(&self.segments[0]).next().is_none() {
             let name = segment_name(self.segments.remove(0).number);
             self.dir
                 .remove(&name)
@@ -260,24 +260,25 @@ impl Wal {
         Ok(())
     }
 
-    /// Groups that need an entry of the oldest segment.
-    fn keeping(&self) -> BTreeSet<u32> {
-        let needs = |(group, highest): (&u32, &u64)| {
+    /// Groups that need an entry of this segment.
+    fn keepers(&self, segment: &Segment) -> impl Iterator<Item = u32> {
+        segment.highest.iter().filter_map(|(group, highest)| {
             let purge = self.groups.get(group).and_then(|meta| meta.purge.as_ref());
             let covered = purge.is_some_and(|record| record.index >= *highest);
             (!covered).then_some(*group)
-        };
-        let oldest = self.segments.first().into_iter();
-        oldest
-            .flat_map(|segment| &segment.highest)
-            .filter_map(needs)
-            .collect()
+        })
     }
 
     fn tell_size(&self) {
         let first = self.segments.first().map_or(1, |segment| segment.number);
         let segments = self.segments.len() as u64;
+        let mut keeping = BTreeMap::new();
+        for segment in &self.segments {
+            for group in self.keepers(segment) {
+                keeping.entry(group).or_insert(segment.number);
+            }
+        }
         let bytes = self.options.segment_bytes;
-        self.size.tell(first, segments, bytes, self.keeping());
+        self.size.tell(first, segments, bytes, keeping);
     }
 }

@@ -1,16 +1,16 @@
-//! How large the log is, and who keeps its oldest segment.
+//! How large the log is, and who keeps its old segments.
 //!
 //! Segments go from the front. One of which a group still needs an entry keeps all that are after
 //! it, however little that group writes: it must then take a snapshot, or write again what it still
 //! needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Segments beyond what the groups need, before those that keep the oldest one must let it go.
+/// Segments beyond what the groups need, before those that keep the oldest must let them go.
 pub(crate) const SPARE_SEGMENTS: u64 = 4;
 
 #[derive(Debug, Default)]
@@ -18,8 +18,8 @@ struct Shape {
     first: u64,
     segments: u64,
     segment_bytes: u64,
-    /// Groups that need an entry of the first segment.
-    keeping: BTreeSet<u32>,
+    /// The oldest segment of which each group needs an entry.
+    keeping: BTreeMap<u32, u64>,
     /// Bytes that each group needs.
     needed: BTreeMap<u32, u64>,
     /// Segments below this one shall go, as far as they can.
@@ -50,7 +50,7 @@ impl LogSize {
         first: u64,
         segments: u64,
         segment_bytes: u64,
-        keeping: BTreeSet<u32>,
+        keeping: BTreeMap<u32, u64>,
     ) {
         let mut shape = self.shape();
         (shape.first, shape.segments) = (first, segments);
@@ -62,11 +62,14 @@ impl LogSize {
         self.shape().needed.insert(group, bytes);
     }
 
-    /// Must this group let the oldest segment go?
+    /// Does this group keep a segment that is one too many? All that do are told at once: if each
+    /// waited until its own was the oldest, the log would shrink by one group at a time.
     pub(crate) fn must_let_go(&self, group: u32) -> bool {
         let shape = self.shape();
-        let many = shape.segments > shape.allowed() || shape.first < shape.unwanted;
-        many && shape.segments > 1 && shape.keeping.contains(&group)
+        let end = shape.first + shape.segments;
+        let stays = end.saturating_sub(shape.allowed()).max(shape.unwanted);
+        let oldest = shape.keeping.get(&group);
+        oldest.is_some_and(|oldest| *oldest < stays)
     }
 
     /// All segments before the present one shall go.
@@ -108,26 +111,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_keeps_the_oldest_of_too_many_must_let_it_go() {
+    fn all_who_keep_one_of_too_many_must_let_it_go_and_no_other() {
         let size = LogSize::default();
-        let tell = |segments| size.tell(3, segments, 100, [7].into());
+        let tell = |segments| size.tell(3, segments, 100, [(7, 3), (8, 5)].into());
         tell(SPARE_SEGMENTS);
         assert!(!size.must_let_go(7));
         tell(SPARE_SEGMENTS + 1);
         assert!(size.must_let_go(7) && !size.must_let_go(8));
+        tell(SPARE_SEGMENTS + 3);
+        assert!(size.must_let_go(7) && size.must_let_go(8) && !size.must_let_go(9));
+        tell(SPARE_SEGMENTS + 1);
         size.need(8, 101);
         assert!(!size.must_let_go(7), "another needs two more");
         tell(SPARE_SEGMENTS + 3);
-        assert!(size.must_let_go(7));
+        assert!(size.must_let_go(7) && !size.must_let_go(8));
     }
 
     #[test]
     fn on_demand_all_but_the_present_one_go() {
         let size = LogSize::default();
-        size.tell(3, 2, 100, [7].into());
+        size.tell(3, 2, 100, [(7, 3)].into());
         size.trim();
         assert!(size.must_let_go(7));
-        size.tell(4, 1, 100, [7].into());
+        size.tell(4, 1, 100, [(7, 4)].into());
         assert!(!size.must_let_go(7));
     }
 }
