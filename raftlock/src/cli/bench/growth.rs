@@ -92,7 +92,7 @@ fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
     (spread > 0.0).then(|| round(rise / spread / f64::from(1 << 20)))
 }
 
-/// The largest of each part of the run, the slopes, and the elections.
+/// The largest of each part of the run, the slopes, and the terms begun: none without an election.
 pub fn figures(sizes: &[Size]) -> Value {
     let parts = sizes.chunks(sizes.len().div_ceil(PARTS).max(1));
     let most = |of: fn(&Size) -> u64| -> Vec<u64> {
@@ -101,7 +101,7 @@ pub fn figures(sizes: &[Size]) -> Value {
     };
     let ends = sizes.first().zip(sizes.last());
     json!({
-        "elections": ends.map(|(first, last)| last.terms.saturating_sub(first.terms)),
+        "new_terms": ends.map(|(first, last)| last.terms.saturating_sub(first.terms)),
         "log_segments": most(|size| size.segments),
         "rss_mb": most(|size| size.resident >> 20),
         "log_mb_per_hour": slope(sizes, |size| size.log),
@@ -130,7 +130,7 @@ mod tests {
             (&json!(2), &json!(59))
         );
         assert_eq!(shown["rss_mb_per_hour"], 60.0);
-        assert_eq!(shown["elections"], 2);
+        assert_eq!(shown["new_terms"], 2);
         assert_eq!(
             shown["log_mb_per_hour"], 0.0,
             "it grew in the first half only"

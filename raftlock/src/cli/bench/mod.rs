@@ -39,8 +39,11 @@ pub struct BenchArgs {
     #[arg(long, conflicts_with_all = ["seconds", "scenario"])]
     operations: Option<u64>,
     /// Clients in closed loops
-    #[arg(long, default_value_t = 512, value_parser = clients)]
+    #[arg(long, default_value_t = 512, value_parser = count)]
     clients: usize,
+    /// Connections to each node that they share; with as many as clients, each has its own
+    #[arg(long, default_value_t = 4, value_parser = count)]
+    connections: usize,
     /// What they do
     #[arg(long, value_enum, default_value = "mix")]
     work: Work,
@@ -79,7 +82,7 @@ fn replicas(text: &str) -> Result<u64, String> {
     }
 }
 
-fn clients(text: &str) -> Result<usize, String> {
+fn count(text: &str) -> Result<usize, String> {
     let count = text.parse().ok().filter(|count| *count > 0);
     count.ok_or_else(|| "it is a number above 0".to_owned())
 }
@@ -145,7 +148,8 @@ async fn load(args: &BenchArgs, cluster: &mut Cluster, plan: Plan) -> anyhow::Re
     let before = cluster.usage().0;
     let mut sizes = Vec::new();
     let busy = args.groups - args.idle_groups;
-    let clients = stream::callers(&leaders, busy, args.clients, plan.work).await?;
+    let clients =
+        stream::callers(&leaders, busy, args.clients, args.connections, plan.work).await?;
     let outcome = tokio::select! {
         outcome = drive(clients, plan) => outcome,
         never = growth::watch(cluster, &mut sizes) => match never? {},
@@ -153,6 +157,7 @@ async fn load(args: &BenchArgs, cluster: &mut Cluster, plan: Plan) -> anyhow::Re
     let cpu = cluster.usage().0.saturating_sub(before);
     let mut figures = figures(&outcome);
     figures["clients"] = json!(args.clients);
+    figures["connections"] = json!(args.connections);
     figures["work"] = json!(format!("{:?}", args.work).to_lowercase());
     figures["idle_groups"] = json!(args.idle_groups);
     figures["operations"] = json!(outcome.operations);

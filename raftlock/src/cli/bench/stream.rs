@@ -16,9 +16,6 @@ pub enum Work {
     Contended,
 }
 
-/// Connections to each node.
-const CONNECTIONS: usize = 4;
-
 /// A client over a shared stream.
 pub struct Caller {
     stream: Stream,
@@ -45,25 +42,27 @@ pub fn name_in(map: &BucketMap, group: u32, stem: &str) -> String {
 }
 
 /// Opens streams and sessions for `clients`, each at the leader of its lock's group, which is one
-/// of the first `busy`.
+/// of the first `busy`. They share so many `connections` to each node.
 pub async fn callers(
     leaders: &[String],
     busy: u32,
     clients: usize,
+    connections: usize,
     work: Work,
 ) -> anyhow::Result<Vec<Caller>> {
     let map = BucketMap::even(leaders.len() as u32);
     let mut streams: HashMap<(String, usize), Stream> = HashMap::new();
     let mut sessions: HashMap<(u32, usize), String> = HashMap::new();
-    // A contended lock is for clients with sessions of their own.
-    let shared = if work == Work::Contended { 1 } else { 16 };
+    // Who waits for a lock, or has a connection of its own, has a session of its own.
+    let is_own = work == Work::Contended || connections >= clients;
+    let shared = if is_own { 1 } else { 16 };
     let mut out = Vec::new();
     // One lock for all is of one group anyway.
     let of_busy = |lock: &String| work == Work::Contended || map.group_of(lock) < busy;
     let locks = (0..).map(|number| lock_name(work, number)).filter(of_busy);
     for (number, lock) in locks.take(clients).enumerate() {
         let group = map.group_of(&lock);
-        let key = (leaders[group as usize].clone(), number % CONNECTIONS);
+        let key = (leaders[group as usize].clone(), number % connections);
         if !streams.contains_key(&key) {
             let (stream, mut events) = Stream::connect(&key.0).await?;
             tokio::spawn(async move { while events.recv().await.is_some() {} });
