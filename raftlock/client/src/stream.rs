@@ -20,6 +20,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::error::{CallError, Outcome, Retry, WireError};
+use crate::pause::let_others_run;
 use crate::secure::Security;
 use crate::types::{AcquireOptions, Alive, Grant, Mode, SessionInfo, Undone};
 use crate::{clock, dial};
@@ -340,7 +341,7 @@ async fn talk(
             // Whoever else was woken by the same answers asks now, and goes along: one send for
             // all.
             if batch.len() < heard.swap(0, Ordering::Relaxed) {
-                tokio::task::yield_now().await;
+                let_others_run().await;
                 let room = GATHER - batch.len();
                 batch.extend(std::iter::from_fn(|| lines.try_recv().ok()).take(room));
             }

@@ -88,6 +88,9 @@ pub(crate) struct Driver<B> {
     proposals: FuturesUnordered<Job<Proposed>>,
     /// Operations in them.
     on_the_way: usize,
+    /// The last entry had more operations than a hand-over's two. Otherwise, to look for more
+    /// costs time and finds none.
+    is_crowded: bool,
     asked: Vec<Asked>,
     /// When the round for them begins, unless somebody asks who cannot wait.
     gathering: Option<Instant>,
@@ -121,6 +124,7 @@ impl<B: Backend> Driver<B> {
             linger: None,
             proposals: FuturesUnordered::new(),
             on_the_way: 0,
+            is_crowded: false,
             asked: Vec::new(),
             gathering: None,
             round: None,
@@ -173,8 +177,8 @@ impl<B: Backend> Driver<B> {
                 }
                 count = inbox.recv_many(&mut commands, BATCH), if has_room => {
                     if count == 0 { return; }
-                    // What came in the same message is still being handed over: it goes into the same entry.
-                    tokio::task::yield_now().await;
+                    // What other sockets have by now goes into the same entry.
+                    if self.is_crowded { tokio::task::yield_now().await; }
                     while commands.len() < BATCH && let Ok(cmd) = inbox.try_recv() {
                         commands.push(cmd);
                     }
@@ -336,6 +340,7 @@ impl<B: Backend> Driver<B> {
             self.shared.hub().proposed(sequence, &batch.ops, to);
             let count = batch.ops.len();
             self.on_the_way += count;
+            self.is_crowded = count > 2;
             let proposal = self.backend.propose(batch);
             self.proposals
                 .push(Box::pin(async move { (sequence, count, proposal.await) }));

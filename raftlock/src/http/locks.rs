@@ -1,5 +1,6 @@
 //! Locks: acquire, release, check, show.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::Json;
@@ -21,16 +22,16 @@ use crate::machine::{
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct AcquireBody {
-    pub session: String,
+pub(super) struct AcquireBody<'a> {
+    pub session: Cow<'a, str>,
     #[serde(default)]
-    pub mode: Option<String>,
+    pub mode: Option<Cow<'a, str>>,
     #[serde(default)]
     pub permits: Option<u32>,
     #[serde(default)]
     pub wait_ms: u64,
     #[serde(default)]
-    pub owner: Option<String>,
+    pub owner: Option<Cow<'a, str>>,
     #[serde(default)]
     pub request_id: Option<u64>,
     #[serde(default)]
@@ -134,7 +135,11 @@ pub(super) fn request_id(given: Option<u64>) -> Result<u64, ApiError> {
     }
 }
 
-pub(super) fn acquire_op(app: &App, name: &str, body: AcquireBody) -> Result<Acquire, ApiError> {
+pub(super) fn acquire_op(
+    app: &App,
+    name: &str,
+    body: AcquireBody<'_>,
+) -> Result<Acquire, ApiError> {
     let session = parse_session(&body.session)?;
     if let Some(owner) = &body.owner {
         check_label("owner", owner)?;
@@ -161,7 +166,7 @@ async fn acquire(
     app: &App,
     group: &Group,
     name: &str,
-    body: AcquireBody,
+    body: AcquireBody<'_>,
 ) -> Result<Json<Done>, ApiError> {
     let op = acquire_op(app, name, body)?;
     let session = op.session;

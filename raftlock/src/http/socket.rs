@@ -16,6 +16,7 @@ use axum::extract::State;
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
+use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, poll};
 use tokio::sync::watch;
 
@@ -40,6 +41,8 @@ const QUIET: Duration = match cfg!(test) {
     false => Duration::from_secs(30),
     true => Duration::from_millis(300),
 };
+/// How long a place in a queue may wait for an answer that takes it along.
+const ALONG: Duration = Duration::from_millis(5);
 /// How long a client that is dropped may take to read why.
 const LINGER: Duration = Duration::from_secs(5);
 /// A close frame holds no longer reason.
@@ -152,13 +155,20 @@ impl Talk {
         let mut next_look = pin!(gated(sleep(QUIET)));
         let mut reload = pin!(gated(changed(app.reloaded())));
         let mut stopping = pin!(gated(app.stopping.cancelled()));
+        let mut along = pin!(None);
         let gate = Gate::new();
         loop {
             let from = self.unread.at;
             self.take_lines();
-            handled += self.unread.at - from + self.lines.out.len();
-            if let Err(end) = self.flush().await {
-                return end;
+            handled += self.unread.at - from;
+            if !(1..TURN).contains(&self.lines.out.len()) || !self.lines.can_wait() {
+                along.set(None);
+                handled += self.lines.out.len();
+                if let Err(end) = self.flush().await {
+                    return end;
+                }
+            } else if along.is_none() {
+                along.set(Some(sleep(ALONG)));
             }
             if handled >= TURN {
                 handled = 0;
@@ -176,6 +186,9 @@ impl Talk {
                 Some(notice) = self.notices.recv() => self.lines.notice(&notice),
                 message = poll_fn(|cx| gate.poll(cx, |cx| self.socket.poll_next_unpin(cx))), if reads => {
                     if let Err(end) = self.heard(message) { return end; }
+                }
+                Some(()) = OptionFuture::from(along.as_mut().as_pin_mut()) => {
+                    if let Err(end) = self.flush().await { return end; }
                 }
                 () = next_look.as_mut() => {
                     next_look.set(gated(sleep(QUIET)));
@@ -249,7 +262,7 @@ impl Talk {
         if self.lines.out.is_empty() {
             return Ok(());
         }
-        let text = std::mem::replace(&mut self.lines.out, String::with_capacity(128));
+        let text = self.lines.take();
         self.send(Message::Text(text.into())).await
     }
 

@@ -71,6 +71,8 @@ pub(crate) struct Lines {
     asked: HashMap<u64, Asked>,
     /// Lines to be sent.
     pub(crate) out: String,
+    /// Bytes of them that only tell of places in queues.
+    places: usize,
 }
 
 /// Answers to a stream's requests.
@@ -92,6 +94,7 @@ impl Lines {
                 notices,
                 asked,
                 out,
+                places: 0,
             },
             answered,
             noticed,
@@ -101,6 +104,18 @@ impl Lines {
     /// May more be read?
     pub(crate) fn has_room(&self) -> bool {
         self.asked.len() < IN_FLIGHT
+    }
+
+    /// May the lines wait for the next answer? Places in queues may where the stream has other
+    /// requests on the way: a message for each is a third of what a hand-over sends to clients.
+    pub(super) fn can_wait(&self) -> bool {
+        self.places == self.out.len() && self.asked.len() > 1
+    }
+
+    /// The lines to be sent.
+    pub(crate) fn take(&mut self) -> String {
+        self.places = 0;
+        std::mem::replace(&mut self.out, String::with_capacity(128))
     }
 
     pub(crate) fn request(&mut self, line: &str) {
@@ -243,7 +258,9 @@ impl Lines {
 
     pub(crate) fn answer(&mut self, id: u64, answer: Answer) {
         if let Answer::Reply(Reply::Queued { ahead }) = answer {
+            let before = self.out.len();
             let _ = writeln!(self.out, r#"{{"id":{id},"queued":{ahead}}}"#);
+            self.places += self.out.len() - before;
             return;
         }
         // A wait that was answered already may be woken once more by a repeated request's
@@ -386,11 +403,13 @@ fn lost_json(session: SessionId, reason: &str, locks: &[Lost]) -> Value {
     json!({ "lost": { "session": session_text(session), "reason": reason, "locks": locks } })
 }
 
+fn named_session<'a>(line: &Line<'a>) -> Result<&'a str, ApiError> {
+    line.session
+        .ok_or_else(|| ApiError::bad_request("session is missing"))
+}
+
 fn session_of(line: &Line<'_>) -> Result<SessionId, ApiError> {
-    parse_session(
-        line.session
-            .ok_or_else(|| ApiError::bad_request("session is missing"))?,
-    )
+    parse_session(named_session(line)?)
 }
 
 fn lock_of<'a>(line: &'a Line<'_>) -> Result<&'a str, ApiError> {
@@ -399,13 +418,13 @@ fn lock_of<'a>(line: &'a Line<'_>) -> Result<&'a str, ApiError> {
         .ok_or_else(|| ApiError::bad_request("lock is missing"))
 }
 
-fn acquire_body(line: &Line<'_>) -> Result<AcquireBody, ApiError> {
+fn acquire_body<'a>(line: &Line<'a>) -> Result<AcquireBody<'a>, ApiError> {
     Ok(AcquireBody {
-        session: session_text(session_of(line)?),
-        mode: line.mode.as_deref().map(str::to_owned),
+        session: named_session(line)?.into(),
+        mode: line.mode.clone(),
         permits: line.permits,
         wait_ms: line.wait_ms,
-        owner: line.owner.as_deref().map(str::to_owned),
+        owner: line.owner.clone(),
         request_id: line.request_id,
         epoch: line.epoch,
     })

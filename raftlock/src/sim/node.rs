@@ -191,7 +191,7 @@ async fn lines(app: Arc<App>, stream: SimStream) {
                 _ => return,
             },
         }
-        let text = std::mem::take(&mut session.out);
+        let text = session.take();
         if !text.is_empty() && writer.write_all(text.as_bytes()).await.is_err() {
             return;
         }
