@@ -20,16 +20,16 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The one that leads all groups. The lower of two leaders is asked to hand over: of followers that
-/// have the whole log the highest takes over, so that both end there; the higher would only hand
-/// over to and fro.
+/// The one that leads all groups. The higher of two leaders is asked to hand over: of followers
+/// that have the whole log the lowest takes over, so that both end there. The lower would hand over
+/// to and fro, and never to the third.
 async fn only_leader(replicas: &Replicas) -> usize {
     eventually("one leads all", async || {
         let status = replicas.status(0).await;
         let (locks, map) = (&status["groups"][0]["leader"], &status["map"]["leader"]);
         let (locks, map) = (locks.as_u64()? as usize - 1, map.as_u64()? as usize - 1);
         if locks != map {
-            let path = format!("{}/v1/admin/transfer-leader", replicas.url(locks.min(map)));
+            let path = format!("{}/v1/admin/transfer-leader", replicas.url(locks.max(map)));
             post(path).send().await.unwrap();
         }
         (locks == map).then_some(locks)
