@@ -82,7 +82,7 @@ impl Deadlock {
                 continue;
             }
             let waits = self.waiting.get(&holder).and_then(|p| fold.open(*p));
-            let waits = waits.filter(|o| o.f == F::Acquire && o.invoke.time + nanos(o) > now.time);
+            let waits = waits.filter(|o| o.f == F::Acquire && o.wait_over() > now.time);
             let Some(waits) = waits else { continue };
             links.push(Link {
                 process: holder,
@@ -104,7 +104,7 @@ impl Deadlock {
         let now = cx.seen.now;
         // A lock that avoids deadlocks refuses at once; one that polls gives up a little before its
         // wait is over.
-        let waited = kind == EventType::Ok || (busy && now.time - op.invoke.time >= nanos(op) / 2);
+        let waited = kind == EventType::Ok || (busy && now.time - op.invoke.time >= op.wait() / 2);
         let part = |c: &mut Circle| c.links.iter().any(|l| l.waits.process == op.process);
         for circle in self.open.extract_if(.., part) {
             if waited && !cx.fold.faults.any_between(circle.closed.time, now.time) {
@@ -112,10 +112,6 @@ impl Deadlock {
             }
         }
     }
-}
-
-fn nanos(op: &Op) -> i64 {
-    (op.wait_ms * 1e6) as i64
 }
 
 fn story(circle: &Circle, op: &Op, now: Stamp) -> Finding {

@@ -2,7 +2,8 @@
 //! neither being faulted; or a wake-up was lost.
 //!
 //! Replies of two workers may be read in either order, so a waiter counts as earlier only when its
-//! `queued` reply was read before the other's acquire was invoked.
+//! `queued` reply was read before the other's acquire was invoked. And only until its wait is over:
+//! the service may drop it then, and a request that is sent again gets a new place.
 
 use std::sync::Arc;
 
@@ -28,6 +29,8 @@ struct Waiter {
     key: KeyId,
     invoke: Stamp,
     queued: Stamp,
+    /// Until when it surely has its place, if it says how long it waits.
+    until: Option<i64>,
     /// The first grant to somebody who asked later.
     overtaken: Option<Arc<Grant>>,
 }
@@ -60,7 +63,8 @@ impl Fair {
         self.exercised += u64::from(self.waiting.values().any(behind));
         for w in self.waiting.values_mut() {
             let earlier = w.key == b.key && w.queued.index < b.acquire.index;
-            if earlier && w.overtaken.is_none() {
+            let waits = w.until.is_none_or(|until| b.ok.time <= until);
+            if earlier && waits && w.overtaken.is_none() {
                 w.overtaken = Some(Arc::new(b.clone()));
             }
         }
@@ -146,6 +150,7 @@ impl Check for Fair {
                         key: op.key,
                         invoke: op.invoke,
                         queued: cx.seen.now,
+                        until: (op.wait() > 0).then(|| op.wait_over()),
                         overtaken: None,
                     };
                     self.waiting.entry(*p).or_insert(waiter);

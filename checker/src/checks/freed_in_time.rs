@@ -301,7 +301,7 @@ fn story(op: &Op, k: &Key, base: Stamp, end: i64, now: Stamp, b: Option<&Grant>)
 /// is over, but for a pause before its last try. Who is refused before may have been at once, and
 /// have been heard late.
 pub(super) fn refused_after(op: &Op, now: Stamp) -> i64 {
-    let over = op.invoke.time + (op.wait_ms * 1e6) as i64 - LAST_TRY;
+    let over = op.wait_over() - LAST_TRY;
     if over <= now.time {
         op.invoke.time.max(over)
     } else {

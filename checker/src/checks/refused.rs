@@ -61,8 +61,10 @@ struct Key {
 /// For how long an acquire that was not granted may have kept others from the lock: its answer was
 /// due when its wait was over, and the notice that it was its turn may have been as late.
 fn in_the_way(op: &Op, now: Stamp) -> i64 {
-    let due = op.invoke.time.saturating_add((op.wait_ms * 1e6) as i64);
-    now.time.saturating_sub(due).max(0).saturating_mul(2)
+    now.time
+        .saturating_sub(op.wait_over())
+        .max(0)
+        .saturating_mul(2)
 }
 
 /// Refusals that a grant ended, and the processes that may turn out to have had the lock meanwhile.

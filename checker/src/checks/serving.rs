@@ -2,7 +2,7 @@
 //! no fault touches are answered, and some are granted once no lease can stand any more that began
 //! before.
 
-use fencepost_history::stamp::{millis, nanos};
+use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile, Serves};
 
 use super::finding::{Findings, plural, seconds};
@@ -165,7 +165,7 @@ fn close(w: &mut Window, fold: &Fold, now: Stamp) {
             .faults
             .touch_worker(op.worker, op.invoke.time, now.time)
     };
-    let overdue = |op: &&Op| now.time - op.invoke.time > nanos(op.wait_ms) + SLACK;
+    let overdue = |op: &&Op| now.time > op.wait_over() + SLACK;
     let asked: Vec<&Op> = fold.open_ops().filter(|op| w.covers(op)).collect();
     for op in asked.into_iter().filter(overdue).filter(untouched) {
         w.tally.count(op, now, Some(None));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fencepost_history::Stamp;
 use fencepost_history::body::Call;
+use fencepost_history::stamp::nanos;
 
 use super::grant::{GrantId, KeyId};
 use super::who::Who;
@@ -29,6 +30,18 @@ pub struct Op {
     pub grant: Option<GrantId>,
     /// A release was answered ok, and says whether the lock was held.
     pub held: Option<bool>,
+}
+
+impl Op {
+    /// For how many nanoseconds an acquire would wait.
+    pub(crate) fn wait(&self) -> i64 {
+        nanos(self.wait_ms)
+    }
+
+    /// The earliest time at which that wait can be over.
+    pub(crate) fn wait_over(&self) -> i64 {
+        self.invoke.time + self.wait()
+    }
 }
 
 impl Deref for Op {

@@ -52,6 +52,22 @@ fn who_gave_up_and_asks_again_has_a_new_place() {
         .holds("fair");
 }
 
+#[test]
+fn who_is_granted_after_its_wait_may_have_lost_its_place() {
+    let overtaken_at = |ms, wait_ms| {
+        let s = is(
+            fifo().grant(0, "a", 1).t(100).waits(1, wait_ms),
+            1,
+            "queued",
+        );
+        let s = queued(s, 2).gives_back(0, "a", 1).t(ms);
+        s.got(2, "c", 2).gives_back(2, "c", 2).got(1, "b", 3)
+    };
+    overtaken_at(399, 300).violates("fair");
+    overtaken_at(401, 300).clean();
+    overtaken_at(401, i64::MAX).violates("fair");
+}
+
 /// Three acquires, and two hand-overs with so many wake-ups.
 fn wakes(first: u32, second: u32) -> Script {
     let woken = |s, p, n| (0..n).fold(s, |s, _| is(s, p, "woken"));
