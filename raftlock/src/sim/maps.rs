@@ -13,7 +13,7 @@ use super::process::{self, Process};
 use super::record;
 use crate::group::{Answer, Cmd};
 use crate::http::{App, keep_map};
-use crate::machine::{Op, Reply};
+use crate::machine::{Counts, Op, Reply};
 use crate::{chance, host, mover};
 
 thread_local! {
@@ -109,4 +109,20 @@ pub(crate) fn end(machines: &[u64], format: u32) {
             ));
         }
     });
+}
+
+/// With all clients gone, no group of these machines has a session, a holder or a waiter. A history
+/// hardly shows a lock that is held for nobody: its waiters are merely refused.
+pub(crate) fn nothing_left(machines: &[u64]) {
+    for (app, _) in machines.iter().copied().filter_map(at) {
+        for (number, group) in app.machines().iter().enumerate() {
+            let (counts, guests) = (group.counts(), group.guests().count());
+            if counts != Counts::default() || guests > 0 {
+                record::broken(format!(
+                    "all clients are gone, and group {number} of replica {} has {counts:?} and {guests} guests",
+                    app.config.id
+                ));
+            }
+        }
+    }
 }

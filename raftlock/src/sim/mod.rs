@@ -112,5 +112,5 @@ async fn simulate(shape: Shape, rng: &mut SmallRng) {
     nemesis.kill_client();
     sleep(CALM * 2 / 3).await;
     phase(Phase::End);
-    world.end();
+    world.end().await;
 }

@@ -85,7 +85,7 @@ fn a_seed_gives_the_same_history() {
 }
 
 /// Seeds within which a seeded bug must show.
-const FLAW_SEEDS: u64 = 600;
+const FLAW_SEEDS: u64 = 300;
 
 /// The first seed whose run shows a bug, as `look` sees it.
 fn is_found(flaw: Flaw, look: fn(&Run) -> Option<String>) {

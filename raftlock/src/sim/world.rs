@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::disk::SimDisk;
 use super::process::{Clock, Process};
+use super::session::TTL_MS;
 use super::shape::{CLIENTS, MACHINES, PEER_PORT, REPLICAS, Shape};
 use super::{client, leads, maps, net, node, operator, record, votes};
 use crate::backup::{Backup, begin_with};
@@ -21,6 +22,8 @@ use crate::http::Change;
 
 /// Number of the first client's machine.
 pub(crate) const FIRST_CLIENT: u16 = 11;
+/// By then every replica knows that the sessions of dead clients have ended.
+const LEASES_OVER: Duration = Duration::from_millis(TTL_MS * 3 / 2);
 
 struct Replica {
     /// Its number: at first that of its machine, and another after each replacement.
@@ -384,8 +387,8 @@ impl World {
         self.clients[at] = self.start_client(machine, clock);
     }
 
-    /// Ends everything.
-    pub(crate) fn end(self) {
+    /// Ends everything: the clients first, of whom nothing may be left once their leases are over.
+    pub(crate) async fn end(self) {
         if !self.is_whole() {
             record::broken("a change of the replicas did not come to an end".to_owned());
         }
@@ -398,11 +401,13 @@ impl World {
         if format > FORMAT {
             record::done("upgraded");
         }
+        self.clients.iter().for_each(|process| process.kill());
+        tokio::time::sleep(LEASES_OVER).await;
+        maps::nothing_left(&self.machines());
         for replica in &self.replicas {
             if let Some(process) = &replica.process {
                 process.kill();
             }
         }
-        self.clients.iter().for_each(|process| process.kill());
     }
 }
