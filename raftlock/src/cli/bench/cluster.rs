@@ -36,11 +36,9 @@ impl Cluster {
     /// Starts replicas of this very program, their data under `dir`.
     pub async fn start(setup: &Setup, dir: &Path) -> anyhow::Result<Self> {
         let ids = 1..=setup.replicas;
-        let listen: Vec<String> = ids.clone().map(|_| free_addr()).collect::<Result<_, _>>()?;
-        let peers: Vec<String> = ids
-            .clone()
-            .map(|id| Ok(format!("{id}={}", free_addr()?)))
-            .collect::<anyhow::Result<_>>()?;
+        let mut listen = free_addrs(2 * setup.replicas)?;
+        let peers = ids.clone().zip(listen.split_off(listen.len() / 2));
+        let peers: Vec<String> = peers.map(|(id, addr)| format!("{id}={addr}")).collect();
         let mut cluster = Cluster {
             children: Vec::new(),
             commands: Vec::new(),
@@ -172,7 +170,11 @@ fn spawn(args: &[std::ffi::OsString]) -> anyhow::Result<Child> {
     command.spawn().context("cannot start a replica")
 }
 
-/// A loopback address that was free a moment ago.
-fn free_addr() -> anyhow::Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+/// Loopback addresses that were free a moment ago. All are held at once, or the system might give
+/// one twice.
+fn free_addrs(count: u64) -> std::io::Result<Vec<String>> {
+    let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;
+    let addr = |listener: &TcpListener| Ok(listener.local_addr()?.to_string());
+    held.iter().map(addr).collect()
 }
