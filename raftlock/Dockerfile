@@ -1,6 +1,6 @@
 # The binary is built outside, with the workspace's compiler; from the repository's folder:
-#   cargo build --release -p raftlock
-#   tar -c -C target/release raftlock -C "$PWD/raftlock" Dockerfile | docker build -t raftlock -
+#   cargo build --profile dist -p raftlock
+#   tar -c -C target/dist raftlock -C "$PWD/raftlock" Dockerfile | docker build -t raftlock -
 # It needs glibc and nothing else of the image: any Debian does that is not older than the one it was built on. Without a registry,
 # `fencepost images build raftlock` makes one, for --build-arg BASE=fencepost/debian:trixie
 ARG BASE=debian:trixie-slim

@@ -8,18 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
-#[derive(Default)]
 struct Latch {
     shut: AtomicBool,
-    task: AtomicWaker,
+    task: Mutex<Waker>,
 }
 
 impl Wake for Latch {
     fn wake(self: Arc<Self>) {
         self.shut.store(false, Ordering::SeqCst);
-        self.task.wake();
+        self.task.lock().wake_by_ref();
     }
 }
 
@@ -27,28 +26,38 @@ impl Wake for Latch {
 pub(super) struct Gate {
     latch: Arc<Latch>,
     waker: Waker,
+    /// As the latch has it: at a gate that is shut nothing is written.
+    task: Waker,
 }
 
 impl Gate {
     pub(crate) fn new() -> Self {
-        let latch = Arc::<Latch>::default();
+        let task = Waker::noop().clone();
+        let latch = Arc::new(Latch {
+            shut: AtomicBool::new(false),
+            task: Mutex::new(task.clone()),
+        });
         let waker = Waker::from(Arc::clone(&latch));
-        Gate { latch, waker }
+        Gate { latch, waker, task }
     }
 
     /// Asks, unless the thing was pending the last time and has not stirred since.
     pub(crate) fn poll<T>(
-        &self,
+        &mut self,
         cx: &Context<'_>,
         ask: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        self.latch.task.register(cx.waker());
-        if self.latch.shut.swap(true, Ordering::SeqCst) {
+        if !self.task.will_wake(cx.waker()) {
+            self.task.clone_from(cx.waker());
+            self.latch.task.lock().clone_from(cx.waker());
+        }
+        if self.latch.shut.load(Ordering::SeqCst) {
             return Poll::Pending;
         }
+        self.latch.shut.store(true, Ordering::SeqCst);
         let answer = ask(&mut Context::from_waker(&self.waker));
         if answer.is_ready() {
-            self.latch.shut.store(false, Ordering::SeqCst);
+            self.latch.shut.store(false, Ordering::Release);
         }
         answer
     }
@@ -56,7 +65,7 @@ impl Gate {
 
 /// The future, behind a gate of its own.
 pub(super) async fn gated<F: Future>(future: F) -> F::Output {
-    let (gate, mut future) = (Gate::new(), pin!(future));
+    let (mut gate, mut future) = (Gate::new(), pin!(future));
     poll_fn(|cx| gate.poll(cx, |cx| future.as_mut().poll(cx))).await
 }
 
@@ -66,14 +75,26 @@ mod tests {
 
     #[test]
     fn a_thing_is_asked_while_it_gives_and_again_when_it_stirs() {
-        let (gate, task) = (Gate::new(), Gate::new());
+        let (mut gate, mut task) = (Gate::new(), Gate::new());
         let (tx, mut rx) = tokio::sync::mpsc::unbounded_channel();
         let cx = Context::from_waker(Waker::noop());
-        let mut next = || task.poll(&cx, |cx| gate.poll(cx, |cx| rx.poll_recv(cx)));
-        assert_eq!(next(), Poll::Pending);
+        let mut next = |task: &mut Gate| task.poll(&cx, |cx| gate.poll(cx, |cx| rx.poll_recv(cx)));
+        assert_eq!(next(&mut task), Poll::Pending);
         assert_eq!(task.poll(&cx, |_| Poll::Ready(())), Poll::Pending);
         assert!(tx.send(1).is_ok() && tx.send(2).is_ok());
         let all = [Poll::Ready(Some(1)), Poll::Ready(Some(2)), Poll::Pending];
-        assert_eq!([next(), next(), next()], all);
+        assert_eq!([(); 3].map(|()| next(&mut task)), all);
+    }
+
+    #[test]
+    fn a_shut_gate_wakes_who_came_last() {
+        let (mut gate, mut task) = (Gate::new(), Gate::new());
+        let (tx, mut rx) = tokio::sync::mpsc::unbounded_channel();
+        let cx = Context::from_waker(Waker::noop());
+        assert_eq!(gate.poll(&cx, |cx| rx.poll_recv(cx)), Poll::Pending);
+        let mut next = || task.poll(&cx, |cx| gate.poll(cx, |cx| rx.poll_recv(cx)));
+        assert_eq!(next(), Poll::Pending);
+        assert!(tx.send(1).is_ok());
+        assert_eq!(next(), Poll::Ready(Some(1)));
     }
 }

@@ -156,12 +156,12 @@ impl Talk {
         let mut reload = pin!(gated(changed(app.reloaded())));
         let mut stopping = pin!(gated(app.stopping.cancelled()));
         let mut along = pin!(None);
-        let gate = Gate::new();
+        let (mut read_gate, mut notice_gate) = (Gate::new(), Gate::new());
         loop {
             let from = self.unread.at;
             self.take_lines();
             handled += self.unread.at - from;
-            if !(1..TURN).contains(&self.lines.out.len()) || !self.lines.can_wait() {
+            if !self.lines.can_wait() {
                 along.set(None);
                 handled += self.lines.out.len();
                 if let Err(end) = self.flush().await {
@@ -183,8 +183,10 @@ impl Talk {
                     if count == 0 { return End::Gone; }
                     for (id, answer) in batch.drain(..) { self.lines.answer(id, answer); }
                 }
-                Some(notice) = self.notices.recv() => self.lines.notice(&notice),
-                message = poll_fn(|cx| gate.poll(cx, |cx| self.socket.poll_next_unpin(cx))), if reads => {
+                Some(notice) = poll_fn(|cx| notice_gate.poll(cx, |cx| self.notices.poll_recv(cx))) => {
+                    self.lines.notice(&notice);
+                }
+                message = poll_fn(|cx| read_gate.poll(cx, |cx| self.socket.poll_next_unpin(cx))), if reads => {
                     if let Err(end) = self.heard(message) { return end; }
                 }
                 Some(()) = OptionFuture::from(along.as_mut().as_pin_mut()) => {

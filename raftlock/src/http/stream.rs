@@ -22,6 +22,8 @@ use crate::machine::{Ended, Lost, Name, Op, Release, Reply, SessionId, namespace
 
 /// Requests on the way for one stream; at the limit no more are taken from it.
 const IN_FLIGHT: usize = 4096;
+/// Bytes of places in queues that fill a message of their own.
+const PLACES: usize = 32 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -106,10 +108,11 @@ impl Lines {
         self.asked.len() < IN_FLIGHT
     }
 
-    /// May the lines wait for the next answer? Places in queues may where the stream has other
-    /// requests on the way: a message for each is a third of what a hand-over sends to clients.
+    /// Are there lines, and may they wait for the next answer? Some places in queues may, where the
+    /// stream has other requests on the way: a message for each is a third of what a hand-over
+    /// sends to clients.
     pub(super) fn can_wait(&self) -> bool {
-        self.places == self.out.len() && self.asked.len() > 1
+        self.places == self.out.len() && (1..PLACES).contains(&self.places) && self.asked.len() > 1
     }
 
     /// The lines to be sent.

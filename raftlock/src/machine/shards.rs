@@ -86,7 +86,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         Q: Eq + Hash + ?Sized,
     {
         let part = &mut self.parts[part_of(key)];
-        let has = Arc::get_mut(part).is_some() || part.contains_key(key);
+        let has = Arc::strong_count(part) == 1 || part.contains_key(key);
         has.then(|| Arc::make_mut(part))
     }
 
