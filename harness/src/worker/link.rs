@@ -14,6 +14,8 @@ const CHUNK: usize = 64 << 10;
 pub(crate) struct Link {
     stdin: Option<File>,
     stdout: File,
+    /// For one read: to zero room in the inbox each time would cost more than the read.
+    chunk: Box<[u8]>,
     inbox: Vec<u8>,
     /// Start of the first line that was not handed out yet.
     from: usize,
@@ -44,6 +46,7 @@ impl Link {
         Ok(Link {
             stdin: Some(stdin.into()),
             stdout: stdout.into(),
+            chunk: vec![0; CHUNK].into(),
             inbox: Vec::new(),
             from: 0,
             last: (0, 0),
@@ -106,13 +109,12 @@ impl Link {
         self.from = 0;
         self.last = (0, 0);
         loop {
-            let had = self.inbox.len();
-            if had > MAX_LINE + CHUNK {
+            if self.inbox.len() > MAX_LINE + CHUNK {
                 return Ok(Reading::Drained);
             }
-            self.inbox.resize(had + CHUNK, 0);
-            let result = self.stdout.read(&mut self.inbox[had..]);
-            self.inbox.truncate(had + *result.as_ref().unwrap_or(&0));
+            let result = self.stdout.read(&mut self.chunk);
+            let count = *result.as_ref().unwrap_or(&0);
+            self.inbox.extend_from_slice(&self.chunk[..count]);
             match result {
                 Ok(0) => return Ok(Reading::Closed),
                 // A short read emptied the pipe: no second call to learn that.
@@ -128,7 +130,7 @@ impl Link {
     /// The next whole line, without its newline.
     pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
         let rest = &self.inbox[self.from..];
-        let end = rest.iter().position(|b| *b == b'\n')?;
+        let end = memchr::memchr(b'\n', rest)?;
         self.last = (self.from, self.from + end);
         self.from += end + 1;
         Some(self.last_line())

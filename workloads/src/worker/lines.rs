@@ -61,7 +61,7 @@ impl Input {
     pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
         loop {
             let rest = &self.buf[self.at..];
-            let len = rest.iter().position(|b| *b == b'\n')?;
+            let len = memchr::memchr(b'\n', rest)?;
             let start = self.at;
             self.at += len + 1;
             if len > 0 {
