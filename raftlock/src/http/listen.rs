@@ -21,15 +21,16 @@ use tokio::task::JoinSet;
 
 use super::gate::gated;
 use super::guarded::{Guarded, Phase};
-use super::places::{Places, Seat, room};
+use super::places::{Places, Seat};
 use super::routes::router;
 use super::{App, typed};
+use crate::transport::room_for_clients;
 
 /// Serves clients, at most so many connections at once, until the node stops; then lets the
 /// requests on the way end. A request is all there within its time after its first byte, or its
 /// connection is closed.
 pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
-    let places = Places::new(room(app.config.max_connections));
+    let places = Places::new(room_for_clients(app.config.max_connections as usize));
     let (router, stopping) = (router(Arc::clone(&app)), app.stopping.clone());
     let mut connections = JoinSet::new();
     loop {
@@ -38,7 +39,7 @@ pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
             () = stopping.cancelled() => break,
             Some(_) = connections.join_next() => continue,
         };
-        let Some((place, seat)) = places.enter() else {
+        let Some((place, seat)) = places.enter().await else {
             tracing::debug!("too many connections with requests; closed one more");
             continue;
         };
@@ -94,7 +95,7 @@ where
     let mut http = pin!(http.with_upgrades());
     let ended = tokio::select! {
         ended = http.as_mut() => ended,
-        () = gated(seat.give_way.cancelled()) => {
+        () = gated(seat.give_way().cancelled()) => {
             tracing::debug!("too many connections; closed the one without a request for the longest time");
             return;
         }

@@ -10,39 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
-/// Open files left to the log, snapshots and peers.
-const RESERVED: u64 = 512;
-
-/// Raises the process's limit of open files as far as it may, and says how many connections of
-/// clients it leaves room for.
-pub(crate) fn room(wanted: u32) -> usize {
-    let mut limit = libc::rlimit {
-        rlim_cur: 0,
-        rlim_max: 0,
-    };
-    // SAFETY: `limit` is a valid rlimit for the length of the calls.
-    let known = unsafe {
-        libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) == 0 && {
-            let raised = libc::rlimit {
-                rlim_cur: limit.rlim_max,
-                ..limit
-            };
-            if libc::setrlimit(libc::RLIMIT_NOFILE, &raised) == 0 {
-                limit = raised;
-            }
-            true
-        }
-    };
-    let wanted = wanted.max(1) as usize;
-    if !known {
-        return wanted;
-    }
-    let left = limit.rlim_cur - RESERVED.min(limit.rlim_cur / 2);
-    wanted
-        .min(usize::try_from(left).unwrap_or(usize::MAX))
-        .max(1)
-}
-
 /// So many connections at once.
 pub(crate) struct Places {
     limit: usize,
@@ -55,7 +22,7 @@ struct Now {
     /// The last turn given out; they begin at 1.
     turns: u64,
     /// Those without a request, by how long.
-    idle: BTreeMap<u64, CancellationToken>,
+    idle: BTreeMap<u64, Arc<Leave>>,
 }
 
 impl Places {
@@ -71,26 +38,38 @@ impl Places {
         self.now.lock()
     }
 
-    /// A place for one more connection, which has no request yet. None if all are taken by
+    /// A place for one more connection, which has no request yet, once whoever gives way to it is
+    /// gone: else a burst is accepted faster than it is closed. None if all are taken by
     /// connections with requests.
-    pub(crate) fn enter(self: &Arc<Self>) -> Option<(Place, Arc<Seat>)> {
+    pub(crate) async fn enter(self: &Arc<Self>) -> Option<(Place, Arc<Seat>)> {
+        loop {
+            let longest = {
+                let mut now = self.now();
+                if now.open < self.limit {
+                    now.open += 1;
+                    break;
+                }
+                now.idle.pop_first()?.1
+            };
+            longest.asked.cancel();
+            longest.gone.cancelled().await;
+        }
         let seat = Seat {
             places: Arc::clone(self),
             turn: AtomicU64::new(0),
-            give_way: CancellationToken::new(),
+            leave: Arc::default(),
         };
-        {
-            let mut now = self.now();
-            if now.open >= self.limit {
-                let (_, longest) = now.idle.pop_first()?;
-                longest.cancel();
-            }
-            now.open += 1;
-        }
         seat.idle();
-        let place = Place(Arc::clone(self));
-        Some((place, Arc::new(seat)))
+        Some((Place(Arc::clone(self)), Arc::new(seat)))
     }
+}
+
+/// How a connection gives way.
+#[derive(Default)]
+struct Leave {
+    asked: CancellationToken,
+    /// Also if it has just become a stream, which keeps its place.
+    gone: CancellationToken,
 }
 
 /// A connection's place, until it is dropped.
@@ -106,11 +85,15 @@ impl Drop for Place {
 pub(crate) struct Seat {
     places: Arc<Places>,
     turn: AtomicU64,
-    /// Cancelled when it has to close.
-    pub give_way: CancellationToken,
+    leave: Arc<Leave>,
 }
 
 impl Seat {
+    /// Cancelled when it has to close.
+    pub(crate) fn give_way(&self) -> &CancellationToken {
+        &self.leave.asked
+    }
+
     /// Its request is answered.
     pub(crate) fn idle(&self) {
         let mut now = self.places.now();
@@ -118,7 +101,7 @@ impl Seat {
         let turn = now.turns;
         let before = self.turn.swap(turn, Ordering::Relaxed);
         now.idle.remove(&before);
-        now.idle.insert(turn, self.give_way.clone());
+        now.idle.insert(turn, Arc::clone(&self.leave));
     }
 
     /// It has a whole request.
@@ -131,6 +114,7 @@ impl Seat {
 impl Drop for Seat {
     fn drop(&mut self) {
         self.busy();
+        self.leave.gone.cancel();
     }
 }
 
@@ -138,29 +122,43 @@ impl Drop for Seat {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
     use super::*;
 
+    fn at_once(places: &Arc<Places>) -> Option<(Place, Arc<Seat>)> {
+        places.enter().now_or_never().unwrap()
+    }
+
     #[test]
-    fn the_longest_idle_gives_way_and_nobody_with_a_request() {
+    fn the_longest_idle_gives_way_and_is_gone_before_the_next_has_its_place() {
         let places = Places::new(3);
-        let all: Vec<_> = (0..3).map(|_| places.enter().unwrap()).collect();
-        let gone = |at: usize| all[at].1.give_way.is_cancelled();
+        let mut all: Vec<_> = (0..3).map(|_| at_once(&places).unwrap()).collect();
         all[0].1.busy();
         all[1].1.busy();
         all[1].1.idle();
-        let fourth = places.enter().unwrap();
-        assert_eq!([gone(0), gone(1), gone(2)], [false, false, true]);
-        fourth.1.busy();
-        let _fifth = places.enter().unwrap();
-        assert_eq!([gone(0), gone(1)], [false, true]);
-        all[0].1.idle();
-        all[0].1.busy();
-        drop(_fifth);
-        assert_eq!(places.now().idle.len(), 0);
-        assert_eq!(places.now().open, 4, "those that gave way are not gone yet");
-        assert!(places.enter().is_none(), "all have requests");
+        let mut fourth = pin!(places.enter());
+        assert!(fourth.as_mut().now_or_never().is_none(), "none is gone yet");
+        let asked = all.iter().map(|one| one.1.give_way().is_cancelled());
+        assert_eq!(asked.collect::<Vec<_>>(), [false, false, true]);
+        all.pop();
+        all.extend(fourth.now_or_never().unwrap());
+        assert_eq!((all.len(), places.now().open), (3, 3));
+        all.iter().for_each(|one| one.1.busy());
+        assert!(at_once(&places).is_none(), "all have requests");
         drop(all);
-        assert_eq!(places.now().open, 1);
-        assert!(places.enter().is_some());
+        assert_eq!(places.now().open, 0);
+    }
+
+    #[test]
+    fn who_became_a_stream_as_it_was_to_give_way_is_not_waited_for() {
+        let places = Places::new(1);
+        let (_stream, seat) = at_once(&places).unwrap();
+        let mut next = pin!(places.enter());
+        assert!(next.as_mut().now_or_never().is_none());
+        drop(seat);
+        assert!(next.now_or_never().unwrap().is_none());
     }
 }

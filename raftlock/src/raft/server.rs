@@ -41,7 +41,7 @@ pub(crate) async fn accept(
                     let (book, replicas) = (Arc::clone(&book), Arc::clone(&replicas));
                     let (links, refusals) = (links.clone(), Arc::clone(&refusals));
                     connections.spawn(host::scoped(connection(stream, stranger, book, replicas, links, refusals)))
-                }),
+                }).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept on the peer port");
                     sleep(Duration::from_millis(100)).await;

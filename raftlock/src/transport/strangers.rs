@@ -3,42 +3,49 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
+
+use super::files::room_for_strangers;
 
 /// So many at once. The oldest gives way to one more, so that those who open connections and say
 /// nothing keep nobody out: to show who one is takes milliseconds.
 pub(crate) struct Strangers {
-    limit: usize,
-    waiting: VecDeque<(Weak<()>, AbortHandle)>,
+    room: Arc<Semaphore>,
+    /// By age.
+    waiting: VecDeque<(Weak<OwnedSemaphorePermit>, AbortHandle)>,
 }
 
 /// Who has this is a stranger until it is dropped.
-pub(crate) struct Stranger(#[allow(dead_code)] Arc<()>);
+pub(crate) struct Stranger(#[allow(dead_code)] Arc<OwnedSemaphorePermit>);
 
 impl Strangers {
-    /// None yet.
+    /// None yet; fewer than `limit` at once where open files are scarce.
     pub(crate) fn new(limit: usize) -> Self {
         Strangers {
-            limit,
+            room: Arc::new(Semaphore::new(room_for_strangers(limit))),
             waiting: VecDeque::new(),
         }
     }
 
-    /// Starts a stranger's task.
-    pub(crate) fn enter(&mut self, start: impl FnOnce(Stranger) -> AbortHandle) {
-        if self.waiting.len() >= self.limit {
-            self.waiting
-                .retain(|(stranger, _)| stranger.strong_count() > 0);
-        }
-        if self.waiting.len() >= self.limit
-            && let Some((_, oldest)) = self.waiting.pop_front()
-        {
-            tracing::debug!("too many strangers at once; dropped the oldest");
-            oldest.abort();
-        }
-        let stranger = Arc::new(());
-        let watched = Arc::downgrade(&stranger);
-        self.waiting.push_back((watched, start(Stranger(stranger))));
+    /// Starts a stranger's task, once whoever gives way to it is gone: else a burst is accepted
+    /// faster than it is closed.
+    pub(crate) async fn enter(&mut self, start: impl FnOnce(Stranger) -> AbortHandle) {
+        self.waiting.retain(|(one, _)| one.strong_count() > 0);
+        let permit = match Arc::clone(&self.room).try_acquire_owned() {
+            Ok(permit) => permit,
+            Err(_) => {
+                if let Some((_, oldest)) = self.waiting.pop_front() {
+                    tracing::debug!("too many strangers at once; dropped the oldest");
+                    oldest.abort();
+                }
+                let freed = Arc::clone(&self.room).acquire_owned().await;
+                freed.expect("invariant: the semaphore is never closed")
+            }
+        };
+        let permit = Arc::new(permit);
+        let watched = Arc::downgrade(&permit);
+        self.waiting.push_back((watched, start(Stranger(permit))));
     }
 }
 
@@ -54,7 +61,7 @@ mod tests {
 
     async fn enter(strangers: &mut Strangers, known: bool) -> JoinHandle<()> {
         let mut task = None;
-        strangers.enter(|stranger| {
+        let entered = strangers.enter(|stranger| {
             let started = tokio::spawn(async move {
                 let stranger = (!known).then_some(stranger);
                 pending::<()>().await;
@@ -64,6 +71,7 @@ mod tests {
             task = Some(started);
             abort
         });
+        entered.await;
         yield_now().await;
         task.unwrap()
     }

@@ -164,7 +164,8 @@ impl TlsListener {
         failed: Failed,
     ) -> io::Result<Self> {
         let addr = listener.local_addr()?;
-        let (tx, ready) = mpsc::channel(64);
+        // Who waits to be taken from here still counts among the handshakes.
+        let (tx, ready) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut handshakes = Strangers::new(HANDSHAKES);
             loop {
@@ -172,15 +173,20 @@ impl TlsListener {
                     accepted = listener.accept() => accepted,
                     () = tx.closed() => return,
                 };
-                let Ok((stream, from)) = accepted else {
-                    sleep(Duration::from_millis(100)).await;
-                    continue;
+                let (stream, from) = match accepted {
+                    Ok(accepted) => accepted,
+                    Err(error) => {
+                        tracing::warn!(%error, %addr, "cannot accept");
+                        sleep(Duration::from_millis(100)).await;
+                        continue;
+                    }
                 };
                 let (acceptor, tx, failed) = (acceptor(), tx.clone(), Arc::clone(&failed));
-                handshakes.enter(|stranger| {
+                let start = |stranger| {
                     let shaken = handshake((stream, from), acceptor, failed, tx, stranger);
                     tokio::spawn(shaken).abort_handle()
-                });
+                };
+                handshakes.enter(start).await;
             }
         });
         Ok(TlsListener { addr, ready })

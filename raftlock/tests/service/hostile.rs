@@ -211,6 +211,39 @@ async fn connections_leave_files_for_the_log_and_silent_ones_keep_nobody_out() {
     server.assert_sound();
 }
 
+/// All wait in the backlog and come at once, as after a stall of the node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_at_any_port_never_takes_the_last_file() {
+    for tls in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, peer) = (dir.path().join("node.toml"), free_addr(34));
+        let data = dir.path().join("data").display().to_string();
+        let mut text = format!("listen = \"127.0.0.1:0\"\ndata = {data:?}\nid = 1\n");
+        let _ = writeln!(text, "[peers]\n1 = \"{peer}\"\n2 = \"{}\"", free_addr(34));
+        let _ = writeln!(text, "3 = \"{}\"", free_addr(34));
+        if tls {
+            let (ca, cert, key) = certificates(dir.path(), "both", &peer.ip().to_string());
+            let own = format!("cert = {cert:?}\nkey = {key:?}");
+            let _ = writeln!(text, "[tls]\n{own}\n[peer_tls]\n{own}\nca = {ca:?}");
+        }
+        std::fs::write(&file, text).unwrap();
+        let mut server = Server::start_limited(96, &["--config", file.to_str().unwrap()]);
+        for port in [server.addr, peer] {
+            server.signal("STOP");
+            let mut burst = Vec::new();
+            for _ in 0..120 {
+                burst.push(TcpStream::connect(port).await.unwrap());
+            }
+            server.signal("CONT");
+            // They are taken in order: this one gives way to one of the last.
+            let _ = burst[60].read(&mut [0]).await;
+        }
+        server.assert_sound();
+        let said = server.said();
+        assert!(!said.contains("Too many open files"), "tls {tls}: {said}");
+    }
+}
+
 struct Replicas {
     nodes: Vec<Server>,
     peers: Vec<SocketAddr>,
