@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use crate::explain::tell::{Tell, TellState};
 use crate::explain::window::Stuck;
 use crate::explain::{Evidence, window};
+use crate::fast::prefix::NearLinear;
 use crate::fast::{Fast, Finding};
 use crate::model::Model;
 use crate::ops::Timed;
@@ -12,11 +13,9 @@ use crate::options::{Engine, Options};
 use crate::report::Spent;
 use crate::search::{self, Bounds, Found, Stop};
 
-/// Configurations that the search for the longest linearizable prefix may explore.
+/// Configurations that the search for the longest linearizable prefix may explore, where a
+/// near-linear checker declines a cut.
 const PREFIX: u64 = 100_000;
-
-/// A near-linear checker.
-pub(crate) type FastFn<'a, O> = &'a (dyn Fn(&[Timed<O>]) -> Fast + Sync);
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Decision {
@@ -59,7 +58,7 @@ pub(crate) type Looked<S> = Result<(Decided, Option<Kept<S>>), Disagreement>;
 pub(crate) struct Task<'a, M: Model> {
     pub model: &'a M,
     pub ops: &'a [Timed<M::Op>],
-    pub fast: Option<FastFn<'a, M::Op>>,
+    pub fast: Option<&'a dyn NearLinear<M::Op>>,
     pub tell: &'a dyn Tell<M::Op>,
     pub states: &'a dyn TellState<M::State>,
     pub options: &'a Options,
@@ -79,7 +78,7 @@ impl<M: Model> Task<'_, M> {
         let engine = self.options.engine;
         let fast = match (engine, self.fast) {
             (Engine::Search, _) => None,
-            (_, Some(fast)) => Some(fast(self.ops)),
+            (_, Some(fast)) => Some(fast.check(self.ops)),
             (_, None) => Some(Fast::Declined("no near-linear checker for this model")),
         };
         let decided = |decision, by| Ok((Decided { decision, by }, None));
@@ -170,27 +169,32 @@ impl<M: Model> Task<'_, M> {
             }
         }
         Evidence {
+            stuck: self.prefix(&f),
             class: f.class,
             summary: f.summary,
             ops: f.ops,
             from: None,
             start: Vec::new(),
             cycle: f.cycle,
-            stuck: self.prefix(),
         }
     }
 
     /// The return at which nothing explains the history any more, where asked for and cheap to
     /// find.
-    fn prefix(&self) -> Option<u64> {
+    fn prefix(&self, found: &Finding) -> Option<u64> {
         if !self.options.prefix || self.first_look.is_some() {
             return None;
         }
         let soon = Instant::now() + Duration::from_secs(1);
+        let deadline = self.bounds().deadline.map_or(soon, |d| d.min(soon));
+        let go_on = || Instant::now() < deadline;
+        if let Some(stuck) = self.fast?.stuck(self.ops, found, &go_on) {
+            return Some(stuck);
+        }
         let bounds = Bounds {
             max_states: PREFIX,
             memory: PREFIX << 10,
-            deadline: self.bounds().deadline.min(Some(soon)).or(Some(soon)),
+            deadline: Some(deadline),
             ..self.bounds()
         };
         match search::run(self.model, self.ops, &[self.model.initial()], bounds).found {

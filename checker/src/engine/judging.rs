@@ -5,10 +5,11 @@ use std::time::Instant;
 
 use rayon::prelude::*;
 
-use super::decide::{Decided, Decision, Disagreement, FastFn, Task};
+use super::decide::{Decided, Decision, Disagreement, Task};
 use crate::error::CheckError;
 use crate::explain::tell::{Tell, TellState};
 use crate::explain::{self, Evidence, picture};
+use crate::fast::prefix::NearLinear;
 use crate::intake::Unjudged;
 use crate::model::Model;
 use crate::ops::Timed;
@@ -110,7 +111,7 @@ impl Job<'_> {
         &self,
         model: &M,
         parts: &[Keyed<M::Op>],
-        fast: Option<FastFn<M::Op>>,
+        fast: Option<&dyn NearLinear<M::Op>>,
         tell: &T,
         heard: Heard,
     ) -> Run {

@@ -7,6 +7,7 @@ pub(crate) mod cores;
 pub(crate) mod counting;
 pub(crate) mod fenced;
 pub(crate) mod fenced_register;
+pub(crate) mod prefix;
 pub(crate) mod reentrant;
 pub(crate) mod sessions;
 pub(crate) mod zones;

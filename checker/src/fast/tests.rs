@@ -2,6 +2,7 @@
 //! The near-linear checkers against the oracle, on small histories of every
 //! kind. `FENCEPOST_CASES` sets the number per model (see README).
 
+use super::prefix::{NearLinear, Pending, cut};
 use super::{Fast, Finding, cores, counting, fenced, fenced_register, reentrant, zones};
 use crate::model::Model;
 use crate::models::lock_ops::LockOp;
@@ -23,9 +24,9 @@ fn cases() -> u64 {
 fn against_oracle<M, F>(make: impl Fn() -> M, habits: Habits, fast: F, declined: u64)
 where
     M: Model<Op = LockOp>,
-    F: Fn(&[Timed<LockOp>]) -> Fast,
+    F: Fn(&[Timed<LockOp>]) -> Fast + Sync,
 {
-    let (mut skipped, mut bad) = (0, 0);
+    let (mut skipped, mut bad, mut prefixes) = (0, 0, 0);
     let mut why = std::collections::BTreeMap::<&str, u64>::new();
     let model = make();
     for seed in 0..cases() {
@@ -63,11 +64,13 @@ where
                 assert!(!legal, "seed {seed}: {f:?} is no violation\n{}", show(&ops));
                 let alone = f.class == "blocked-operation" || stands_alone(&model, &ops, &f);
                 assert!(alone, "seed {seed}: {f:?}\n{}", show(&ops));
+                prefixes += u64::from(has_its_prefix(&model, &ops, &f, &fast));
             }
         }
     }
     let n = cases();
-    eprintln!("{n} cases: {bad} illegal, {skipped} declined {why:?}");
+    eprintln!("{n} cases: {bad} illegal, {prefixes} with a prefix, {skipped} declined {why:?}");
+    assert!(prefixes * 4 > bad, "{prefixes} prefixes of {bad}");
     assert!(bad * 25 > n, "only {bad} of {n} were illegal");
     assert!(
         skipped * 100 <= declined * n,
@@ -82,6 +85,29 @@ fn stands_alone<M: Model>(model: &M, ops: &[Timed<M::Op>], found: &Finding) -> b
     at.dedup();
     let alone: Vec<Timed<M::Op>> = at.iter().map(|&i| ops[i].clone()).collect();
     !brute::linearizable(model, &alone, &[model.initial()])
+}
+
+/// Whether the checker names where the history is stuck; if so, that is the first return after
+/// which the oracle finds no order, and it finds none after any later one.
+fn has_its_prefix<M: Model<Op: Pending>>(
+    model: &M,
+    ops: &[Timed<M::Op>],
+    found: &Finding,
+    fast: &dyn NearLinear<M::Op>,
+) -> bool {
+    let Some(stuck) = fast.stuck(ops, found, &|| true) else {
+        return false;
+    };
+    for o in ops.iter().filter(|o| !o.is_optional()) {
+        let legal = brute::linearizable(model, &cut(ops, o.ret), &[model.initial()]);
+        assert_eq!(
+            legal,
+            o.ret < stuck,
+            "{}, stuck at {stuck}: {ops:#?}",
+            o.ret
+        );
+    }
+    true
 }
 
 fn show(ops: &[Timed<LockOp>]) -> String {
@@ -218,12 +244,12 @@ fn reentrant_fenced() {
 fn registers_against_oracle<M>(
     make: impl Fn() -> M,
     mix: Mix,
-    fast: impl Fn(&[Timed<RegOp>]) -> Fast,
+    fast: impl Fn(&[Timed<RegOp>]) -> Fast + Sync,
 ) where
     M: Model<Op = RegOp>,
     M::State: registers::Shows,
 {
-    let (mut skipped, mut bad) = (0, 0);
+    let (mut skipped, mut bad, mut prefixes) = (0, 0, 0);
     let model = make();
     let n = cases();
     for seed in 0..n {
@@ -256,10 +282,12 @@ fn registers_against_oracle<M>(
                     stands_alone(&model, &ops, &f),
                     "seed {seed}: {f:?}\n{ops:#?}"
                 );
+                prefixes += u64::from(has_its_prefix(&model, &ops, &f, &fast));
             }
         }
     }
-    eprintln!("{n} cases: {bad} illegal, {skipped} declined");
+    eprintln!("{n} cases: {bad} illegal, {prefixes} with a prefix, {skipped} declined");
+    assert!(prefixes * 10 > bad * 9, "{prefixes} prefixes of {bad}");
     assert!(
         bad * 25 > n && skipped * 20 <= n,
         "{bad} illegal, {skipped} declined of {n}"
@@ -292,11 +320,11 @@ fn fenced_register() {
 }
 
 /// The same faults in longer histories, against the search; `make` gives one of a shape.
-fn against_search<M: Model>(
+fn against_search<M: Model<Op: Pending>>(
     name: &str,
     model: &M,
     make: impl Fn(Shape, &mut Rng) -> Vec<Timed<M::Op>>,
-    fast: impl Fn(&[Timed<M::Op>]) -> Fast,
+    fast: impl Fn(&[Timed<M::Op>]) -> Fast + Sync,
 ) {
     use crate::search::{Bounds, Found, run};
     let bounds = Bounds {
@@ -305,7 +333,7 @@ fn against_search<M: Model>(
         max_states: 300_000,
         parallel: false,
     };
-    let (mut compared, mut bad) = (0, 0);
+    let (mut compared, mut bad, mut same) = (0, 0, 0);
     for seed in 0..cases() / 20 {
         let mut rng = Rng(seed ^ 0xB16);
         let shape = Shape {
@@ -324,12 +352,27 @@ fn against_search<M: Model>(
         match fast(&ops) {
             Fast::Declined(_) => continue,
             Fast::Linearizable => assert!(legal, "{name}, seed {seed}: {found:?}\n{ops:#?}"),
-            Fast::Violated(f) => assert!(!legal, "{name}, seed {seed}: {f:?}\n{ops:#?}"),
+            Fast::Violated(f) => {
+                assert!(!legal, "{name}, seed {seed}: {f:?}\n{ops:#?}");
+                if let (Found::Stuck { ops: at, .. }, Some(stuck)) =
+                    (&found, fast.stuck(&ops, &f, &|| true))
+                    && let [at] = at[..]
+                {
+                    // The search knows the fence of a pending grant, and may be stuck before its
+                    // return.
+                    let pending = |o: &Timed<M::Op>| o.call < ops[at].ret && o.ret == stuck;
+                    assert!(
+                        stuck >= ops[at].ret && ops.iter().any(pending),
+                        "{name}, seed {seed}: {stuck}, {found:?}"
+                    );
+                    same += u64::from(stuck == ops[at].ret);
+                }
+            }
         }
         compared += 1;
         bad += u64::from(!legal);
     }
-    eprintln!("{name}: {compared} compared, {bad} illegal");
+    eprintln!("{name}: {compared} compared, {bad} illegal, {same} stuck at the same return");
     assert!(compared * 100 > cases(), "{name}: only {compared} compared");
 }
 
@@ -337,7 +380,7 @@ fn long_locks<M: Model<Op = LockOp>>(
     name: &str,
     make: impl Fn() -> M,
     habits: Habits,
-    fast: impl Fn(&[Timed<LockOp>]) -> Fast,
+    fast: impl Fn(&[Timed<LockOp>]) -> Fast + Sync,
 ) {
     let habits = Habits {
         revocations: 0,
@@ -358,7 +401,7 @@ fn long_registers<M: Model<Op = RegOp>>(
     name: &str,
     make: impl Fn() -> M,
     mix: Mix,
-    fast: impl Fn(&[Timed<RegOp>]) -> Fast,
+    fast: impl Fn(&[Timed<RegOp>]) -> Fast + Sync,
 ) where
     M::State: registers::Shows,
 {

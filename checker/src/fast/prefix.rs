@@ -1,0 +1,106 @@
+//! The longest linearizable prefix, by a near-linear checker.
+//!
+//! Cut a history after a return: what was pending then is of unknown outcome. Linearizability is
+//! prefix-closed (Guerraoui & Ruppert 2014), so the first return whose cut is violated can be found
+//! by bisection. It is mostly the one at which the evidence alone is violated: two cuts show that.
+
+use super::{Fast, Finding};
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
+use crate::models::register::{RegCall, RegOp, Took};
+use crate::ops::{NEVER, Timed};
+
+/// An operation that can be taken back to before its answer.
+pub(crate) trait Pending: Clone {
+    /// With its outcome unknown; `None` where no other operation can need its effect.
+    fn pending(&self) -> Option<Self>;
+}
+
+impl Pending for RegOp {
+    fn pending(&self) -> Option<Self> {
+        let took = Took::Unknown;
+        (self.call != RegCall::Read && self.took != Took::No).then_some(RegOp { took, ..*self })
+    }
+}
+
+impl Pending for LockOp {
+    fn pending(&self) -> Option<Self> {
+        let fence = match (self.call, self.answer) {
+            (LockCall::Held | LockCall::Renew, _) | (_, Answer::No) => return None,
+            (LockCall::Acquire, _) => None,
+            (LockCall::Release, _) => self.fence,
+        };
+        Some(LockOp {
+            fence,
+            answer: Answer::Unknown,
+            ..*self
+        })
+    }
+}
+
+/// A near-linear checker.
+pub(crate) trait NearLinear<O>: Sync {
+    fn check(&self, ops: &[Timed<O>]) -> Fast;
+
+    /// The first return that nothing explains, in a history of which this was found. `None` if it
+    /// declines a cut, or `go_on` says no before one.
+    fn stuck(&self, ops: &[Timed<O>], found: &Finding, go_on: &dyn Fn() -> bool) -> Option<u64>;
+}
+
+impl<O: Pending, F: Fn(&[Timed<O>]) -> Fast + Sync> NearLinear<O> for F {
+    fn check(&self, ops: &[Timed<O>]) -> Fast {
+        self(ops)
+    }
+
+    fn stuck(&self, ops: &[Timed<O>], found: &Finding, go_on: &dyn Fn() -> bool) -> Option<u64> {
+        let mut at = found.ops.clone();
+        at.sort_unstable();
+        at.dedup();
+        let evidence: Vec<_> = at.into_iter().map(|i| ops[i].clone()).collect();
+        let guess = first_violated(self, &evidence, NEVER, go_on);
+        first_violated(self, ops, guess.unwrap_or(NEVER), go_on)
+    }
+}
+
+/// The history as it stood just after `stamp`.
+pub(super) fn cut<O: Pending>(ops: &[Timed<O>], stamp: u64) -> Vec<Timed<O>> {
+    let as_then = |o: &Timed<O>| match o.ret <= stamp {
+        true => Some(o.clone()),
+        false => o.op.pending().map(|op| Timed {
+            ret: NEVER,
+            op,
+            ..*o
+        }),
+    };
+    let called = ops.partition_point(|o| o.call <= stamp);
+    let mut cut = Vec::with_capacity(called);
+    cut.extend(ops[..called].iter().filter_map(as_then));
+    cut
+}
+
+/// Of a violated history, sorted by call: steps away from `guess` double until they pass the
+/// answer.
+fn first_violated<O: Pending>(
+    checker: &dyn NearLinear<O>,
+    ops: &[Timed<O>],
+    guess: u64,
+    go_on: &dyn Fn() -> bool,
+) -> Option<u64> {
+    let mut returns: Vec<u64> = ops.iter().map(|o| o.ret).filter(|&r| r != NEVER).collect();
+    returns.sort_unstable();
+    // The cuts before `good` are linearizable, the one at `bad` is not.
+    let (mut good, mut bad) = (0, returns.len().checked_sub(1)?);
+    let guessed = returns.partition_point(|&r| r < guess);
+    let (mut at, mut step) = (guessed.min(bad.saturating_sub(1)), 1_usize);
+    while good < bad {
+        if !(good..bad).contains(&at) {
+            at = good.midpoint(bad);
+        }
+        match go_on().then(|| checker.check(&cut(ops, returns[at])))? {
+            Fast::Linearizable => (good, at) = (at + 1, at.saturating_add(step)),
+            Fast::Violated(_) => (bad, at) = (at, at.checked_sub(step).unwrap_or(usize::MAX)),
+            Fast::Declined(_) => return None,
+        }
+        step = step.saturating_mul(2);
+    }
+    Some(returns[bad])
+}
