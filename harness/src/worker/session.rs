@@ -1,12 +1,13 @@
 //! One worker's side of the protocol: ids, what is pending, what `after` means.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::io;
 
 use fencepost_history::Stamp;
 use fencepost_workloads::protocol::{
     Answer, FromWorker, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
 };
+use foldhash::HashMap;
 
 use super::error::{WorkerError, shown};
 use super::link::{Link, Reading};
@@ -70,7 +71,7 @@ impl Session {
             link,
             first_id,
             next_id: first_id,
-            pending: HashMap::new(),
+            pending: HashMap::default(),
             abandoned: HashSet::new(),
             stamps: VecDeque::new(),
             lines: 0,

@@ -27,7 +27,11 @@ pub(super) fn object<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, Protoc
             "expected a JSON object, found {start:?}"
         )));
     }
-    Ok(serde_json::from_slice(line)?)
+    match str::from_utf8(line) {
+        // One look at the line is quicker than one at each of its strings.
+        Ok(text) => Ok(serde_json::from_str(text)?),
+        Err(_) => Ok(serde_json::from_slice(line)?),
+    }
 }
 
 /// Appends a value and its newline.

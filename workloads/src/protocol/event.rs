@@ -54,10 +54,11 @@ impl WorkerEvent {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::protocol::FromWorker;
+    use crate::protocol::{FromWorker, OpName};
 
     fn parse(line: &[u8]) -> Result<FromWorker, String> {
-        FromWorker::parse(line, |_| None).map_err(|e| e.to_string())
+        FromWorker::parse(line, |id| (id == 7).then_some(OpName::Acquire))
+            .map_err(|e| e.to_string())
     }
 
     #[test]
@@ -128,8 +129,8 @@ mod tests {
             assert!(err.contains(want), "{line}: {err}");
         }
         assert_eq!(
-            parse(br#"{"id":7,"type":"ok"}"#),
-            Ok(FromWorker::Unasked(7))
+            parse(br#"{"id":8,"type":"ok"}"#),
+            Ok(FromWorker::Unasked(8))
         );
     }
 }

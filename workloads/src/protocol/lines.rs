@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{ProtocolError, object, put};
 use super::event::WorkerEvent;
 use super::reply::Reply;
-use super::request::{OpName, Request};
+use super::request::{InOrder, OpName, Request};
 
 /// One line to a worker.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +28,9 @@ impl ToWorker {
     /// # Errors
     /// Anything that is not a request or `go` of the protocol.
     pub fn parse(line: &[u8]) -> Result<ToWorker, ProtocolError> {
+        if let Ok(InOrder(request)) = object(line) {
+            return Ok(ToWorker::Request(request));
+        }
         object(line).map(ToWorker::Request).or_else(|e| {
             let go = object::<Go>(line);
             go.map(|line| ToWorker::Go(line.go)).map_err(|_| e)
@@ -60,12 +63,17 @@ impl FromWorker {
     /// Anything that is not a reply or event of the protocol.
     pub fn parse(
         line: &[u8],
-        op_of: impl FnOnce(u64) -> Option<OpName>,
+        op_of: impl Fn(u64) -> Option<OpName>,
     ) -> Result<FromWorker, ProtocolError> {
         #[derive(Deserialize)]
         struct Head {
             id: Option<u64>,
             event: Option<IgnoredAny>,
+        }
+        // Most lines are answers that begin with their id: those are read once.
+        let answer = |id| Reply::parse(line, op_of(id)?).ok();
+        if let Some(reply) = leading_id(line).and_then(answer) {
+            return Ok(FromWorker::Reply(reply));
         }
         let head: Head = object(line)?;
         if head.event.is_some() {
@@ -78,4 +86,12 @@ impl FromWorker {
             None => Ok(FromWorker::Unasked(id)),
         }
     }
+}
+
+fn leading_id(line: &[u8]) -> Option<u64> {
+    let id = line
+        .strip_prefix(br#"{"id":"#)?
+        .split(|&b| b == b',')
+        .next()?;
+    str::from_utf8(id).ok()?.parse().ok()
 }

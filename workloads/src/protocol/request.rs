@@ -1,9 +1,12 @@
 //! Lines from the controller to a worker.
 
+use std::fmt;
 use std::sync::Arc;
 
 pub use fencepost_history::Mode;
 use fencepost_history::words;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::scalar::{Fence, Item};
@@ -185,6 +188,39 @@ pub struct Request {
     pub id: u64,
     #[serde(flatten)]
     pub op: Op,
+}
+
+/// A request of a cycle that begins with `id` and `op`, as the controller writes it, read as it
+/// comes. [`Request`] takes any order, and for that copies all members twice before it reads one.
+pub(super) struct InOrder(pub Request);
+
+impl<'de> Deserialize<'de> for InOrder {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        struct V;
+        impl<'de> Visitor<'de> for V {
+            type Value = InOrder;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("`id`, `op`, and the rest")
+            }
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<InOrder, A::Error> {
+                let other = || Err(A::Error::custom("another request"));
+                let (Some(("id", id)), Some(("op", op))) = (map.next_entry()?, map.next_entry()?)
+                else {
+                    return other();
+                };
+                let rest = MapAccessDeserializer::new(map);
+                let op = match op {
+                    OpName::Acquire => Op::Acquire(Acquire::deserialize(rest)?),
+                    OpName::Release => Op::Release(Hold::deserialize(rest)?),
+                    OpName::Read => Op::Read(Hold::deserialize(rest)?),
+                    OpName::Write => Op::Write(Write::deserialize(rest)?),
+                    _ => return other(),
+                };
+                Ok(InOrder(Request { id, op }))
+            }
+        }
+        d.deserialize_map(V)
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,17 @@ fn round(line: &str) -> ToWorker {
     let mut out = Vec::new();
     parsed.write_line(&mut out);
     assert_eq!(ToWorker::parse(&out).unwrap(), parsed, "{line}");
+    if let ToWorker::Request(request) = &parsed {
+        assert_eq!(&serde_json::from_slice::<Request>(&out).unwrap(), request);
+        let of_a_cycle = [
+            OpName::Acquire,
+            OpName::Read,
+            OpName::Write,
+            OpName::Release,
+        ];
+        let in_order = serde_json::from_slice::<InOrder>(&out).is_ok();
+        assert_eq!(in_order, of_a_cycle.contains(&request.op.name()), "{line}");
+    }
     parsed
 }
 
@@ -24,6 +35,7 @@ fn every_request_survives_a_round_trip() {
             r#"{{"id":7,"op":"write",{hold},"value":"v","prev":null,"stop_at":"before-store-write"}}"#
         ),
         &format!(r#"{{"id":8,"op":"add",{hold},"element":5,"work_ms":3}}"#),
+        &format!(r#"{{{hold},"op":"read","id":6}}"#),
         r#"{"id":9,"op":"ping"}"#,
         r#"{"id":10,"op":"close"}"#,
         r#"{"go":9}"#,
@@ -103,6 +115,10 @@ fn what_is_wrong_is_named() {
         (
             r#"{"id":1,"op":"acquire","client":0}"#,
             "missing field `key`",
+        ),
+        (
+            r#"{"id":1,"op":"read","client":0,"key":"k","owner":"o","id":2}"#,
+            "duplicate field `id`",
         ),
         (r#"{"op":"ping"}"#, "missing field `id`"),
         (r#"{"id":1,"go":1}"#, "missing field `op`"),

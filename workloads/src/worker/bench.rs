@@ -115,8 +115,12 @@ impl Bench {
         let read = async {
             loop {
                 let line = self.from.next_line().await.unwrap().unwrap();
-                let said = FromWorker::parse(line.as_bytes(), |id| self.asked.remove(&id));
-                assert!(!matches!(said.unwrap(), FromWorker::Unasked(_)), "{line}");
+                let said = FromWorker::parse(line.as_bytes(), |id| self.asked.get(&id).copied());
+                match said.unwrap() {
+                    FromWorker::Reply(reply) => drop(self.asked.remove(&reply.id)),
+                    FromWorker::Event(_) => {}
+                    FromWorker::Unasked(_) => panic!("{line}"),
+                }
                 let line: Value = serde_json::from_str(&line).unwrap();
                 if which(&line) {
                     return line;

@@ -8,10 +8,10 @@
 //! still renewed, and held again if that succeeds (Burrows, The Chubby lock
 //! service, section 2.8).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use tokio_util::sync::CancellationToken;
 
 use crate::locks::client::Grant;
@@ -50,7 +50,7 @@ pub(crate) struct Grants {
 impl Grants {
     pub(crate) fn new(margin: Margin, grace: Duration) -> Self {
         Grants {
-            held: HashMap::new(),
+            held: HashMap::default(),
             margin,
             grace,
         }

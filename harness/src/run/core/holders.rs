@@ -1,9 +1,9 @@
 //! Who holds and who waits for each lock, as acknowledged so far. Read by faults that hit the
 //! holder or a waiter.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use foldhash::HashMap;
 use parking_lot::Mutex;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Holders {
     pub(crate) fn new(locks: u32) -> Self {
         Holders {
             locks: (0..locks).map(lock_name).collect(),
-            state: Mutex::new(HashMap::new()),
+            state: Mutex::default(),
         }
     }
 
@@ -65,7 +65,7 @@ impl Holders {
         self.with(key, |l| l.holder = l.holder.filter(|h| *h != worker));
     }
 
-    /// The holder of a lock, or of the lock granted last by name when none is named.
+    /// The holder of a lock, or of the first held one by name when none is named.
     pub(crate) fn holder(&self, lock: Option<&str>) -> Option<u32> {
         self.find(lock, |l| l.holder)
     }
