@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::args::ServeArgs;
 use crate::backup::{self, Backup};
@@ -71,7 +71,7 @@ pub struct Handle {
     book: Arc<PeerBook>,
     _ended: DropGuard,
     node: Node,
-    flushed: oneshot::Receiver<()>,
+    freed: CancellationToken,
     certificate: Option<Live<TlsAcceptor>>,
     peers: Option<MutualTls>,
 }
@@ -127,7 +127,17 @@ impl Handle {
 
     /// Stops in order: hands leaderships over, answers what waits, takes no new connections, ends
     /// the tasks, then the log; nothing uses the data directory afterwards.
-    pub async fn stop(mut self) {
+    pub async fn stop(self) {
+        let freed = self.freed.clone();
+        self.end_tasks().await;
+        // Tasks that were aborted, and the log's thread, let go of it a moment later.
+        let waited = timeout(Duration::from_secs(5), freed.cancelled()).await;
+        if waited.is_err() {
+            tracing::warn!("the data directory is still in use");
+        }
+    }
+
+    async fn end_tasks(mut self) {
         self.tending.shutdown().await;
         self.node.stop().await;
         note(self.book.write_down());
@@ -135,7 +145,6 @@ impl Handle {
         let _ = timeout(FAREWELL, self.answering.join_next()).await;
         self.answering.shutdown().await;
         let _ = timeout(2 * FAREWELL, self.app.tasks.wait()).await;
-        let _ = timeout(Duration::from_secs(5), &mut self.flushed).await;
     }
 
     /// Resolves when the node cannot go on (its disk failed).
@@ -202,7 +211,7 @@ pub async fn serve(config: Config) -> Result<Handle, ServeError> {
         tending,
         book,
         node,
-        flushed: disk.flushed,
+        freed: disk.freed,
         certificate,
         peers,
     };
@@ -220,13 +229,14 @@ struct Disk {
     beginning: Option<(Backup, u32)>,
     records: Vec<Record>,
     flusher: Flusher,
-    flushed: oneshot::Receiver<()>,
+    freed: CancellationToken,
 }
 
 impl Disk {
     fn open(config: &Config, failing: Failing) -> Result<Self, ServeError> {
         let data = data_error(config);
-        let dir: Arc<dyn Dir> = Arc::new(RealDir::open(&config.data).map_err(&data)?);
+        let dir = RealDir::open(&config.data).map_err(&data)?;
+        let (freed, dir): (_, Arc<dyn Dir>) = (dir.freed(), Arc::new(dir));
         format::of_directory(&*dir).map_err(&data)?;
         let beginning = backup::beginning(&*dir).map_err(&data)?;
         if let Some((backup, _)) = &beginning {
@@ -239,7 +249,7 @@ impl Disk {
             ..WalOptions::default()
         };
         let (wal, records) = Wal::open(Arc::clone(&dir), options)?;
-        let (flusher, flushed) = Flusher::start(wal, move |error| {
+        let (flusher, _) = Flusher::start(wal, move |error| {
             tracing::error!(%error, "the disk failed; this node stops");
             let _ = failing.send_replace(Some(error.to_string()));
         })
@@ -249,7 +259,7 @@ impl Disk {
             beginning,
             records,
             flusher,
-            flushed,
+            freed,
         })
     }
 }

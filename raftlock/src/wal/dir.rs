@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
 
 use super::spare::{Spare, zeros};
 
@@ -55,25 +56,47 @@ pub trait LogFile: Send {
 pub struct RealDir {
     path: PathBuf,
     spare: Arc<Spare>,
-    _lock: Arc<File>,
+    lock: Arc<Lock>,
+}
+
+#[derive(Debug)]
+struct Lock {
+    file: File,
+    freed: CancellationToken,
+}
+
+impl Drop for Lock {
+    /// To close it is not enough: a child that another thread is starting has the file until its
+    /// exec.
+    fn drop(&mut self) {
+        let _ = self.file.unlock();
+        self.freed.cancel();
+    }
 }
 
 impl RealDir {
     /// Opens (creating it, for its owner only) a directory and takes its lock, which is held until
-    /// the process ends: two replicas on one directory would destroy it.
+    /// it and its clones are dropped: two replicas on one directory would destroy it.
     pub fn open(path: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        let lock = File::create(path.join("LOCK"))?;
-        if lock.try_lock().is_err() {
+        let file = File::create(path.join("LOCK"))?;
+        if file.try_lock().is_err() {
             return Err(io::Error::other(
                 "another replica is using this directory; stop it, or use another",
             ));
         }
+        let freed = CancellationToken::new();
+        let lock = Arc::new(Lock { file, freed });
         Ok(RealDir {
             path: path.to_owned(),
             spare: Arc::new(Spare::new(path.join("spare"))?),
-            _lock: Arc::new(lock),
+            lock,
         })
+    }
+
+    /// Cancelled when nobody has the directory any more, and it can be opened again.
+    pub(crate) fn freed(&self) -> CancellationToken {
+        self.lock.freed.clone()
     }
 
     fn sync_names(&self) -> io::Result<()> {
@@ -152,5 +175,25 @@ impl LogFile for RealFile {
 
     fn sync(&mut self) -> io::Result<()> {
         self.file.sync_data()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn the_last_user_frees_the_directory_though_a_child_has_its_file() {
+        let path = tempfile::tempdir().unwrap();
+        let dir = RealDir::open(path.path()).unwrap();
+        let _as_after_a_fork = dir.lock.file.try_clone().unwrap();
+        let (freed, last) = (dir.freed(), dir.clone());
+        drop(dir);
+        assert!(!freed.is_cancelled());
+        drop(last);
+        assert!(freed.is_cancelled());
+        RealDir::open(path.path()).unwrap();
     }
 }

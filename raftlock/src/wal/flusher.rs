@@ -78,7 +78,7 @@ pub struct Flusher {
 impl Flusher {
     /// Starts the thread. `failed` is called once if the disk fails: the node must stop, loudly.
     ///
-    /// The receiver resolves when the thread has ended and the directory is free again.
+    /// The receiver resolves when the thread has ended and the log is closed.
     pub fn start(
         wal: Wal,
         failed: impl Fn(&WalError) + Send + 'static,
