@@ -96,7 +96,7 @@ async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
     client.close().await;
 }
 
-/// The node is stopped before the break and comes back after it: no stream could tell.
+/// The node is cut off before the break and is there again after it: no stream could tell.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
     let dir = tempfile::tempdir().unwrap();
@@ -120,7 +120,7 @@ async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
     }
     let direct = Api::new(&[direct], SOON).unwrap();
     assert_eq!(direct.break_lock("a", None, "").await.ok(), Some(1));
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(guard.is_valid(), "nobody could tell it");
     relay.open.send_replace(true);
     timeout(SOON * 2, guard.lost()).await.unwrap();
@@ -148,9 +148,11 @@ async fn relay(to: &str) -> Relay {
                     let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
                     let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
                 };
+                // One poll can carry a request and its answer.
                 tokio::select! {
-                    () = carried => {}
+                    biased;
                     _ = state.wait_for(|open| !open) => {}
+                    () = carried => {}
                 }
             });
         }
