@@ -153,19 +153,13 @@ impl Together {
 
     /// Belief from then on: no loss can have been noticed before.
     fn confirm(&mut self, belief: Belief) {
-        if self.pending.is_empty() {
-            return;
-        }
-        for p in &mut self.pending {
+        let confirmed = |p: &mut Pending| {
             if belief.at.index >= p.at.index {
                 p.unsure.retain(|id| *id != belief.grant);
             }
-        }
-        let (sure, rest) = std::mem::take(&mut self.pending)
-            .into_iter()
-            .partition(|p| p.unsure.is_empty());
-        self.pending = rest;
-        for p in sure {
+            p.unsure.is_empty()
+        };
+        for p in self.pending.extract_if(.., confirmed) {
             self.sure.add(p.finding);
         }
     }
