@@ -2,7 +2,7 @@ name: Fencepost
 description: Puts a lock under faults and says, with evidence, whether it kept its promise
 inputs:
   gate:
-    description: The gate file (docs/ci.md), seen from the root of the checkout
+    description: The gate file (docs/guides/ci.md), seen from the root of the checkout
     default: gate.toml
   out:
     description: Folder of the results

@@ -20,7 +20,7 @@ opt-level = 0
 
 def sources():
     """A workspace of the checker's crates alone, with nothing in it that depends on where it is."""
-    paths = [*ROOT.glob("checker/**/*"), *ROOT.glob("docs/*.md")]
+    paths = [*ROOT.glob("checker/**/*"), *ROOT.glob("docs/**/*.md")]
     files = {str(p.relative_to(ROOT)): p.read_bytes() for p in paths if p.is_file() and p.suffix != ".proptest-regressions"}
     files = {name: text.replace(b'env!("CARGO_MANIFEST_DIR")', b'"."') for name, text in files.items()}
     manifest = (ROOT / "Cargo.toml").read_bytes()

@@ -1,4 +1,4 @@
-//! Exit codes of the `fencepost` command: the one list (docs/outcomes.md explains each).
+//! Exit codes of the `fencepost` command: the one list (docs/reference/outcomes.md explains each).
 
 /// As expected, or linearizable.
 pub const OK: u8 = 0;
@@ -80,10 +80,13 @@ mod tests {
 
     #[test]
     fn the_document_lists_every_code() {
-        let doc = include_str!("../../docs/outcomes.md");
+        let doc = include_str!("../../docs/reference/outcomes.md");
         for (code, name, meaning) in super::ALL {
             let row = format!("| {code} | `{name}` | {meaning}");
-            assert!(doc.contains(&row), "docs/outcomes.md lacks: {row}");
+            assert!(
+                doc.contains(&row),
+                "docs/reference/outcomes.md lacks: {row}"
+            );
         }
     }
 }

@@ -73,7 +73,7 @@ impl CheckResult {
 }
 
 words! {
-    /// How a run came out, over all its checks (docs/outcomes.md has the precedence).
+    /// How a run came out, over all its checks (docs/reference/outcomes.md has the precedence).
     Outcome {
         AsExpected = "as-expected",
         Violated = "violated",

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A complete lock client for Redis that Fencepost can test (docs/worker-protocol.md).
+"""A complete lock client for Redis that Fencepost can test (docs/reference/worker-protocol.md).
 
 Standard library only. One thread a client, one a grant for its watchdog. The store is
 Fencepost's witness, or "none".

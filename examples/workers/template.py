@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The smallest worker: put your lock into acquire() and release(). See docs/worker-protocol.md."""
+"""The smallest worker: put your lock into acquire() and release(). See docs/reference/worker-protocol.md."""
 import json, os, socket, sys, time
 
 def acquire(key, ttl_ms, wait_ms):  # -> (owner, fence or None), or None while it is busy

@@ -214,9 +214,9 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
         .map(|s| s.name)
         .collect();
     for (page, registered) in [
-        ("faults.md", faults),
-        ("lock-clients.md", locks),
-        ("lock-clients.md", stores),
+        ("reference/faults.md", faults),
+        ("reference/lock-clients.md", locks),
+        ("reference/lock-clients.md", stores),
     ] {
         let text = doc(page);
         for name in registered {

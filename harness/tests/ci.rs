@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-//! The gate, and the commands of README and docs/ci.md as they stand there.
+//! The gate, and the commands of README and docs/guides/ci.md as they stand there.
 
 mod common;
 #[path = "common/junit.rs"]
@@ -44,10 +44,10 @@ fn every_command_of_the_page_does_what_it_says() {
     let dir = tempfile::tempdir().unwrap();
     let worker = repo("examples/workers/redis_lock.py");
     std::fs::copy(worker, dir.path().join("my_lock_client.py")).unwrap();
-    let gate = blocks("ci.md", "toml");
+    let gate = blocks("guides/ci.md", "toml");
     assert!(gate.len() == 1 && gate[0].starts_with("# gate.toml\n"));
     write(dir.path(), "gate.toml", &gate[0]);
-    let scripts = blocks("ci.md", "sh");
+    let scripts = blocks("guides/ci.md", "sh");
     assert!(scripts.len() >= 5, "{scripts:?}");
     for script in scripts {
         let out = shell(dir.path(), &script);

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! What is built on locks (docs/patterns.md): each run is judged by the checks, and measured here
-//! from the store's own log.
+//! What is built on locks (docs/guides/patterns.md): each run is judged by the checks, and measured
+//! here from the store's own log.
 
 mod common;
 

@@ -28,7 +28,7 @@ pub enum BuildError {
 /// The line of one fault: `name => module::Type`; the module's `ABOUT` describes it.
 macro_rules! faults {
     ($($name:literal => $module:ident::$fault:ident,)*) => {
-        /// Every fault, in the order of docs/faults.md.
+        /// Every fault, in the order of docs/reference/faults.md.
         pub const FAULTS: &[Entry] = &[$(Entry {
             name: $name,
             about: faults::$module::ABOUT,

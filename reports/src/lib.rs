@@ -1,7 +1,7 @@
 //! Reports of a run folder: `report.html`, `summary.md`, `junit.xml`.
 //!
 //! Everything here is computed from the files of a run folder
-//! (docs/history-format.md), so that a report can be made again, anywhere.
+//! (docs/reference/history-format.md), so that a report can be made again, anywhere.
 
 #![warn(unreachable_pub)]
 

@@ -99,7 +99,10 @@ impl Planned {
 
 /// How a run of many came out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged, expecting = "an outcome that docs/outcomes.md does not know")]
+#[serde(
+    untagged,
+    expecting = "an outcome that docs/reference/outcomes.md does not know"
+)]
 pub enum Came {
     Judged(Outcome),
     Not(Not),

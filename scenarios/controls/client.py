@@ -1,5 +1,5 @@
 """A correct lock client for a Redis, or for store.py beside it, and what clients with queues and permits need besides. It knows
-docs/worker-protocol.md and nothing else of Fencepost, by way of the kit.
+docs/reference/worker-protocol.md and nothing else of Fencepost, by way of the kit.
 
 The parameter `lose = "SET"` (or DEL) is no mistake but what every network does: of a worker's first fifteen such commands that took effect,
 three are never answered."""

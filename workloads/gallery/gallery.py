@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs real lock libraries under faults and writes the table of docs/gallery.md.
+"""Runs real lock libraries under faults and writes the table of docs/reference/gallery.md.
 
     python3 workloads/gallery/gallery.py --fencepost target/release/fencepost --write
 
@@ -162,7 +162,7 @@ def main() -> None:
     options.add_argument("--jobs", type=int, default=1, help="runs side by side")
     options.add_argument("--only", nargs="*", default=[])
     options.add_argument("--made", action="store_true", help="run nothing: the table of the runs that are there")
-    options.add_argument("--write", action="store_true", help="write docs/gallery.md")
+    options.add_argument("--write", action="store_true", help="write docs/reference/gallery.md")
     args = options.parse_args()
     work = args.work.resolve()
     work.mkdir(parents=True, exist_ok=True)

@@ -1,5 +1,5 @@
 //! Lock clients, fenced stores, and the worker that carries them;
-//! `docs/worker-protocol.md` is the contract. The open-loop load that drives
+//! `docs/reference/worker-protocol.md` is the contract. The open-loop load that drives
 //! them is the controller's (crate `fencepost`, `run/core`).
 
 #![warn(unreachable_pub)]

@@ -1,4 +1,4 @@
-//! One history event and the closed vocabulary around it (docs/history-format.md).
+//! One history event and the closed vocabulary around it (docs/reference/history-format.md).
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub struct Event {
 }
 
 words! {
-    /// Errors with a meaning of their own (docs/worker-protocol.md).
+    /// Errors with a meaning of their own (docs/reference/worker-protocol.md).
     Refusal {
         /// Another held the lock until the wait was over.
         Busy = "busy",

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::words;
 
 words! {
-    /// The class of a fault: `kind` in its events (docs/history-format.md). What a check asks of a
+    /// The class of a fault: `kind` in its events (docs/reference/history-format.md). What a check asks of a
     /// fault is a method here, so that a new kind does not compile before each question is answered.
     #[derive(PartialOrd, Ord)]
     FaultKind {

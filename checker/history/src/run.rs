@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{stamp, words};
 
-/// The file as docs/history-format.md describes it, without `scenario`. What a file lacks has the
-/// value that claims least.
+/// The file as docs/reference/history-format.md describes it, without `scenario`. What a file lacks
+/// has the value that claims least.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunFile {

@@ -198,7 +198,7 @@ impl Available {
 }
 
 /// Right answers of a store or a lock, and of a client that has noticed its loss
-/// (docs/worker-protocol.md).
+/// (docs/reference/worker-protocol.md).
 fn refusal(error: &str) -> bool {
     let mut known = Refusal::ALL.iter().filter(|r| **r != Refusal::Busy);
     known.any(|r| r.is(error)) || error.contains("expired")

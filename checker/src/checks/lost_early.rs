@@ -26,7 +26,7 @@ pub(crate) const ENTRY: Entry = Entry {
 
 /// Clients stop a margin before the end; none is as wide as this part of a lease.
 const LEFT: i64 = 4;
-/// The reason of who was told by the service (docs/worker-protocol.md).
+/// The reason of who was told by the service (docs/reference/worker-protocol.md).
 const TOLD: &str = Refusal::NotHeld.name();
 /// Losses that wait for their release, at most: the others are forgotten.
 const WAITING: usize = 4096;

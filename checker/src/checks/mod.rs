@@ -1,8 +1,8 @@
 //! Lock-safety checks: one file each, and one line in [`CHECKS`] (`registry.rs`).
 //!
 //! All of them stream: [`Lineup`] takes a run's events one by one; [`crate::judge::Live`] does so
-//! during the run. What each check means is in its file; the words are those of docs/outcomes.md
-//! and the design.
+//! during the run. What each check means is in its file; the words are those of
+//! docs/reference/outcomes.md and the design.
 
 mod available;
 mod barred;

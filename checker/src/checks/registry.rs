@@ -9,9 +9,9 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
-/// What docs/checks.md says of this check, as Markdown.
+/// What docs/reference/checks.md says of this check, as Markdown.
 pub fn meaning(name: &str) -> Option<&'static str> {
-    let doc = include_str!("../../../docs/checks.md");
+    let doc = include_str!("../../../docs/reference/checks.md");
     let (_, rest) = doc.split_once(&format!("\n### `{name}`\n"))?;
     rest.split("\n#").next().map(str::trim)
 }
@@ -59,7 +59,7 @@ mod tests {
             let said = meaning(check.name).unwrap_or_default();
             assert!(
                 !said.is_empty(),
-                "docs/checks.md lacks: ### `{}`",
+                "docs/reference/checks.md lacks: ### `{}`",
                 check.name
             );
         }

@@ -1,4 +1,5 @@
-//! From the checks' answers and what the scenario expects to one outcome (docs/outcomes.md).
+//! From the checks' answers and what the scenario expects to one outcome
+//! (docs/reference/outcomes.md).
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 const TOLERATED: f64 = 1.1;
 /// How often a comparison of everything may be wrong where nothing has changed.
 const WRONG: f64 = 0.01 + 1e-9;
-/// Runs of one kind that are looked at on each side (docs/ci.md).
+/// Runs of one kind that are looked at on each side (docs/guides/ci.md).
 const MOST: usize = 40;
 /// Below this a figure is nothing, and no quotient is made of it.
 const NOTHING: f64 = 1e-6;

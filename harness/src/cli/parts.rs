@@ -19,7 +19,8 @@ pub(crate) enum Part {
     /// Carry connections out of a run's own network
     #[command(hide = true)]
     Relay,
-    /// Carry out a run's part on one engine of a swarm (a run starts it; docs/many-machines.md)
+    /// Carry out a run's part on one engine of a swarm (a run starts it;
+    /// docs/guides/many-machines.md)
     #[command(hide = true)]
     Agent {
         /// The run, as JSON
@@ -39,7 +40,7 @@ pub(crate) enum Part {
         #[arg(long)]
         inside: Option<PathBuf>,
     },
-    /// Carry lock clients for a controller (docs/worker-protocol.md)
+    /// Carry lock clients for a controller (docs/reference/worker-protocol.md)
     #[command(hide = true)]
     Worker {
         /// Lock client to use, whatever the controller names

@@ -58,7 +58,7 @@ pub(crate) struct Args {
     /// How often the holder is stopped in each run
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     times: u32,
-    /// Command line of your own worker, which speaks docs/worker-protocol.md
+    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
     /// Parameter of the system, as name=value; may be given several times

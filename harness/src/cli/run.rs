@@ -34,7 +34,7 @@ pub(crate) struct Args {
     /// Seed of load and faults; drawn when not given
     #[arg(long)]
     seed: Option<u64>,
-    /// Command line of your own worker, which speaks docs/worker-protocol.md
+    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
     /// The run's folder; a new one below runs/ when not given

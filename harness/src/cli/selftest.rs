@@ -21,8 +21,8 @@ const FULL: u64 = 5;
 /// their correct twins must not
 ///
 /// Without an option: every control that this machine can run, once. What it cannot run is counted,
-/// with the reason (docs/track-record.md). The exit code is 0 where every other one came out as it
-/// must.
+/// with the reason (docs/reference/track-record.md). The exit code is 0 where every other one came
+/// out as it must.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Only what needs nothing installed but Python

@@ -30,7 +30,8 @@ const TTL: Duration = Duration::from_secs(30);
 /// Last lines of a standard error that are told.
 const LINES: usize = 3;
 
-/// Check that a worker keeps to docs/worker-protocol.md: what is wrong, what was asked and answered
+/// Check that a worker keeps to docs/reference/worker-protocol.md: what is wrong, what was asked
+/// and answered
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Lock service that is started for the worker (`fencepost list systems`), or the path of the

@@ -37,7 +37,7 @@ impl Remote {
         HostError::Unavailable {
             what: format!("node:{index}"),
             reason: "it runs elsewhere and is not ours to touch".into(),
-            hint: "give hooks that can (docs/your-own.md)".into(),
+            hint: "give hooks that can (docs/guides/your-own.md)".into(),
         }
     }
 }

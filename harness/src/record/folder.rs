@@ -13,7 +13,7 @@ pub(crate) enum FolderError {
     Create { path: String, cause: io::Error },
 }
 
-/// Paths of a run's files (docs/history-format.md).
+/// Paths of a run's files (docs/reference/history-format.md).
 #[derive(Clone, Debug)]
 pub(crate) struct RunFolder {
     pub dir: PathBuf,

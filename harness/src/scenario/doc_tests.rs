@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-//! docs/scenario.md is kept true: every key, and the default of each.
+//! docs/reference/scenario.md is kept true: every key, and the default of each.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Scenario;
 
-const DOC: &str = include_str!("../../../docs/scenario.md");
+const DOC: &str = include_str!("../../../docs/reference/scenario.md");
 
 /// Rows of the table of keys: name to default, as written.
 fn documented() -> BTreeMap<String, Value> {

@@ -1,4 +1,4 @@
-//! Scenario files: what to run, what to break, what must come out (docs/scenario.md).
+//! Scenario files: what to run, what to break, what must come out (docs/reference/scenario.md).
 
 mod builtin;
 #[cfg(test)]

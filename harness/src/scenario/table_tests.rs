@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! docs/scenarios.md is written from the scenarios up to its first heading of second rank:
-//! FENCEPOST_FIX=1 writes it, else it must be the same.
+//! docs/reference/scenarios.md is written from the scenarios up to its first heading of second
+//! rank: FENCEPOST_FIX=1 writes it, else it must be the same.
 
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Targets;
@@ -75,7 +75,8 @@ fn expected(s: &Scenario) -> String {
 
 #[test]
 fn the_page_of_scenarios_is_true() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/scenarios.md");
+    let path =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/scenarios.md");
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let rest = found.find("\n## ").map_or("", |at| &found[at..]);
     let wanted = table() + rest;
@@ -85,6 +86,6 @@ fn the_page_of_scenarios_is_true() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         found == wanted,
-        "docs/scenarios.md is not what scenarios/ say: run the test with FENCEPOST_FIX=1"
+        "docs/reference/scenarios.md is not what scenarios/ say: run the test with FENCEPOST_FIX=1"
     );
 }

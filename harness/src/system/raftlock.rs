@@ -248,7 +248,7 @@ impl TransferLeader for Control {
 }
 
 /// The new replica waits under the next number; one change adds it and removes the old
-/// (docs/raftlock.md).
+/// (docs/reference/raftlock.md).
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {

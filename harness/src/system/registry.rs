@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn every_parameter_that_the_docs_name_is_taken() {
-        let clients = include_str!("../../../docs/lock-clients.md");
+        let clients = include_str!("../../../docs/reference/lock-clients.md");
         let of_clients = clients.split("| store |").next().unwrap();
         let mut rows = 0;
         for kind in locks::LOCKS {
@@ -127,7 +127,7 @@ mod tests {
             for name in locks::params_of(kind.name) {
                 let given = Params::from_iter([(name.to_string(), Value::from("x"))]);
                 assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
-                let protocol = include_str!("../../../docs/worker-protocol.md");
+                let protocol = include_str!("../../../docs/reference/worker-protocol.md");
                 let said =
                     |doc: &str| quoted(doc).any(|q| q.split([' ', '.']).any(|word| word == name));
                 assert!(said(clients) || said(protocol), "{name}");

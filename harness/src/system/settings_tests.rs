@@ -1,4 +1,4 @@
-//! No server is started with a setting that docs/services.md does not name.
+//! No server is started with a setting that docs/reference/services.md does not name.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -76,7 +76,7 @@ fn settings(node: &crate::host::NodeSpec) -> Vec<String> {
 
 #[test]
 fn every_setting_of_ours_is_documented() {
-    let doc = include_str!("../../../docs/services.md");
+    let doc = include_str!("../../../docs/reference/services.md");
     let site = Site::planned(HostKind::Local);
     let mut seen = 0;
     for (name, _) in all() {
@@ -84,7 +84,7 @@ fn every_setting_of_ours_is_documented() {
         for setting in nodes.iter().flat_map(settings) {
             assert!(
                 doc.contains(&format!("`{setting}`")),
-                "{}: {setting} is not in docs/services.md",
+                "{}: {setting} is not in docs/reference/services.md",
                 name
             );
             seen += 1;

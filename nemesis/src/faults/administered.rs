@@ -14,7 +14,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-const CANNOT: &str = "cannot be changed so while it serves (docs/faults.md says who can)";
+const CANNOT: &str = "cannot be changed so while it serves (docs/reference/faults.md says who can)";
 
 pub(crate) fn suits(service: Abilities) -> Result<(), Reason> {
     service

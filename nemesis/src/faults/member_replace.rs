@@ -22,7 +22,8 @@ use crate::receipt::Reason;
 
 pub(crate) const ABOUT: &str = "kill a server, wipe it, and add it to its cluster as a new member";
 
-const CANNOT: &str = "cannot change its members as it is set up (docs/faults.md says who can)";
+const CANNOT: &str =
+    "cannot change its members as it is set up (docs/reference/faults.md says who can)";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -32,9 +32,9 @@
 //! lock which they hold already.
 //!
 //! No lock was had: [`CallError::code`] is `busy` (at once), `wait_timeout`, `queue_full`,
-//! `connect` (no node was reached), and so on, as docs/raftlock-api.md has them. A lease cannot
-//! stop a holder that stands still or whose machine sleeps; only the fence protects the resource
-//! then.
+//! `connect` (no node was reached), and so on, as docs/reference/raftlock-api.md has them. A lease
+//! cannot stop a holder that stands still or whose machine sleeps; only the fence protects the
+//! resource then.
 
 #![warn(unreachable_pub)]
 

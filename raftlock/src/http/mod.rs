@@ -1,4 +1,5 @@
-//! The HTTP API: JSON over HTTP/1.1, described request by request in docs/raftlock-api.md.
+//! The HTTP API: JSON over HTTP/1.1, described request by request in
+//! docs/reference/raftlock-api.md.
 
 mod access;
 mod admin;

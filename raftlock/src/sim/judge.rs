@@ -29,7 +29,7 @@ impl Summary {
     }
 }
 
-/// What raftlock promises; docs/history-format.md has the words.
+/// What raftlock promises; docs/reference/history-format.md has the words.
 fn facts(shape: &Shape) -> RunFile {
     let text = json!({
         "format": 1,

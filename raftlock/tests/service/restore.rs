@@ -126,7 +126,7 @@ fn run(words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-/// The drill of docs/raftlock.md, word for word but for ports and places.
+/// The drill of docs/reference/raftlock.md, word for word but for ports and places.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_shows_what_a_backup_has_and_leaves_the_cluster_alone() {
     let dir = tempfile::tempdir().unwrap();

@@ -104,7 +104,7 @@ pub const WORKER: Remedy = advised(
 
 pub(crate) const POINT: Remedy = advised(
     "A lock client without the point `before-store-write` is stopped when it is granted the lock, and has often written by \
-     then. Add the point (docs/worker-protocol.md), or take a kit (workloads/kits), which has it.",
+     then. Add the point (docs/reference/worker-protocol.md), or take a kit (workloads/kits), which has it.",
 );
 
 impl Remedy {

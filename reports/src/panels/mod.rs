@@ -1,5 +1,5 @@
 //! The parts of `report.html`. One panel is one file here and its name in the
-//! list below (docs/adding-a-panel.md); the page shows them in this order.
+//! list below (docs/internals/adding-a-panel.md); the page shows them in this order.
 
 use crate::ReportError;
 use crate::load::Run;

@@ -1,5 +1,5 @@
 // Package fencepost is a worker for Fencepost in one file: write a Lock and hand it to Run. Watchdog, own deadline, stamps,
-// points and the fenced store come with it; docs/worker-protocol.md says what they are.
+// points and the fenced store come with it; docs/reference/worker-protocol.md says what they are.
 package fencepost
 
 import (
@@ -30,7 +30,7 @@ type Renewer interface {
 	Renew(held *Held) (bool, error)
 }
 
-// A Promiser is a Lock that promises something else than its service: {"shared": true} (docs/adding-a-system.md has the words).
+// A Promiser is a Lock that promises something else than its service: {"shared": true} (docs/guides/adding-a-system.md has the words).
 type Promiser interface{ Promises() map[string]any }
 
 // NoEffect is an error after which there surely was no effect and never will be. After any other the outcome is unknown.

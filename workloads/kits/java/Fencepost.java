@@ -10,7 +10,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 /**
  * A worker for Fencepost in one file: write a {@link Lock} and hand it to {@link #run}. Watchdog, own deadline, stamps, points
- * and the fenced store come with it; docs/worker-protocol.md says what they are. Times are in milliseconds.
+ * and the fenced store come with it; docs/reference/worker-protocol.md says what they are. Times are in milliseconds.
  */
 public final class Fencepost {
     /** One caller of a lock service: acquire and release one after another on a thread of its own, renew on another. */
@@ -28,7 +28,7 @@ public final class Fencepost {
 
         default void close() throws Exception {}
 
-        /** What this lock promises otherwise than its service: {"shared": true} (docs/adding-a-system.md has the words). */
+        /** What this lock promises otherwise than its service: {"shared": true} (docs/guides/adding-a-system.md has the words). */
         default Map<String, Object> promises() {
             return Map.of();
         }

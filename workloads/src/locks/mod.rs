@@ -31,7 +31,8 @@ pub const LOCKS: &[LockKind] = &[
     noop::KIND,
 ];
 
-/// Parameters of the worker that carries a client, whichever that is (docs/worker-protocol.md).
+/// Parameters of the worker that carries a client, whichever that is
+/// (docs/reference/worker-protocol.md).
 const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
 /// Every parameter that goes to the clients of this name: the worker's, their own, those of their

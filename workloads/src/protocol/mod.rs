@@ -1,4 +1,4 @@
-//! The worker protocol, version 1 (docs/worker-protocol.md): every line that a
+//! The worker protocol, version 1 (docs/reference/worker-protocol.md): every line that a
 //! controller and a worker exchange, strict in both directions.
 
 mod error;

@@ -1,4 +1,4 @@
-//! What a format of histories is (docs/adding-a-format.md).
+//! What a format of histories is (docs/internals/adding-a-format.md).
 
 use super::shape::Shape;
 use super::source::{Source, Stop};

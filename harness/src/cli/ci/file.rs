@@ -1,4 +1,4 @@
-//! `gate.toml`: which runs a change has to pass (docs/ci.md).
+//! `gate.toml`: which runs a change has to pass (docs/guides/ci.md).
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -23,10 +23,10 @@ use crate::scenario::longest;
 ///
 /// The folder of results has ci.json, junit.xml (one suite a run), summary.md, and the folder of
 /// every run. The exit code is that of the first finding: 1 a violation, 9 a limit was passed; then
-/// what kept runs from finding any (docs/ci.md).
+/// what kept runs from finding any (docs/guides/ci.md).
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Which runs have to be made (docs/ci.md)
+    /// Which runs have to be made (docs/guides/ci.md)
     #[arg(default_value = "gate.toml")]
     file: PathBuf,
     /// Print a gate file to begin with, and run nothing

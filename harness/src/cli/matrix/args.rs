@@ -35,7 +35,7 @@ pub(crate) struct Args {
     /// and say which they met
     #[arg(long, requires = "go_on")]
     pub explore: bool,
-    /// Command line of your own worker, which speaks docs/worker-protocol.md
+    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
     #[arg(long, value_name = "CMD", requires = "systems")]
     pub worker: Option<String>,
     /// Runs at once: they share the machine, and its latencies

@@ -1,5 +1,5 @@
 //! Nodes and workers on the engines of a Docker Swarm, on an overlay network of the run's own
-//! (docs/many-machines.md).
+//! (docs/guides/many-machines.md).
 //!
 //! Each engine has an [`agent`], which is a Docker host like any other: this host only passes calls
 //! on to the right one. Controller and witness stay on this machine.

@@ -71,7 +71,7 @@ impl Peer {
             Some((_, why)) => HostError::Unavailable {
                 what: "an agent was lost".into(),
                 reason: why.to_string(),
-                hint: "see with `docker node ls` that its engine is up, and run again (docs/many-machines.md)".into(),
+                hint: "see with `docker node ls` that its engine is up, and run again (docs/guides/many-machines.md)".into(),
             },
         }
     }

@@ -41,7 +41,7 @@ pub(crate) async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
         .ok_or_else(|| HostError::Unavailable {
             what: "host swarm".into(),
             reason: "this machine's engine is no manager of a swarm".into(),
-            hint: "see docs/many-machines.md".into(),
+            hint: "see docs/guides/many-machines.md".into(),
         })?;
     let nodes = docker
         .list_nodes(None)

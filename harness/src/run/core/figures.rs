@@ -22,7 +22,7 @@ const TIMED: [Option<OpName>; 7] = [
     None,
 ];
 
-/// Errors with a meaning of their own (docs/worker-protocol.md).
+/// Errors with a meaning of their own (docs/reference/worker-protocol.md).
 const MEANT: [&str; 6] = [
     Refusal::Busy.name(),
     Refusal::NotHeld.name(),

@@ -1,5 +1,5 @@
 //! A lock service as a table describes it: `[system]` of a scenario, or a file of its own
-//! (docs/adding-a-system.md).
+//! (docs/guides/adding-a-system.md).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ pub struct Definition {
     pub like: String,
     /// The lock client of `fencepost worker` that speaks to it.
     pub client: String,
-    /// Or the command line of a worker (docs/worker-protocol.md).
+    /// Or the command line of a worker (docs/reference/worker-protocol.md).
     pub worker: String,
     /// What `--param` may set, each with its default: a placeholder of that name.
     pub params: Params,

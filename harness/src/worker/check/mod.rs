@@ -1,5 +1,5 @@
-//! Whether a worker keeps to docs/worker-protocol.md: each request of the protocol, as a run sends
-//! it, and what a run seldom shows.
+//! Whether a worker keeps to docs/reference/worker-protocol.md: each request of the protocol, as a
+//! run sends it, and what a run seldom shows.
 
 mod life;
 mod modes;

@@ -17,7 +17,7 @@ from .lock import Held, NoEffect
 
 @dataclass(frozen=True)
 class Rules:
-    """The `params` that every worker understands (docs/worker-protocol.md)."""
+    """The `params` that every worker understands (docs/reference/worker-protocol.md)."""
 
     watchdog: bool
     deadline_check: bool

@@ -77,7 +77,7 @@ class Lock:
     on another thread, at a third of the lease."""
 
     promises: ClassVar[Mapping[str, Any]] = {}
-    """What this lock promises otherwise than its service: `{"shared": True}` (docs/adding-a-system.md has the words)."""
+    """What this lock promises otherwise than its service: `{"shared": True}` (docs/guides/adding-a-system.md has the words)."""
 
     def __init__(self, setup: Setup) -> None:
         self.setup = setup

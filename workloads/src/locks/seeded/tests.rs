@@ -214,7 +214,7 @@ async fn an_unknown_bug_is_named() {
 /// Every mistake has its row in the docs, and no other has one.
 #[test]
 fn the_docs_list_them_all() {
-    let text = include_str!("../../../../docs/lock-clients.md");
+    let text = include_str!("../../../../docs/reference/lock-clients.md");
     let (_, rows) = text.split_once("| bug | id |").unwrap();
     let said: Vec<&str> = rows.lines().skip(2).collect();
     let row = |m: &Mistake| {

@@ -1,7 +1,7 @@
 //! The witness: a fenced (or deliberately unfenced) register and set per key,
 //! served over TCP by a process that no scenario faults unless it says so.
 //!
-//! It writes its own serial log (docs/history-format.md, `store.jsonl`): the
+//! It writes its own serial log (docs/reference/history-format.md, `store.jsonl`): the
 //! second evidence stream of a run.
 
 mod client;

@@ -1,5 +1,5 @@
 //! The witness's protocol: JSON lines over TCP, pipelined, answered in order
-//! (docs/worker-protocol.md).
+//! (docs/reference/worker-protocol.md).
 
 use std::sync::Arc;
 
