@@ -195,6 +195,41 @@ fn modules_form_no_circles() {
     }
 }
 
+/// Groups of sibling modules that still import each other. A group may shrink, but not grow.
+const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
+    ("checker/history", "json raw"),
+    ("checker", "error intake models pair vocabulary"),
+    ("checker", "search::expand search::toy"),
+    (
+        "nemesis",
+        "env far fault faults layer net order process registry resolve runner target testing vdso",
+    ),
+    ("workloads", "locks stores testing wire"),
+    ("harness", "host images"),
+    ("harness", "scenario system"),
+    (
+        "harness",
+        "system::described system::files system::registry",
+    ),
+];
+
+/// A folder counts as one module here, so two folders must not import each other even if no single
+/// file is on a cycle.
+#[test]
+fn folders_form_no_new_cycles() {
+    for package in CRATES {
+        let (src, files) = sources(package);
+        let mut cycles = tidy::modules::Modules::read(&src, &files).folder_cycles();
+        for (_, known) in KNOWN_FOLDER_CYCLES.iter().filter(|(of, _)| *of == package) {
+            cycles.retain(|cycle| !cycle.iter().all(|m| known.split(' ').any(|k| k == m)));
+        }
+        assert!(
+            cycles.is_empty(),
+            "{package}: these modules import each other: {cycles:#?}"
+        );
+    }
+}
+
 fn doc(name: &str) -> String {
     std::fs::read_to_string(root().join("docs").join(name)).unwrap()
 }
@@ -260,7 +295,7 @@ fn naming_elsewhere(name: &str) -> Vec<String> {
         // A seeded mistake says whose client has it.
         "workloads/src/locks/seeded/",
         // Advice on one product's settings; `run.json` tells which that was by its name alone.
-        "reports/src/headline/remedy.rs",
+        "reports/src/explain/headline/remedy.rs",
     ];
     let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
     let own = format!("/{}", name.replace('-', "_"));
@@ -293,7 +328,7 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
         "harness/src/cli/worker_check.rs",
         "harness/src/host/id.rs",
         "harness/src/run/testbed.rs",
-        "reports/src/page.rs",
+        "reports/src/pages/report.rs",
         // A worker's `init`, in a test.
         "workloads/src/worker/bench.rs",
     ];

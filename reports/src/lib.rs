@@ -2,44 +2,29 @@
 //!
 //! Everything here is computed from the files of a run folder
 //! (docs/reference/history-format.md), so that a report can be made again, anywhere.
+//!
+//! The code has four stages, and each uses only the earlier ones: `read`, `explain`, `draw` and
+//! `pages`.
 
 #![warn(unreachable_pub)]
 
-mod bars;
-mod decide;
+mod draw;
 mod error;
-mod figure;
-mod figures;
-mod findings;
-mod focus;
-pub mod headline;
-pub mod junit;
-pub mod limits;
-mod link;
-mod load;
-mod matrix;
-mod order;
-mod page;
-mod panels;
-pub mod picture;
-mod plot;
-pub mod risk;
-pub mod riskmap;
-pub mod row;
-mod scan;
-mod sequence;
-pub mod shelf;
-pub mod summary;
-mod svg;
-pub mod track_record;
+mod explain;
+mod pages;
+mod read;
 pub mod words;
 
 use std::path::Path;
 
 pub use self::error::ReportError;
-pub use self::headline::Lines;
-pub use self::load::Pass;
-pub use self::scan::outage::{Outage, Outages};
+pub use self::explain::headline::Lines;
+pub use self::explain::{headline, risk};
+pub use self::pages::{junit, picture, riskmap, shelf, summary, track_record};
+use self::pages::{matrix, report};
+pub use self::read::Pass;
+pub use self::read::batch::{limits, row};
+pub use self::read::scan::outage::{Outage, Outages};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
 /// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`
@@ -60,8 +45,8 @@ pub fn render(folder: &Path) -> Result<Lines, ReportError> {
 /// # Errors
 /// As [`render`].
 pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
-    let run = load::Run::load(folder, pass)?;
-    write(folder, "report.html", &page::page(&run)?)?;
+    let run = read::Run::load(folder, pass)?;
+    write(folder, "report.html", &report::page(&run)?)?;
     write(folder, "summary.md", &summary::summary(&run)?)?;
     write(folder, "junit.xml", &junit::junit(&run)?)?;
     Ok(Lines::of(&run))
@@ -72,7 +57,7 @@ pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
 /// # Errors
 /// Only when `folder` cannot be read at all.
 pub fn headline(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
-    Ok(Lines::of(&load::Run::load(folder, pass)?))
+    Ok(Lines::of(&read::Run::load(folder, pass)?))
 }
 
 fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {

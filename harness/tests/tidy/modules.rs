@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::{bare, shipped};
 
 type Name = Vec<String>;
+type Graph = BTreeMap<Name, BTreeSet<Name>>;
 
 #[derive(Default)]
 struct Module {
@@ -83,7 +84,7 @@ impl Modules {
         Some(here)
     }
 
-    fn uses(&self) -> BTreeMap<&Name, BTreeSet<Name>> {
+    fn uses(&self) -> Graph {
         let of = |(name, module): (&_, &Module)| {
             let named = module.names.values().chain(&module.paths);
             let homes = named.filter_map(|path| self.home(name, path, 0));
@@ -91,43 +92,56 @@ impl Modules {
                 .filter(|home| home != name && self.0.contains_key(home))
                 .collect()
         };
-        self.0.iter().map(|m| (m.0, of(m))).collect()
+        self.0.iter().map(|m| (m.0.clone(), of(m))).collect()
     }
 
     /// Groups of files each of which uses all others of its group, directly or not.
     pub fn circles(&self) -> Vec<Vec<String>> {
-        let uses = self.uses();
-        let reach = |from: &Name| {
-            let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
-            while let Some(name) = next.pop() {
-                for used in &uses[&name] {
-                    if seen.insert(used.clone()) {
-                        next.push(used.clone());
-                    }
+        cycles(&self.uses())
+    }
+
+    /// Groups of siblings that use each other, where a folder stands for all the files below it.
+    pub fn folder_cycles(&self) -> Vec<Vec<String>> {
+        let mut siblings = Graph::new();
+        for (from, used) in self.uses() {
+            for to in used {
+                if let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) {
+                    let edges = siblings.entry(from[..=fork].to_vec()).or_default();
+                    edges.insert(to[..=fork].to_vec());
                 }
             }
-            seen
-        };
-        let reached: BTreeMap<&Name, BTreeSet<Name>> =
-            self.0.keys().map(|n| (n, reach(n))).collect();
-        let circle = |n: &&Name| {
-            let back = reached[*n].iter().filter(|m| reached[*m].contains(*n));
-            back.map(|m| {
-                if m.is_empty() {
-                    "lib".into()
-                } else {
-                    m.join("::")
-                }
-            })
-            .collect::<Vec<String>>()
-        };
-        let all: BTreeSet<Vec<String>> = reached
-            .keys()
-            .map(circle)
-            .filter(|c| !c.is_empty())
-            .collect();
-        all.into_iter().collect()
+        }
+        cycles(&siblings)
     }
+}
+
+/// The strongly connected components that contain a cycle.
+fn cycles(graph: &Graph) -> Vec<Vec<String>> {
+    let reachable = |from: &Name| {
+        let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
+        while let Some(name) = next.pop() {
+            for used in graph.get(&name).into_iter().flatten() {
+                if seen.insert(used.clone()) {
+                    next.push(used.clone());
+                }
+            }
+        }
+        seen
+    };
+    let reached: Graph = graph.keys().map(|n| (n.clone(), reachable(n))).collect();
+    let label = |m: &Name| {
+        if m.is_empty() {
+            "lib".into()
+        } else {
+            m.join("::")
+        }
+    };
+    let component = |n: &Name| -> Vec<String> {
+        let leads_back = |m: &&Name| reached.get(*m).is_some_and(|r| r.contains(n));
+        reached[n].iter().filter(leads_back).map(label).collect()
+    };
+    let all: BTreeSet<_> = reached.keys().map(component).collect();
+    all.into_iter().filter(|c| !c.is_empty()).collect()
 }
 
 impl Module {
@@ -268,4 +282,24 @@ fn circles_are_found_through_what_a_module_passes_on() {
         ("a", "fn g() { super::C }"),
     ];
     assert_eq!(modules(&parent), [["lib", "a"]]);
+}
+
+#[test]
+fn a_cycle_between_folders_is_found_when_no_file_is_on_one() {
+    let files = [
+        ("", "mod load; mod focus;"),
+        (
+            "load",
+            "mod run; pub use self::run::Run; fn f() { crate::focus::choose() }",
+        ),
+        ("load::run", "pub struct Run;"),
+        ("focus", "use crate::load::Run;"),
+    ];
+    let modules = Modules(
+        files
+            .map(|(name, text)| (words(name), Module::of(text)))
+            .into(),
+    );
+    assert!(modules.circles().is_empty());
+    assert_eq!(modules.folder_cycles(), [["focus", "load"]]);
 }

@@ -1,0 +1,301 @@
+//! Curves over the time of a run, as SVG by plotters.
+//!
+//! plotters knows fixed colours only, so each is a stand-in that is replaced by
+//! a variable of the page's style sheet: plots follow light and dark like the rest.
+
+use plotters::prelude::*;
+use plotters::style::RGBColor;
+
+use crate::ReportError;
+use crate::words::{clip, ms, rate};
+
+const INK: RGBColor = RGBColor(0, 0, 1);
+const GRID: RGBColor = RGBColor(0, 0, 2);
+const FIRST: RGBColor = RGBColor(0, 0, 3);
+const SECOND: RGBColor = RGBColor(0, 0, 4);
+const BAND: RGBColor = RGBColor(0, 0, 5);
+const VARIABLES: [(&str, &str); 5] = [
+    ("\"#000001\"", "\"var(--ink-2)\""),
+    ("\"#000002\"", "\"var(--grid)\""),
+    ("\"#000003\"", "\"var(--c-blue)\""),
+    ("\"#000004\"", "\"var(--c-red)\""),
+    ("\"#000005\"", "\"var(--band)\""),
+];
+const SIZE: (u32, u32) = (560, 220);
+/// Where the axis of time begins and ends.
+pub(crate) const AXIS: (u32, u32) = (58, SIZE.0 - 14);
+const MAX_BANDS: usize = 80;
+const MAX_NAMED: usize = 6;
+/// Points that are told where the pointer rests.
+const MAX_TOLD: usize = 400;
+
+/// Points: seconds since the run began, and a value.
+pub(crate) type Points = Vec<(f64, f64)>;
+
+/// What all plots of a run share.
+pub(crate) struct Frame {
+    /// Seconds since the run began.
+    pub from: f64,
+    pub to: f64,
+    /// Faults in force, from and to, and their names.
+    pub bands: Vec<(f64, f64, String)>,
+}
+
+/// How values are shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scale {
+    /// From 0 on.
+    Count,
+    /// Milliseconds, each power of ten as high as the next.
+    Latency,
+    /// Whatever the values are.
+    Near,
+}
+
+impl Scale {
+    /// A value in words.
+    fn say(self, y: f64) -> String {
+        match self {
+            Scale::Latency => ms(y),
+            Scale::Count => rate(y),
+            Scale::Near => label(y),
+        }
+    }
+}
+
+/// One plot: a line, a dashed one, points that belong to none, and points that stand out.
+#[derive(Default)]
+pub(crate) struct Curves {
+    pub line: Points,
+    pub dashed: Points,
+    pub dots: Points,
+    pub marks: Points,
+    /// What each of the four is called where the pointer rests.
+    pub names: [&'static str; 4],
+    /// Whether a value stands until the next.
+    pub steps: bool,
+}
+
+impl Curves {
+    fn all(&self) -> [&Points; 4] {
+        [&self.line, &self.dashed, &self.dots, &self.marks]
+    }
+
+    /// Moments, and what there is at each, in the order of time: `1.5 p50 2.0 ms, p99 9.1 ms|2.5
+    /// …`.
+    fn told(&self, scale: Scale) -> String {
+        let mut points: Vec<(f64, String)> = Vec::new();
+        for (name, of) in self.names.iter().zip(self.all()) {
+            let nth = of.len() / MAX_TOLD + 1;
+            let told = of.iter().step_by(nth);
+            points.extend(told.map(|(x, y)| (*x, format!("{name} {}", scale.say(*y)))));
+        }
+        points.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let mut out = String::new();
+        let mut before = f64::NAN;
+        for (x, text) in points {
+            match x == before {
+                true => out += &format!(", {}", text.trim_start()),
+                false => out += &format!("|{x:.4} {}", text.trim_start()),
+            }
+            before = x;
+        }
+        out.trim_start_matches('|').to_owned()
+    }
+}
+
+/// The curves as SVG; `None` without points.
+pub(crate) fn plot(
+    frame: &Frame,
+    curves: &Curves,
+    scale: Scale,
+) -> Result<Option<String>, ReportError> {
+    let all = || curves.all().into_iter().flatten().map(|(_, y)| *y);
+    if all().next().is_none() {
+        return Ok(None);
+    }
+    let (low, high) = (
+        all().fold(f64::INFINITY, f64::min),
+        all().fold(f64::NEG_INFINITY, f64::max),
+    );
+    let mut svg = String::new();
+    {
+        let root = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
+        let mut chart = ChartBuilder::on(&root);
+        chart
+            .margin_right(SIZE.0 - AXIS.1)
+            .margin_top(20)
+            .x_label_area_size(26)
+            .y_label_area_size(AXIS.0);
+        let x = frame.from..frame.to.max(frame.from + 0.001);
+        let name = |n: &f64| label(*n);
+        match scale {
+            Scale::Latency => {
+                // The lowest label lies within the range, not on its edge.
+                let low = 10_f64.powf(low.max(1e-3).log10().floor()) * 0.999;
+                let high = (10_f64.powf(high.log10().ceil())).max(low * 10.0) * 1.001;
+                let chart = chart.build_cartesian_2d(x, (low..high).log_scale());
+                draw(chart.map_err(oops)?, frame, curves, (low, high), &label_ms)?;
+            }
+            Scale::Count | Scale::Near => {
+                let room = ((high - low) * 0.08).max(high.abs() * 1e-9).max(1e-9);
+                let low = if scale == Scale::Count {
+                    0.0
+                } else {
+                    low - room
+                };
+                let high = if scale == Scale::Count {
+                    high * 1.12 + 1e-9
+                } else {
+                    high + room
+                };
+                let chart = chart.build_cartesian_2d(x, low..high);
+                draw(chart.map_err(oops)?, frame, curves, (low, high), &name)?;
+            }
+        }
+        root.present().map_err(oops)?;
+    }
+    let told = format!(
+        " data-points=\"{}\"",
+        crate::draw::svg::esc(&curves.told(scale))
+    );
+    Ok(Some(themed(svg, &told)))
+}
+
+type Chart<'a, 'b, Y> =
+    ChartContext<'a, SVGBackend<'b>, Cartesian2d<plotters::coord::types::RangedCoordf64, Y>>;
+
+fn draw<Y>(
+    mut chart: Chart<'_, '_, Y>,
+    frame: &Frame,
+    curves: &Curves,
+    (low, high): (f64, f64),
+    name: &dyn Fn(&f64) -> String,
+) -> Result<(), ReportError>
+where
+    Y: Ranged<ValueType = f64> + plotters::coord::ranged1d::ValueFormatter<f64>,
+{
+    let inside = |t: f64| t.clamp(frame.from, frame.to);
+    let bands = frame.bands.iter().take(MAX_BANDS);
+    let bands = bands
+        .map(|(a, b, _)| Rectangle::new([(inside(*a), low), (inside(*b), high)], BAND.filled()));
+    chart.draw_series(bands).map_err(oops)?;
+    chart
+        .configure_mesh()
+        .x_labels(8)
+        .y_labels(6)
+        .light_line_style(TRANSPARENT)
+        .bold_line_style(GRID)
+        .axis_style(GRID)
+        .label_style(("sans-serif", 12).into_font().color(&INK))
+        .x_label_formatter(&|x| format!("{x} s"))
+        .y_label_formatter(&|y| name(y))
+        .draw()
+        .map_err(oops)?;
+    let line = match curves.steps {
+        true => stairs(&curves.line),
+        false => curves.line.clone(),
+    };
+    chart
+        .draw_series(DashedLineSeries::new(
+            curves.dashed.clone(),
+            5,
+            3,
+            SECOND.stroke_width(2),
+        ))
+        .map_err(oops)?;
+    chart
+        .draw_series(LineSeries::new(line, FIRST.stroke_width(2)))
+        .map_err(oops)?;
+    if !curves.steps && curves.line.len() < 60 {
+        let dots = curves
+            .line
+            .iter()
+            .map(|p| Circle::new(*p, 2, FIRST.filled()));
+        chart.draw_series(dots).map_err(oops)?;
+    }
+    let dots = curves
+        .dots
+        .iter()
+        .map(|p| Circle::new(*p, 3, FIRST.filled()));
+    chart.draw_series(dots).map_err(oops)?;
+    let marks = curves
+        .marks
+        .iter()
+        .map(|p| TriangleMarker::new(*p, 6, SECOND.filled()));
+    chart.draw_series(marks).map_err(oops)?;
+    names(&chart, frame)
+}
+
+/// The names of the faults above their bands, as far as there is room.
+fn names<Y: Ranged<ValueType = f64>>(
+    chart: &Chart<'_, '_, Y>,
+    frame: &Frame,
+) -> Result<(), ReportError> {
+    let area = chart.plotting_area();
+    let (pixels, _) = area.get_pixel_range();
+    let width = f64::from(pixels.end - pixels.start);
+    let length = (frame.to - frame.from).max(1e-9);
+    let mut free = f64::from(pixels.start);
+    let whole = area.strip_coord_spec();
+    for (from, _, name) in frame.bands.iter().take(MAX_NAMED) {
+        let at = f64::from(pixels.start) + (from.max(frame.from) - frame.from) / length * width;
+        let text = clip(name, 26);
+        let wide = text.chars().count() as f64 * 5.8;
+        let at = at.min(f64::from(pixels.end) - wide);
+        if at < free {
+            continue;
+        }
+        free = at + wide + 8.0;
+        let (x, _) = whole.get_base_pixel();
+        let style = ("sans-serif", 11).into_font().color(&INK);
+        whole
+            .draw_text(&text, &style, (at as i32 - x, -14))
+            .map_err(oops)?;
+    }
+    Ok(())
+}
+
+/// Each value until the next one comes.
+fn stairs(points: &Points) -> Points {
+    let turns = points.windows(2).flat_map(|w| [w[0], (w[1].0, w[0].1)]);
+    turns.chain(points.last().copied()).collect()
+}
+
+fn label(n: f64) -> String {
+    match n.fract() == 0.0 {
+        true if n.abs() < 1e15 => {
+            let digits = crate::words::count(n.abs() as u64);
+            if n < 0.0 {
+                format!("-{digits}")
+            } else {
+                digits
+            }
+        }
+        _ => format!("{n:.3}").trim_end_matches('0').to_owned(),
+    }
+}
+
+fn label_ms(ms: &f64) -> String {
+    match *ms {
+        v if v >= 1_000.0 => format!("{} s", v / 1_000.0),
+        v if v >= 1.0 => format!("{v} ms"),
+        v => format!("{} µs", (v * 1_000.0).round()),
+    }
+}
+
+fn themed(svg: String, more: &str) -> String {
+    let head = format!("<svg class=\"plot\" aria-hidden=\"true\"{more} ");
+    let mut svg = svg.replacen("<svg ", &head, 1);
+    for (stand_in, variable) in VARIABLES {
+        svg = svg.replace(stand_in, variable);
+    }
+    svg
+}
+
+fn oops(error: impl std::fmt::Display) -> ReportError {
+    ReportError::Layout {
+        what: "a plot",
+        reason: error.to_string(),
+    }
+}

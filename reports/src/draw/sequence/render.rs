@@ -1,0 +1,284 @@
+//! The figure as SVG. It carries its own style, with the colours of light paper where no page gives
+//! others, so that it can be saved and shown anywhere.
+
+use std::fmt::Write;
+
+use super::model::{Place, Row, Sequence, Tone, What};
+use crate::draw::svg::esc;
+use crate::words::{clip, seconds};
+
+const TOP: f64 = 58.0;
+const ROW: f64 = 40.0;
+/// Width of a character of the labels.
+const CHAR: f64 = 6.7;
+
+const STYLE: &str = "\
+.sq text{font:12.5px system-ui,'Segoe UI',Roboto,Arial,'DejaVu Sans',sans-serif;fill:var(--ink,#16202b)}\
+.sq .bg{fill:var(--bg,#fff)}.sq .who{font-weight:600;font-size:13.5px;text-anchor:middle}\
+.sq .sub,.sq .time{fill:var(--ink-2,#52606d);font-size:11.5px}.sq .sub{text-anchor:middle}\
+.sq .life{stroke:var(--line,#c3ccd6);stroke-width:1.5}\
+.sq .held{fill:var(--c-blue,#0063a0)}.sq .over{fill:var(--over-back,#ffe3b8);stroke:var(--over-line,#d55e00);stroke-dasharray:4 2}\
+.sq .gap{fill:var(--bg,#fff);stroke:var(--pause,#9aa5b1);stroke-dasharray:3 3}.sq .stripe{stroke:var(--pause,#9aa5b1);stroke-width:2}\
+.sq .arrow{stroke:var(--ink-2,#52606d);stroke-width:1.6;fill:none}.sq .tip{fill:var(--ink-2,#52606d)}\
+.sq .good .arrow{stroke:var(--c-green,#007a5a)}.sq .good .tip{fill:var(--c-green,#007a5a)}.sq .good .label{fill:var(--c-green,#007a5a)}\
+.sq .bad .arrow{stroke:var(--c-red,#a83f00);stroke-width:2.6}.sq .bad .tip{fill:var(--c-red,#a83f00)}\
+.sq .bad .label{fill:var(--c-red,#a83f00);font-weight:600}.sq .unsure .arrow{stroke-dasharray:5 4}\
+.sq .label{paint-order:stroke;stroke:var(--bg,#fff);stroke-width:4px;stroke-linejoin:round}\
+.sq .dot{fill:var(--ink,#16202b)}.sq .n{fill:var(--bg,#fff);text-anchor:middle;font-size:11px;font-weight:600}\
+.sq a{cursor:pointer}.sq a:hover .label{text-decoration:underline}";
+
+struct Pen<'a> {
+    it: &'a Sequence,
+    width: f64,
+    /// Room for the times, or only for the numbers of steps.
+    gutter: f64,
+    narrow: bool,
+    out: String,
+}
+
+/// The figure, `width` units wide; a `narrow` one leaves the times to the list of steps. `step` is
+/// the number under which the story tells a row, `linked` whether an event is shown on the page.
+pub(crate) fn draw(
+    it: &Sequence,
+    narrow: bool,
+    step: &dyn Fn(&Row) -> Option<usize>,
+    linked: &dyn Fn(u64) -> bool,
+) -> String {
+    let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
+    let mut pen = Pen {
+        it,
+        width,
+        gutter,
+        narrow,
+        out: String::new(),
+    };
+    let height = TOP + ROW * it.rows.len() as f64 + 14.0;
+    pen.lanes(height);
+    pen.holds(height);
+    pen.gaps(height);
+    for (n, row) in it.rows.iter().enumerate() {
+        pen.row(n, row, step(row), linked(row.at.index));
+    }
+    let id = if narrow { "narrow" } else { "wide" };
+    format!(
+        "<svg class=\"sq {id}\" xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"group\" \
+         aria-label=\"Sequence of the story between its clients, the lock service and the store\"><style>{STYLE}</style>\
+         <rect class=\"bg\" width=\"{width}\" height=\"{height}\"/>{}</svg>",
+        pen.out
+    )
+}
+
+impl Pen<'_> {
+    fn add(&mut self, text: std::fmt::Arguments<'_>) {
+        self.out
+            .write_fmt(text)
+            .expect("invariant: writing to a string cannot fail");
+    }
+
+    /// Client A, the service, the other clients, the store.
+    fn x(&self, place: Place) -> f64 {
+        let clients = self.it.clients.len();
+        let columns = clients + 1 + usize::from(self.it.store.is_some());
+        let at = match place {
+            Place::Client(0) => 0,
+            Place::Client(n) => n + 1,
+            Place::Service => 1.min(clients),
+            Place::Store => clients + 1,
+        };
+        let room = (self.width - self.gutter) / columns as f64;
+        self.gutter + room * (at as f64 + 0.5)
+    }
+
+    fn y(&self, row: usize) -> f64 {
+        TOP + ROW * (row as f64 + 0.5) + 6.0
+    }
+
+    /// Where a moment lies between the rows.
+    fn at(&self, time: i64, height: f64) -> f64 {
+        let next = self.it.rows.iter().position(|r| r.at.time >= time);
+        next.map_or(height - 6.0, |n| self.y(n))
+    }
+
+    fn lanes(&mut self, height: f64) {
+        let mut heads: Vec<(Place, String, String)> = Vec::new();
+        for (n, name) in self.it.clients.iter().enumerate() {
+            let letter = char::from(b'A' + (n % 26) as u8);
+            heads.push((Place::Client(n), format!("Client {letter}"), name.clone()));
+        }
+        let service = if self.narrow { "Lock" } else { "Lock service" };
+        heads.push((Place::Service, service.into(), self.it.service.clone()));
+        if let Some(store) = &self.it.store {
+            heads.push((Place::Store, "Store".into(), store.clone()));
+        }
+        for (place, title, sub) in heads {
+            let x = self.x(place);
+            let room = if self.narrow { 14 } else { 26 };
+            let (title, sub) = (esc(&title), esc(&clip(&sub, room)));
+            self.add(format_args!(
+                "<line class=\"life\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"46\" y2=\"{:.1}\"/>\
+                 <text class=\"who\" x=\"{x:.1}\" y=\"18\">{title}</text><text class=\"sub\" x=\"{x:.1}\" y=\"35\">{sub}</text>",
+                height - 4.0
+            ));
+        }
+    }
+
+    fn holds(&mut self, height: f64) {
+        for hold in &self.it.holds {
+            let x = self.x(Place::Client(hold.client));
+            let from = self.at(hold.from.time, height);
+            let until = hold.until.map_or(height - 6.0, |t| self.at(t, height));
+            let fence = hold
+                .fence
+                .map_or(String::new(), |f| format!(" with fence {f}"));
+            let tip = format!("holds the lock{fence} from {}", seconds(hold.from.time));
+            self.add(format_args!(
+                "<rect class=\"held\" x=\"{:.1}\" y=\"{from:.1}\" width=\"8\" height=\"{:.1}\" rx=\"2\"><title>{}</title></rect>",
+                x - 4.0,
+                (until - from).max(4.0),
+                esc(&tip)
+            ));
+            let believed = self.at(hold.believed, height);
+            if hold.until.is_some_and(|u| u < hold.believed) && believed > until {
+                self.add(format_args!(
+                    "<rect class=\"over\" x=\"{:.1}\" y=\"{until:.1}\" width=\"8\" height=\"{:.1}\"><title>believes that it holds \
+                     the lock, until {}</title></rect>",
+                    x - 4.0,
+                    believed - until,
+                    seconds(hold.believed)
+                ));
+            }
+        }
+    }
+
+    /// A stopped client does nothing: its line has a gap.
+    fn gaps(&mut self, height: f64) {
+        for n in 0..self.it.rows.len() {
+            let What::Stops(client) = self.it.rows[n].what else {
+                continue;
+            };
+            let back = self.it.rows[n..]
+                .iter()
+                .position(|r| r.what == What::GoesOn(client));
+            let (from, to) = (self.y(n), back.map_or(height - 6.0, |b| self.y(n + b)));
+            let x = self.x(Place::Client(client));
+            self.add(format_args!(
+                "<rect class=\"gap\" x=\"{:.1}\" y=\"{from:.1}\" width=\"22\" height=\"{:.1}\" rx=\"3\"/>",
+                x - 11.0,
+                to - from
+            ));
+            let mut y = from + 9.0;
+            while y < to - 3.0 {
+                self.add(format_args!(
+                    "<line class=\"stripe\" x1=\"{:.1}\" x2=\"{:.1}\" y1=\"{y:.1}\" y2=\"{:.1}\"/>",
+                    x - 6.0,
+                    x + 6.0,
+                    y - 5.0
+                ));
+                y += 9.0;
+            }
+        }
+    }
+
+    fn row(&mut self, n: usize, row: &Row, step: Option<usize>, linked: bool) {
+        let y = self.y(n);
+        let tone = match row.tone {
+            Tone::Plain => "plain",
+            Tone::Good => "good",
+            Tone::Bad => "bad",
+            Tone::Unsure => "unsure",
+        };
+        let index = row.at.index;
+        match linked {
+            true => self.add(format_args!("<a href=\"#e{index}\" class=\"{tone}\">")),
+            false => self.add(format_args!("<g class=\"{tone}\">")),
+        }
+        self.add(format_args!(
+            "<title>event {index}, at {}</title>",
+            seconds(row.at.time)
+        ));
+        if let Some(step) = step {
+            let x = if self.narrow { 10.0 } else { 12.0 };
+            self.add(format_args!(
+                "<circle class=\"dot\" cx=\"{x}\" cy=\"{:.1}\" r=\"9\"/><text class=\"n\" x=\"{x}\" y=\"{:.1}\">{step}</text>",
+                y - 4.0,
+                y
+            ));
+        }
+        if !self.narrow {
+            self.add(format_args!(
+                "<text class=\"time\" x=\"28\" y=\"{y:.1}\">{}</text>",
+                seconds(row.at.time)
+            ));
+        }
+        let middle = match row.what {
+            What::Call { from, to, answered } => self.arrow((from, to), y, answered, row.tone),
+            What::Answer { from, to } => self.arrow((from, to), y, false, row.tone),
+            What::Note(place) => {
+                let x = self.x(place);
+                self.add(format_args!(
+                    "<circle class=\"tip\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"5\"/>"
+                ));
+                x
+            }
+            What::Stops(client) | What::GoesOn(client) => self.x(Place::Client(client)),
+        };
+        match row.what {
+            What::Call { .. } | What::Answer { .. } => self.label(&row.text, middle, y - 8.0),
+            // Beside the line, which goes on behind.
+            _ => {
+                let width = row.text.chars().count() as f64 * CHAR;
+                self.label(&row.text, middle + 17.0 + width / 2.0, y + 4.0);
+            }
+        }
+        self.out.push_str(if linked { "</a>" } else { "</g>" });
+    }
+
+    /// From one place to another, with a head at its end, and at its beginning too where the answer
+    /// shares the row: where it is.
+    fn arrow(&mut self, (from, to): (Place, Place), y: f64, both: bool, tone: Tone) -> f64 {
+        let (a, b) = (self.x(from), self.x(to));
+        let way = if b > a { 1.0 } else { -1.0 };
+        let (a, b) = (a + 6.0 * way, b - 6.0 * way);
+        self.add(format_args!(
+            "<line class=\"arrow\" x1=\"{a:.1}\" x2=\"{b:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>"
+        ));
+        self.head(b, y, way);
+        if both {
+            self.head(a, y, -way);
+        }
+        if tone == Tone::Bad && (to == Place::Store || from == Place::Store) {
+            let x = if to == Place::Store {
+                b - 16.0 * way
+            } else {
+                a + 16.0 * way
+            };
+            self.add(format_args!(
+                "<path class=\"arrow\" d=\"M{:.1} {:.1}l10 10m0-10l-10 10\"/>",
+                x - 5.0,
+                y - 5.0
+            ));
+        }
+        (a + b) / 2.0
+    }
+
+    fn head(&mut self, x: f64, y: f64, way: f64) {
+        self.add(format_args!(
+            "<path class=\"tip\" d=\"M{x:.1} {y:.1}l{:.1}-4.5v9z\"/>",
+            -9.0 * way
+        ));
+    }
+
+    /// A text around `middle`, within the figure.
+    fn label(&mut self, text: &str, middle: f64, y: f64) {
+        let room = ((self.width - self.gutter) / CHAR) as usize;
+        let text = clip(text, room.saturating_sub(3));
+        let width = text.chars().count() as f64 * CHAR;
+        let x = (middle - width / 2.0)
+            .min(self.width - width - 4.0)
+            .max(self.gutter + 2.0);
+        self.add(format_args!(
+            "<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>",
+            esc(&text)
+        ));
+    }
+}

@@ -1,0 +1,414 @@
+//! From the operations and grants of the story's lock to the rows of the figure.
+
+use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
+use fencepost_history::{FaultKind, Refusal};
+
+use super::model::{Hold, Place, Row, Sequence, Tone, Weight, What};
+use crate::read::Run;
+use crate::read::scan::excerpt::{Act, Answer, held_until};
+use crate::words::{about, clip, targets};
+
+/// Rows that a slide can hold, and clients beside each other.
+const MAX_ROWS: usize = 16;
+const MAX_CLIENTS: usize = 3;
+
+/// The sequence of the story that is told; `None` without one, or where one client is all there is.
+pub(crate) fn rows(run: &Run) -> Option<Sequence> {
+    let story = run.story.as_ref()?;
+    let first = story.steps.iter().map(|s| s.index).min()?;
+    let last = story.steps.iter().map(|s| s.index).max()?;
+    let close = &run.scan.close;
+    let clients = clients(run);
+    if clients.is_empty() {
+        return None;
+    }
+    let it = Excerpt {
+        run,
+        clients,
+        first,
+        last,
+    };
+    let mut rows: Vec<Row> = Vec::new();
+    let mut left_out = close.left_out;
+    for act in &close.acts {
+        match it.client(act.op.process, act.op.grant) {
+            Some(client) if it.tells(act) => it.act(act, client, &mut rows),
+            Some(_) => {}
+            None => left_out += 1,
+        }
+    }
+    let held: Vec<&Grant> = close.grants.iter().filter(|g| it.shown(g)).collect();
+    rows.extend(held.iter().filter_map(|g| it.lease_end(g)));
+    for fault in &run.scan.fold.faults.all {
+        it.fault(fault, &mut rows);
+    }
+    it.leaders(&mut rows);
+    // A stopped client goes on before it does anything.
+    let order = |r: &Row| !matches!(r.what, What::GoesOn(_));
+    rows.sort_by_key(|r| (r.at.time, r.at.index, order(r)));
+    join(&mut rows);
+    left_out += thin(&mut rows);
+    let holds = held.iter().filter_map(|g| it.hold(g));
+    let store = rows.iter().any(|r| touches(r, Place::Store));
+    Some(Sequence {
+        holds: holds.collect(),
+        clients: it.clients.iter().map(|(_, name)| name.clone()).collect(),
+        service: match run.facts.system.name.as_str() {
+            "" => "lock service".into(),
+            name => clip(name, 24),
+        },
+        store: store.then(|| {
+            let fenced = run.facts.store.fenced;
+            if fenced {
+                "checks fences"
+            } else {
+                "no fence check"
+            }
+            .into()
+        }),
+        rows,
+        left_out,
+    })
+}
+
+fn touches(row: &Row, place: Place) -> bool {
+    match row.what {
+        What::Call { from, to, .. } | What::Answer { from, to } => from == place || to == place,
+        What::Note(at) => at == place,
+        What::Stops(_) | What::GoesOn(_) => false,
+    }
+}
+
+/// Processes of the story and their names: those that evidence points at, in the order in which
+/// they come.
+fn clients(run: &Run) -> Vec<(u64, String)> {
+    let close = &run.scan.close;
+    let mut clients: Vec<(u64, Who)> = Vec::new();
+    for act in close.acts.iter().filter(|a| close.tells(a)) {
+        let known = clients.iter().any(|(p, _)| *p == act.op.process);
+        if !known && clients.len() < MAX_CLIENTS {
+            clients.push((act.op.process, act.op.who));
+        }
+    }
+    // Their workers name them, where those tell them apart.
+    let mut workers: Vec<_> = clients.iter().map(|(_, who)| who.worker).collect();
+    workers.sort_unstable();
+    let apart = workers.windows(2).all(|w| w[0] != w[1]);
+    let name = |who: Who| if apart { who.whole() } else { who }.to_string();
+    clients.into_iter().map(|(p, who)| (p, name(who))).collect()
+}
+
+struct Excerpt<'a> {
+    run: &'a Run,
+    clients: Vec<(u64, String)>,
+    first: u64,
+    last: u64,
+}
+
+impl Excerpt<'_> {
+    fn client(&self, process: u64, grant: Option<u64>) -> Option<usize> {
+        // After an answer of unknown outcome a client goes on under another process.
+        let held = self.run.scan.close.grant(grant).map(|g| g.process);
+        let mut all = self.clients.iter();
+        all.position(|(p, _)| *p == process || Some(*p) == held)
+    }
+
+    fn shown(&self, g: &Grant) -> bool {
+        (self.first..=self.last).contains(&g.ok.index) && self.client(g.process, None).is_some()
+    }
+
+    /// Whether it lies within the story, and not under a grant from before.
+    fn tells(&self, act: &Act) -> bool {
+        // A grant from before the story is not kept.
+        let grant = self.run.scan.close.grant(act.op.grant);
+        let now = act.op.grant.is_none() || grant.is_some_and(|g| self.shown(g));
+        // What the story points at belongs to it, whenever it began: a release of another's lock,
+        // say.
+        let ours = act.op.f == F::Acquire || now || self.run.scan.close.tells(act);
+        ours && act.op.invoke.index <= self.last && act.end() >= self.first
+    }
+
+    fn hold(&self, g: &Grant) -> Option<Hold> {
+        Some(Hold {
+            client: self.client(g.process, None)?,
+            from: g.ok,
+            until: held_until(g),
+            believed: g.end.map_or(g.believed.time, |(_, at)| at.time),
+            fence: g.fence,
+        })
+    }
+
+    fn act(&self, act: &Act, client: usize, rows: &mut Vec<Row>) {
+        let close = &self.run.scan.close;
+        let told = close.tells(act);
+        let (place, call, answer, tone, weight) = self.words(act);
+        let weight = if told && weight == Weight::Main {
+            Weight::Story
+        } else {
+            weight
+        };
+        let from = Place::Client(client);
+        // What a stopped client had been asked to do leaves it when it goes on.
+        let sent = act.op.act;
+        if act.held_up() && close.told(act.op.invoke.index) {
+            rows.push(Row {
+                at: act.op.invoke,
+                what: What::Note(from),
+                text: format!("is about to {}", act.op.f.name()),
+                tone: Tone::Plain,
+                weight: Weight::Story,
+            });
+        }
+        let whole = matches!(weight, Weight::Side | Weight::Rest);
+        // One row for both: the story may be about the answer.
+        let heard = act.answered.filter(|at| whole && close.told(at.index));
+        rows.push(Row {
+            at: heard.unwrap_or(sent),
+            what: What::Call {
+                from,
+                to: place,
+                answered: whole && act.answered.is_some() && act.answer != Answer::Unknown,
+            },
+            text: match whole {
+                true => format!("{call}: {answer}"),
+                false => call,
+            },
+            tone: if whole { tone } else { Tone::Plain },
+            weight,
+        });
+        if let Some(at) = act.answered.filter(|_| !whole) {
+            rows.push(Row {
+                at,
+                what: What::Answer {
+                    from: place,
+                    to: from,
+                },
+                text: answer,
+                tone,
+                weight,
+            });
+        }
+    }
+
+    /// Whom it is a call to, what it asks, what comes of it.
+    fn words(&self, act: &Act) -> (Place, String, String, Tone, Weight) {
+        let f = act.op.f;
+        let (place, fence) = match f {
+            F::Read | F::Write | F::Add => (Place::Store, act.op.fence),
+            _ => (Place::Service, None),
+        };
+        let call = format!("{}{}", f.name(), with(fence));
+        let (said, tone, weight) = match (f, &act.answer) {
+            (F::Acquire, Answer::Ok) => (self.granted(act), Tone::Plain, Weight::Main),
+            (F::Write | F::Add, Answer::Ok) => self.taken(act),
+            (F::Write | F::Add, Answer::Refused(why)) => {
+                let late = self.run.store.late(&act.op);
+                let why = late.map_or_else(
+                    || refused(why),
+                    |l| format!("refused: older than {}", l.highest),
+                );
+                (why, Tone::Bad, Weight::Story)
+            }
+            (F::Acquire | F::Renew, Answer::Refused(why)) => {
+                (refused(why), Tone::Plain, Weight::Rest)
+            }
+            (F::Read | F::Renew, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Rest),
+            (_, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Side),
+            (_, Answer::Refused(why)) => (refused(why), Tone::Unsure, Weight::Side),
+            (_, Answer::Unknown) => ("no answer".into(), Tone::Unsure, Weight::Side),
+        };
+        (place, call, said, tone, weight)
+    }
+
+    fn granted(&self, act: &Act) -> String {
+        let made = |g: &&Grant| Some(g.ok) == act.answered && g.process == act.op.process;
+        let grant = self.run.scan.close.grants.iter().find(made);
+        let lease = grant.and_then(|g| g.ttl);
+        let lease = lease.map_or(String::new(), |t| format!(" for {}", about(t)));
+        format!("granted{lease}{}", with(grant.and_then(|g| g.fence)))
+    }
+
+    /// What it means that the store accepted this write.
+    fn taken(&self, act: &Act) -> (String, Tone, Weight) {
+        let late = self.run.store.late(&act.op).filter(|l| l.accepted);
+        match (late, self.overran(act)) {
+            (Some(l), _) => (
+                format!("accepted after {}", l.highest),
+                Tone::Bad,
+                Weight::Story,
+            ),
+            (None, true) => ("accepted, too late".into(), Tone::Bad, Weight::Story),
+            (None, false) => ("accepted".into(), Tone::Good, Weight::Main),
+        }
+    }
+
+    /// Whether this write took effect when the lock was another's.
+    fn overran(&self, act: &Act) -> bool {
+        let close = &self.run.scan.close;
+        let Some(held) = close.grant(act.op.grant) else {
+            return false;
+        };
+        let taken =
+            |g: &Grant| g.conflicts(held) && g.later_than(held) && g.ok.index < act.op.act.index;
+        held.over_at(act.op.act) && close.grants.iter().any(taken)
+    }
+
+    /// The end of a lease that its client did not give back before.
+    fn lease_end(&self, g: &Grant) -> Option<Row> {
+        let client = self.client(g.process, None)?;
+        let passed = g.passed.filter(|p| held_until(g) == Some(*p))?;
+        let after = self
+            .run
+            .story
+            .iter()
+            .flat_map(|t| &t.steps)
+            .map(|s| s.time)
+            .max()?;
+        (passed <= after).then(|| Row {
+            at: Stamp {
+                index: g.ok.index,
+                time: passed,
+            },
+            what: What::Note(Place::Service),
+            text: format!("the lease of {} ends", letter(client)),
+            tone: Tone::Bad,
+            weight: Weight::Story,
+        })
+    }
+
+    /// Servers that took the lead from another while the story went on.
+    fn leaders(&self, rows: &mut Vec<Row>) {
+        let seen = self.run.scan.leaders.iter();
+        let led: Vec<(Stamp, u32)> = seen
+            .filter_map(|(at, node)| Some((*at, (*node)?)))
+            .collect();
+        let taken = led.windows(2).filter(|w| w[0].1 != w[1].1).map(|w| w[1]);
+        let told = taken.filter(|(at, _)| (self.first..=self.last).contains(&at.index));
+        rows.extend(told.map(|(at, node)| Row {
+            at,
+            what: What::Note(Place::Service),
+            text: format!("node {node} leads from now on"),
+            tone: Tone::Unsure,
+            weight: Weight::Story,
+        }));
+    }
+
+    fn fault(&self, fault: &Fault, rows: &mut Vec<Row>) {
+        let Some((from, to)) = fault.span() else {
+            return;
+        };
+        let steps = self.run.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
+        let (Some(begin), Some(end)) = (steps.clone().min(), steps.max()) else {
+            return;
+        };
+        if from.time > end || to.is_some_and(|t| t.time < begin) {
+            return;
+        }
+        let length = to.map_or(String::new(), |t| {
+            format!(" for {}", about(t.time - from.time))
+        });
+        let of = |process: u64| {
+            let mut acts = self.run.scan.close.acts.iter();
+            acts.find(|a| a.op.process == process)
+                .and_then(|a| a.op.worker)
+        };
+        let mut tell = |at, what, text| {
+            let (tone, weight) = (Tone::Unsure, Weight::Story);
+            rows.push(Row {
+                at,
+                what,
+                text,
+                tone,
+                weight,
+            });
+        };
+        if fault.nodes {
+            let names: Vec<String> = fault.targets.iter().map(ToString::to_string).collect();
+            let text = format!("{} of {}{length}", fault.fault, targets(&names));
+            tell(from, What::Note(Place::Service), clip(&text, 44));
+            return;
+        }
+        // Who is cut off, or has a bent clock, goes on all the same.
+        let still = fault.is(FaultKind::stops) || fault.is(FaultKind::ends);
+        let hit = |(p, _): &(u64, String)| of(*p).is_some_and(|w| fault.workers.contains(&w));
+        for (client, _) in self.clients.iter().enumerate().filter(|(_, c)| hit(c)) {
+            let did = crate::explain::headline::suffered(fault, to.map_or(end, |t| t.time));
+            let did = did.trim_start_matches("was ").to_owned();
+            let (stops, goes_on) = match still {
+                true => (What::Stops(client), Some((What::GoesOn(client), "goes on"))),
+                false => (What::Note(Place::Client(client)), None),
+            };
+            tell(from, stops, did);
+            if let (Some(at), Some((what, text))) = (to, goes_on) {
+                tell(at, what, text.to_owned());
+            }
+        }
+    }
+}
+
+/// `, fence 33` where there is one.
+fn with(fence: Option<u64>) -> String {
+    fence.map_or(String::new(), |f| format!(", fence {f}"))
+}
+
+fn refused(why: &str) -> String {
+    match why {
+        why if Refusal::Deadline.is(why) => "not sent: its own deadline had passed".to_owned(),
+        // Whatever a client's library says; the event has its words.
+        other if other.contains(' ') => "an error".to_owned(),
+        other => clip(other, 40),
+    }
+}
+
+/// `client A`.
+fn letter(client: usize) -> String {
+    format!("client {}", char::from(b'A' + (client % 26) as u8))
+}
+
+/// A call and its answer share a row where nothing lies between them.
+fn join(rows: &mut Vec<Row>) {
+    let mut joined: Vec<Row> = Vec::with_capacity(rows.len());
+    for row in rows.drain(..) {
+        if let What::Answer { from, to } = row.what
+            && let Some(call) = joined.last_mut()
+            && call.what
+                == (What::Call {
+                    from: to,
+                    to: from,
+                    answered: false,
+                })
+        {
+            call.what = What::Call {
+                from: to,
+                to: from,
+                answered: true,
+            };
+            // Whom nobody asked nobody grants anything.
+            call.text = match row.text.starts_with("granted") {
+                true => row.text,
+                false => format!("{}: {}", call.text, row.text),
+            };
+            call.at = row.at;
+            call.tone = row.tone;
+            continue;
+        }
+        joined.push(row);
+    }
+    *rows = joined;
+}
+
+/// Leaves out what matters least, all of it at a time, until the rest fits: how many calls.
+fn thin(rows: &mut Vec<Row>) -> u64 {
+    let calls = |rows: &[Row]| {
+        let calls = rows.iter().filter(|r| matches!(r.what, What::Call { .. }));
+        calls.count() as u64
+    };
+    let before = calls(rows);
+    for least in [Weight::Rest, Weight::Side, Weight::Main] {
+        if rows.len() > MAX_ROWS {
+            rows.retain(|r| r.weight < least);
+        }
+    }
+    rows.truncate(2 * MAX_ROWS);
+    before - calls(rows)
+}

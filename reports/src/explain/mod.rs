@@ -1,0 +1,5 @@
+//! Stage 2: puts the findings of the checker into sentences.
+
+pub mod headline;
+pub(crate) mod outcome;
+pub mod risk;

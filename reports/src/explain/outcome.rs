@@ -1,0 +1,97 @@
+//! What came of a run, and what its checks found, in a few sentences.
+
+use fencepost_checker::verdict::{Expected, Outcome, Verdict};
+
+use crate::explain::headline;
+use crate::read::Run;
+use crate::read::verdict::{Answers, Check};
+use crate::words::{Tone, clip, list, of, outcome_of, plainly};
+
+/// The outcome in a few words, and how good it is.
+pub(crate) fn outcome(run: &Run) -> (String, Tone) {
+    let (words, tone) = outcome_of(run.verdicts.as_ref().map(|v| v.outcome));
+    let checks = || run.verdicts.iter().flat_map(|v| &v.checks);
+    let broken = |c: &Check, expected| {
+        c.result.verdict == Verdict::Violated && c.result.expected == expected
+    };
+    let any = |expected| checks().any(|c| broken(c, expected));
+    // What the store refused did no harm.
+    let harmless = headline::of(run).tone == Tone::Good;
+    // A green mark beside what broke would be read as "nothing did".
+    match tone {
+        Tone::Good if harmless => (words.into(), tone),
+        Tone::Good if any(Expected::Violated) => ("Broken, as expected".into(), Tone::Plain),
+        Tone::Good if any(Expected::Any) => ("Broken, as allowed".into(), Tone::Plain),
+        _ => (words.into(), tone),
+    }
+}
+
+/// What was found, in one or two sentences.
+pub(crate) fn finding(run: &Run) -> String {
+    let Some(verdicts) = &run.verdicts else {
+        return "No verdict.json was found: judge this folder with `fencepost check`.".into();
+    };
+    let mut sentences = Vec::new();
+    let failure = run.facts.failure.as_deref().unwrap_or_default();
+    // Without a violation to tell, the headline says what decided.
+    let above = verdicts.told().is_none();
+    if !(failure.is_empty() || above && verdicts.reason == failure) {
+        let failure = clip(&plainly(failure), 600);
+        sentences.push(format!("The run failed: {failure}."));
+    }
+    if verdicts.outcome != Outcome::AsExpected && !verdicts.reason.is_empty() && !above {
+        // The headline has told the rest.
+        let (check, _) = verdicts
+            .reason
+            .split_once(':')
+            .unwrap_or((&verdicts.reason, ""));
+        sentences.push(format!("Decided by {check}."));
+    }
+    sentences.push(tally(verdicts));
+    sentences.join(" ")
+}
+
+fn tally(verdicts: &Answers) -> String {
+    let names = |wanted: &dyn Fn(&Check) -> bool| -> Vec<&str> {
+        let found = verdicts.checks.iter().filter(|c| wanted(c));
+        found.map(|c| c.name.as_str()).collect()
+    };
+    let violated = |c: &Check| c.result.verdict == Verdict::Violated;
+    let bad = names(&|c| violated(c) && !c.as_expected());
+    let shown = names(&|c| violated(c) && c.result.expected == Expected::Violated);
+    let left = names(&|c| violated(c) && c.result.expected == Expected::Any);
+    let unmet = names(&|c| !violated(c) && !c.as_expected());
+    let held = names(&|c| c.result.verdict == Verdict::Holds && c.as_expected());
+    let unknown = names(&|c| c.result.verdict == Verdict::Unknown && c.as_expected());
+    let mut parts = Vec::new();
+    if !bad.is_empty() {
+        parts.push(format!("Violated, and should not be: {}.", list(&bad)));
+    }
+    if !unmet.is_empty() {
+        parts.push(format!("Not what the scenario demands: {}.", list(&unmet)));
+    }
+    for (checks, why) in [
+        (
+            shown,
+            "which this scenario is there to show: the run passes",
+        ),
+        (left, "which this scenario does not judge"),
+    ] {
+        if !checks.is_empty() {
+            let verb = if checks.len() == 1 { "was" } else { "were" };
+            parts.push(format!("{} {verb} violated, {why}.", list(&checks)));
+        }
+    }
+    if !held.is_empty() {
+        let verb = if held.len() == 1 { "holds" } else { "hold" };
+        parts.push(format!("{} {verb}.", of(held.len(), "check")));
+    }
+    if !unknown.is_empty() {
+        let few = of(unknown.len(), "check");
+        parts.push(format!("{few} had too little to judge."));
+    }
+    if parts.is_empty() {
+        parts.push("No check gave an answer.".into());
+    }
+    parts.join(" ")
+}

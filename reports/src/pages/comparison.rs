@@ -1,0 +1,211 @@
+//! Which lock when: the runs of a matrix, a line a service, as a design review asks.
+
+use fencepost_checker::checks::{self};
+use fencepost_checker::verdict::Verdict;
+use fencepost_history::run::Facts;
+
+use crate::pages::link;
+use crate::read::batch::row::{Came, Row};
+use crate::words::{ms, span};
+
+/// What a lock promises; a violation of any other check is a limit of leases, or of the store.
+const PROMISED: [&str; 6] = [
+    checks::DOUBLE_HOLDER_SERVICE,
+    checks::FENCE_MONOTONIC,
+    checks::OWNER_ONLY,
+    checks::UNHELD_WRITE,
+    checks::LOST_UPDATE,
+    checks::LINEARIZABLE,
+];
+
+/// What a service promises and did not keep in this run.
+pub(crate) fn broken(row: &Row) -> Vec<&str> {
+    let violated = |name: &&str| {
+        row.checks
+            .get(*name)
+            .is_some_and(|a| *a == Verdict::Violated)
+    };
+    PROMISED.into_iter().filter(violated).collect()
+}
+
+/// Whether a run says anything of the service: what must be put to the test was, and held.
+pub(crate) fn kept(row: &Row) -> bool {
+    let held = |name: &&str| row.checks.get(*name).is_some_and(|a| *a == Verdict::Holds);
+    row.outcome == Came::WELL && broken(row).is_empty() && PROMISED.iter().any(held)
+}
+
+/// One service.
+pub(crate) struct Choice {
+    pub system: String,
+    /// p50 and p99 of a grant without faults.
+    pub latency: String,
+    /// Faults through which it kept what it promises, and under which it did not: each with its
+    /// run.
+    pub bears: Vec<(String, String)>,
+    pub breaks: Vec<(String, String)>,
+    /// Of which its runs say nothing.
+    pub unsure: Vec<(String, String)>,
+    /// Longest time without a grant, and under which fault.
+    pub outage: String,
+    pub needs: Vec<String>,
+}
+
+/// All services of these rows, in their order.
+pub(crate) fn choices(rows: &[Row]) -> Vec<Choice> {
+    let mut systems: Vec<&str> = Vec::new();
+    for row in rows {
+        if !systems.contains(&row.planned.system.as_str()) {
+            systems.push(&row.planned.system);
+        }
+    }
+    systems.into_iter().map(|s| choice(rows, s)).collect()
+}
+
+fn choice(rows: &[Row], system: &str) -> Choice {
+    let mine = || rows.iter().filter(|r| r.planned.system == system);
+    let calm = mine()
+        .find(|r| r.planned.fault == "none")
+        .or_else(|| mine().find(|r| r.figures.outage_ms.is_none()));
+    let latency = calm.and_then(|r| {
+        Some(format!(
+            "{} / {}",
+            ms(r.figures.acquire_p50_ms?),
+            ms(r.figures.acquire_p99_ms?)
+        ))
+    });
+    let longest = mine().filter_map(|r| Some((r.figures.outage_ms?, &r.planned.fault)));
+    let longest = longest.max_by(|a, b| a.0.total_cmp(&b.0));
+    let version = mine()
+        .filter_map(|r| r.figures.version.as_deref())
+        .next()
+        .unwrap_or_default();
+    let mut it = Choice {
+        system: format!("{system} {version}").trim_end().to_owned(),
+        latency: latency.unwrap_or_else(|| "–".into()),
+        bears: Vec::new(),
+        breaks: Vec::new(),
+        unsure: Vec::new(),
+        outage: longest.map_or("–".into(), |(ms, fault)| {
+            format!("{} ({fault})", span((ms * 1e6) as i64))
+        }),
+        needs: mine()
+            .find_map(|r| Some(needs(r.promises.as_ref()?, r.servers)))
+            .unwrap_or_default(),
+    };
+    for row in mine().filter(|r| r.outcome != Came::UNFIT) {
+        let told = (row.planned.fault.clone(), link::report(&row.planned.run));
+        match (broken(row).is_empty(), kept(row)) {
+            (false, _) => it.breaks.push(told),
+            (true, true) => it.bears.push(told),
+            (true, false) => it.unsure.push(told),
+        }
+    }
+    // One seed that broke is enough, and one that held is no more than that.
+    for list in [&mut it.breaks, &mut it.unsure, &mut it.bears] {
+        let mut seen = Vec::new();
+        list.retain(|(fault, _)| {
+            !seen.contains(fault) && {
+                seen.push(fault.clone());
+                true
+            }
+        });
+    }
+    let broke = |fault: &String| it.breaks.iter().any(|(f, _)| f == fault);
+    it.bears.retain(|(fault, _)| !broke(fault));
+    let known = |fault: &String| broke(fault) || it.bears.iter().any(|(f, _)| f == fault);
+    it.unsure.retain(|(fault, _)| !known(fault));
+    it
+}
+
+/// What has to be there beside the service for its lock to protect anything.
+fn needs(facts: &Facts, servers: Option<u64>) -> Vec<String> {
+    let mut all = Vec::new();
+    if let Some(n) = servers.filter(|n| *n > 1) {
+        all.push(format!("{n} servers"));
+    }
+    let so = [
+        (
+            facts.lease && facts.fence,
+            "a store that checks fencing tokens, for clients that stop past their lease",
+        ),
+        (
+            facts.lease && !facts.fence,
+            "work that bears two holders now and then: it has leases and no fencing tokens",
+        ),
+        (
+            facts.ends_with_connection,
+            "a connection that lives as long as the lock",
+        ),
+        (
+            facts.asynchronous,
+            "work that bears a grant forgotten at a failover",
+        ),
+        (
+            !facts.durable,
+            "a restart that comes later than a lease, or every grant synced to disk",
+        ),
+    ];
+    all.extend(
+        so.iter()
+            .filter(|(is, _)| *is)
+            .map(|(_, text)| (*text).to_owned()),
+    );
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::read::batch::row::Planned;
+
+    fn row(fault: &str, outcome: &str, check: &str, answer: &str) -> Row {
+        let checks = [(check.to_owned(), answer.parse().unwrap())].into();
+        let (system, run) = ("redis".into(), format!("redis-{fault}-{outcome}"));
+        let planned = Planned {
+            system,
+            fault: fault.into(),
+            run,
+            ..Planned::default()
+        };
+        let outcome = Came::Judged(outcome.parse().unwrap());
+        Row {
+            checks,
+            ..Row::new(&planned, outcome, "")
+        }
+    }
+
+    /// What a scenario tolerates is broken all the same, and one bad seed outweighs a good one.
+    #[test]
+    fn a_service_is_told_by_what_it_promises() {
+        let mut rows = vec![
+            row("none", "as-expected", "double-holder.service", "holds"),
+            row("down", "as-expected", "fence-monotonic", "violated"),
+            row("pause", "as-expected", "double-holder.limit", "violated"),
+            row("kill", "as-expected", "owner-only", "holds"),
+            row("kill", "violated", "owner-only", "violated"),
+        ];
+        rows[0].promises = Some(Facts {
+            lease: true,
+            fence: true,
+            durable: true,
+            ..Facts::default()
+        });
+        let all = choices(&rows);
+        let names = |of: &[(String, String)]| {
+            of.iter()
+                .map(|(f, _)| f.clone())
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!(all.len(), 1);
+        assert_eq!(names(&all[0].bears), "none");
+        assert_eq!(names(&all[0].breaks), "down kill");
+        assert_eq!(
+            names(&all[0].unsure),
+            "pause",
+            "a limit says nothing of what is promised"
+        );
+        assert!(all[0].needs[0].contains("fencing tokens"));
+    }
+}

@@ -1,0 +1,122 @@
+//! `junit.xml`: one test case a check, as CI systems read it.
+
+use fencepost_checker::verdict::Verdict;
+use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
+
+use crate::ReportError;
+use crate::read::Run;
+use crate::read::verdict::{Check, expected_word};
+use crate::words::{clip, seconds};
+
+/// The report as XML. A check fails when its answer is not one that the
+/// scenario allows; `unknown` that is allowed is skipped, with its reason. A run
+/// that failed, or that nobody judged, is an error of its own.
+pub fn junit(run: &Run) -> Result<String, ReportError> {
+    let mut report = Report::new("fencepost");
+    let mut suite = TestSuite::new(safe(run.name()));
+    let length = run.scan.last.saturating_sub(run.scan.first.unwrap_or(0));
+    suite.set_time(std::time::Duration::from_nanos(
+        u64::try_from(length).unwrap_or(0),
+    ));
+    for (path, value) in run.properties() {
+        suite.add_property(Property::new(path, safe(&value)));
+    }
+    if let Some(command) = run.command() {
+        suite.add_property(Property::new("command", safe(&command)));
+    }
+    let class = safe(&format!("fencepost.{}", run.name()));
+    match &run.verdicts {
+        Some(verdicts) => {
+            for check in &verdicts.checks {
+                suite.add_test_case(case(check, &class));
+            }
+        }
+        None => {
+            suite.add_test_case(error(
+                "verdict",
+                &class,
+                "no verdict.json: judge the folder with `fencepost check`",
+            ));
+        }
+    }
+    if let Some(failure) = run.facts.failure.as_deref() {
+        suite.add_test_case(error("run", &class, failure));
+    }
+    report.add_test_suite(suite);
+    xml(&report)
+}
+
+/// The file. Jenkins refuses one that its schema (junit-10.xsd) does not allow, and that knows no
+/// number of skipped cases of all suites together: it is the first attribute of that name.
+///
+/// # Errors
+/// When the report cannot be written as XML.
+pub fn xml(report: &Report) -> Result<String, ReportError> {
+    let text = report.to_string().map_err(|e| ReportError::Layout {
+        what: "junit.xml",
+        reason: e.to_string(),
+    })?;
+    Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
+}
+
+fn error(name: &str, class: &str, message: &str) -> TestCase {
+    let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+    status.set_message(safe(message));
+    let mut case = TestCase::new(name, status);
+    case.set_classname(class);
+    case
+}
+
+fn case(check: &Check, class: &str) -> TestCase {
+    let r = &check.result;
+    let status = if !check.as_expected() {
+        let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
+        let found = r.verdict.name();
+        let wanted = expected_word(r.expected);
+        status.set_message(safe(&format!("{found}, expected {wanted}: {}", r.reason)));
+        status.set_type(found);
+        status.set_description(told(check));
+        status
+    } else if r.verdict == Verdict::Unknown {
+        let mut status = TestCaseStatus::skipped();
+        status.set_message(safe(&format!("unknown: {}", r.reason)));
+        status
+    } else {
+        TestCaseStatus::success()
+    };
+    let mut case = TestCase::new(safe(&check.name), status);
+    case.set_classname(class);
+    if check.as_expected() && r.verdict == Verdict::Violated {
+        case.set_system_out(format!("violated, as the scenario allows\n{}", told(check)));
+    }
+    case
+}
+
+/// Reason, story and evidence as lines of text.
+fn told(check: &Check) -> String {
+    const MAX: usize = 24;
+    let r = &check.result;
+    let mut lines = vec![r.reason.clone()];
+    for step in r.story.iter().take(MAX) {
+        lines.push(format!(
+            "{} (event {}): {}",
+            seconds(step.time),
+            step.index,
+            step.text
+        ));
+    }
+    if !r.evidence.is_empty() {
+        let mut indexes: Vec<String> = r.evidence.iter().take(MAX).map(u64::to_string).collect();
+        if r.evidence.len() > MAX {
+            indexes.push(format!("and {} more", r.evidence.len() - MAX));
+        }
+        lines.push(format!("evidence: events {}", indexes.join(", ")));
+    }
+    let lines: Vec<String> = lines.iter().map(|l| safe(l)).collect();
+    lines.join("\n")
+}
+
+/// Characters that no XML file may hold, and those that turn text around, are escaped.
+fn safe(text: &str) -> String {
+    fencepost_history::printable(&clip(text, 4_000)).into_owned()
+}

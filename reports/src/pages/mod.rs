@@ -1,0 +1,13 @@
+//! Stage 4: lays out the HTML, Markdown and JUnit files.
+
+mod comparison;
+pub mod junit;
+mod link;
+pub(crate) mod matrix;
+mod panels;
+pub mod picture;
+pub(crate) mod report;
+pub mod riskmap;
+pub mod shelf;
+pub mod summary;
+pub mod track_record;

@@ -1,0 +1,281 @@
+//! What the lock and its servers went through, over time: fences, queues, leaders, clocks,
+//! overlaps, recoveries.
+
+use fencepost_history::{FaultKind, Mode, Value};
+
+use super::Panel;
+use crate::ReportError;
+use crate::draw::plot::{Curves, Points, Scale};
+use crate::draw::plot_grid::{Bar, Figures, s};
+use crate::read::Run;
+use crate::words::{clip, count, span};
+
+pub(crate) const PANEL: Panel = Panel {
+    id: "course",
+    title: "Over time",
+    open: false,
+    body,
+};
+
+const MAX_POINTS: i64 = 160;
+/// Servers that get a row.
+const MAX_NODES: u32 = 12;
+
+fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    let mut all = Figures::new(run);
+    let (fences, note) = fences(run);
+    all.add("Fencing tokens", note, &fences, Scale::Near)?;
+    let (queue, most) = waiting(run);
+    if most > 0 {
+        all.add(
+            "Clients that wait for a lock",
+            format!("at most {most} at once"),
+            &queue,
+            Scale::Count,
+        )?;
+    }
+    let (overlaps, note) = overlaps(run);
+    all.add("Two clients at once", note, &overlaps, Scale::Latency)?;
+    let (back, note) = recoveries(run);
+    all.add(
+        "Until a lock was granted again",
+        note,
+        &back,
+        Scale::Latency,
+    )?;
+    let (clocks, note) = clocks(run);
+    all.add("Clocks", note, &clocks, Scale::Near)?;
+    if let Some((rows, note)) = leaders(run) {
+        all.rows("Who leads", note, &rows);
+    }
+    all.html()
+}
+
+/// Fences of the story's lock as they were handed out; one that does not rise stands out.
+fn fences(run: &Run) -> (Curves, String) {
+    let key = run
+        .focus
+        .as_ref()
+        .and_then(|f| run.scan.fold.find_key(&f.lock));
+    let mut highest = 0;
+    let mut curves = Curves {
+        steps: true,
+        names: ["fence", "", "", "did not rise:"],
+        ..Curves::default()
+    };
+    for (time, fence) in key.iter().flat_map(|key| run.scan.whole.fences(*key)) {
+        if fence <= highest {
+            curves.marks.push((s(time), fence as f64));
+        }
+        highest = highest.max(fence);
+        curves.line.push((s(time), fence as f64));
+    }
+    let lock = clip(run.focus.as_ref().map_or("", |f| &f.lock), 40);
+    let note = match curves.marks.len() {
+        0 => format!("of lock {lock}, always rising"),
+        n => format!("of lock {lock}; {n} did not rise (red)"),
+    };
+    // More points than pixels say no more; a step down stays.
+    let nth = curves.line.len() / 1_000 + 1;
+    let marks: Vec<f64> = curves.marks.iter().map(|(x, _)| *x).collect();
+    let mut n = 0;
+    curves.line.retain(|(x, _)| {
+        n += 1;
+        n % nth == 0 || n == 1 || marks.contains(x)
+    });
+    (curves, note)
+}
+
+/// Acquires that have no answer yet, the most in each stretch.
+fn waiting(run: &Run) -> (Curves, u64) {
+    let mut turns: Vec<(i64, i64)> = run
+        .scan
+        .whole
+        .waits(run.scan.last)
+        .flat_map(|(a, b)| [(a, 1), (b, -1)])
+        .collect();
+    turns.sort_unstable();
+    let width = (run.scan.last / MAX_POINTS).max(1);
+    let (mut now, mut most, mut at) = (0, 0, 0);
+    let mut line = Points::new();
+    for from in (0..=MAX_POINTS).map(|n| n * width) {
+        let mut here = now;
+        while let Some((_, by)) = turns.get(at).filter(|(time, _)| *time < from + width) {
+            now += by;
+            here = here.max(now);
+            at += 1;
+        }
+        most = most.max(here);
+        line.push((s(from), here as f64));
+    }
+    (
+        Curves {
+            line,
+            names: ["waiting:", "", "", ""],
+            steps: true,
+            ..Curves::default()
+        },
+        most as u64,
+    )
+}
+
+/// Of points too many to tell apart the highest in each stretch.
+fn highest(mut points: Points) -> Points {
+    points.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let nth = points.len().div_ceil(MAX_POINTS as usize).max(1);
+    let top = |some: &[(f64, f64)]| some.iter().copied().max_by(|a, b| a.1.total_cmp(&b.1));
+    points.chunks(nth).filter_map(top).collect()
+}
+
+/// For how long a client went on with a lock that another had been granted, by when that was. Red:
+/// both held it by right.
+fn overlaps(run: &Run) -> (Curves, String) {
+    let mut curves = Curves {
+        names: ["", "", "overlap", "both by right:"],
+        ..Curves::default()
+    };
+    if run.facts.mode != Mode::Exclusive {
+        return (curves, String::new());
+    }
+    let found = run.scan.whole.overlaps();
+    let longest = found.iter().map(|o| o.length).max().unwrap_or(0);
+    for o in &found {
+        let point = (s(o.at), (o.length as f64 / 1e6).max(1e-3));
+        match o.by_right {
+            true => curves.marks.push(point),
+            false => curves.dots.push(point),
+        }
+    }
+    let (late, by_right) = (curves.dots.len(), curves.marks.len());
+    (curves.dots, curves.marks) = (highest(curves.dots), highest(curves.marks));
+    let note = format!(
+        "{} after the first one's lease was over, {} while both leases stood (red); at most {}",
+        count(late as u64),
+        count(by_right as u64),
+        span(longest)
+    );
+    (curves, note)
+}
+
+/// At the end of each fault: how long until the next grant; and the longest time without any that
+/// overlaps it.
+fn recoveries(run: &Run) -> (Curves, String) {
+    let mut curves = Curves {
+        names: ["", "", "next grant after", "longest without a grant:"],
+        ..Curves::default()
+    };
+    let ms = |ns: i64| (ns as f64 / 1e6).max(1e-3);
+    let each = run.scan.faults.iter().zip(&run.scan.outages.of);
+    for (fault, outage) in each {
+        let Some((_, to)) = fault.span(run.scan.last) else {
+            continue;
+        };
+        curves
+            .dots
+            .extend(outage.next_grant.map(|r| (s(to), ms(r))));
+        curves.marks.extend(outage.longest.map(|l| (s(to), ms(l))));
+    }
+    (curves.dots, curves.marks) = (highest(curves.dots), highest(curves.marks));
+    let note = "at the end of each fault: from there to the next grant (dot), and the longest time without one (triangle)";
+    (curves, note.into())
+}
+
+/// Offsets of wall clocks, as the bent process itself read them when the fault took hold.
+fn clocks(run: &Run) -> (Curves, String) {
+    let mut curves = Curves {
+        names: ["offset in seconds:", "", "", ""],
+        steps: true,
+        ..Curves::default()
+    };
+    let bent = run
+        .scan
+        .faults
+        .iter()
+        .filter(|f| f.fault.kind == Some(FaultKind::Clock));
+    let mut whom = Vec::new();
+    for fault in bent {
+        let offset = fault.installed.as_ref().and_then(|i| offset(&i.receipt));
+        let (Some(ms), Some((from, to))) = (offset, fault.span(run.scan.last)) else {
+            continue;
+        };
+        if curves.line.is_empty() {
+            curves.line.push((s(run.scan.first.unwrap_or(0)), 0.0));
+        }
+        curves.line.extend([(s(from), ms / 1e3), (s(to), 0.0)]);
+        whom.push(fault.whom());
+    }
+    whom.dedup();
+    let whom: Vec<&str> = whom.iter().map(String::as_str).collect();
+    let note = format!(
+        "ahead of the true time, in seconds: {}",
+        clip(&crate::words::list(&whom), 120)
+    );
+    (curves, note)
+}
+
+/// The farthest `wall_ms` or `monotonic_ms` anywhere in a receipt.
+fn offset(receipt: &Value) -> Option<f64> {
+    let Value::Map(members) = receipt else {
+        return None;
+    };
+    let each = members.iter().filter_map(|(name, v)| match &**name {
+        "wall_ms" | "monotonic_ms" => v.as_f64(),
+        _ => offset(v),
+    });
+    each.max_by(|a, b| a.abs().total_cmp(&b.abs()))
+}
+
+type Row = (String, Vec<Bar>);
+
+/// A row for each server: when it led, and what was done to it.
+fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
+    let last = run.scan.last;
+    let seen = &run.scan.leaders;
+    let turns = seen
+        .iter()
+        .zip(seen.iter().skip(1).map(|(at, _)| at.time).chain([last]));
+    let mut led: Vec<(u32, i64, i64)> = Vec::new();
+    for ((from, node), to) in turns {
+        led.extend(node.map(|n| (n, from.time, to)));
+    }
+    let most = led.iter().map(|(n, ..)| n + 1).max()?;
+    let nodes = most.max(run.facts.nodes.unwrap_or(0) as u32).min(MAX_NODES);
+    let row = |n: u32| {
+        let name = format!("node:{n}");
+        let mut bars = vec![Bar {
+            from: seen[0].0.time,
+            to: last,
+            class: "follows",
+            title: format!("node {n}"),
+        }];
+        let mine = led.iter().filter(|(of, ..)| *of == n);
+        bars.extend(mine.map(|(_, from, to)| Bar {
+            from: *from,
+            to: *to,
+            class: "leads",
+            title: format!("node {n} leads"),
+        }));
+        let hit = run.scan.faults.iter().filter(|f| f.affects.contains(&name));
+        bars.extend(hit.filter_map(|f| {
+            let (from, to) = f.span(last)?;
+            Some(Bar {
+                from,
+                to,
+                class: "faulted",
+                title: f.title(),
+            })
+        }));
+        (format!("node {n}"), bars)
+    };
+    let changes = led.windows(2).filter(|w| w[0].0 != w[1].0).count();
+    let without: i64 = last - seen[0].0.time - led.iter().map(|(_, a, b)| b - a).sum::<i64>();
+    let note = match changes {
+        0 => "the same server all the time".to_owned(),
+        n => format!("blue; it changed {}", crate::words::of(n, "time")),
+    };
+    let note = match without > 0 {
+        true => format!("{note}; nobody was seen to lead for {}", span(without)),
+        false => note,
+    };
+    Some(((0..nodes).map(row).collect(), note))
+}

@@ -1,0 +1,41 @@
+//! The parts of `report.html`. One panel is one file here and its name in the
+//! list below (docs/internals/adding-a-panel.md); the page shows them in this order.
+
+use crate::ReportError;
+use crate::read::Run;
+
+/// One part of the page.
+pub(crate) struct Panel {
+    /// Anchor of the section, unique on the page.
+    pub id: &'static str,
+    pub title: &'static str,
+    /// Whether it is open at first; print shows what is open.
+    pub open: bool,
+    /// HTML of the section's body, everything from the run escaped; `None`
+    /// when the run gives it nothing to show.
+    pub body: fn(&Run) -> Result<Option<String>, ReportError>,
+}
+
+macro_rules! panels {
+    ($($name:ident),* $(,)?) => {
+        $(mod $name;)*
+        pub(crate) const ALL: &[Panel] = &[$($name::PANEL),*];
+    };
+}
+
+panels![
+    story,
+    order,
+    why,
+    whole,
+    verdicts,
+    risk,
+    parts,
+    performance,
+    course,
+    faults,
+    phases,
+    events,
+    scenario,
+    repeat,
+];

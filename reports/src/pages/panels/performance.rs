@@ -1,0 +1,177 @@
+//! Latencies, and how much was asked and granted, over time; with the faults behind them.
+
+use askama::Template;
+use fencepost_history::F;
+
+use super::Panel;
+use crate::ReportError;
+use crate::draw::plot::{Curves, Points, Scale};
+use crate::draw::plot_grid::{Figures, s};
+use crate::read::Run;
+use crate::read::metrics::Operation;
+use crate::read::scan::latency::{Bucket, Series, percentile_ms};
+use crate::words::{count, ms, rate, span};
+
+pub(crate) const PANEL: Panel = Panel {
+    id: "performance",
+    title: "Latency",
+    open: false,
+    body,
+};
+
+const MAX_ERRORS: usize = 12;
+const MAX_POINTS: i64 = 80;
+/// A grant is counted over so long at least, nanoseconds.
+const LEAST: i64 = 500_000_000;
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r##"
+{% if !shortfall.is_empty() %}<p class="warn">{{ shortfall }}</p>{% endif %}
+{{ plots|safe }}
+<div class="wide"><table>
+<thead><tr><th scope="col">Operation</th><th scope="col" class="num">Ok</th><th scope="col" class="num">Failed</th><th scope="col" class="num">Unknown</th><th scope="col" class="num">p50</th><th scope="col" class="num">p90</th><th scope="col" class="num">p99</th><th scope="col" class="num">p99.9</th><th scope="col" class="num">Slowest</th></tr></thead>
+<tbody>
+{% for r in rows %}<tr id="op-{{ r.f }}"><th scope="row">{{ r.f }}</th>{% for n in r.cells %}<td class="num">{{ n }}</td>{% endfor %}</tr>
+{% endfor %}</tbody></table></div>
+{% if !errors.is_empty() %}<details><summary>Errors by number</summary><ul>{% for e in errors %}<li>{{ e }}</li>{% endfor %}</ul></details>{% endif %}
+<p class="small">Calls answered ok, of the whole run and on all locks, counted {% if intended %}from their intended start, so that a queue in front of the service is not hidden{% else %}from their invocation{% endif %}. Headings, table and curves count the same calls. Each point covers {{ bucket }} or more; where it covers fewer than 100 calls, its p99 is its slowest. Shaded: a fault in force.</p>
+"##
+)]
+struct Body {
+    shortfall: String,
+    plots: String,
+    rows: Vec<Row>,
+    intended: bool,
+    errors: Vec<String>,
+    bucket: String,
+}
+
+struct Row {
+    f: String,
+    cells: Vec<String>,
+}
+
+fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    let all = &run.scan.latencies;
+    if all.series.is_empty() {
+        return Ok(None);
+    }
+    let mut plots = Figures::new(run);
+    if let Some(acquires) = all.series.get(F::Acquire.name()) {
+        let (curves, note) = rates(run, acquires);
+        plots.add("Acquires a second", note, &curves, Scale::Count)?;
+    }
+    for (f, op) in run.figures.ordered() {
+        let Some(series) = all.series.get(f) else {
+            continue;
+        };
+        let points = merged(run, series, 0);
+        let line = |p: f64| -> Points {
+            points
+                .iter()
+                .filter_map(|(x, _, b)| Some((*x, percentile_ms(&b.latency, p)?.max(1e-3))))
+                .collect()
+        };
+        let curves = Curves {
+            line: line(50.0),
+            dashed: line(99.0),
+            names: ["p50", "p99", "", ""],
+            ..Curves::default()
+        };
+        let note = format!(
+            "p50 {} (line), p99 {} (dashed)",
+            known(op.p50_ms),
+            known(op.p99_ms)
+        );
+        plots.add(&format!("Latency of {f}"), note, &curves, Scale::Latency)?;
+    }
+    let body = Body {
+        shortfall: run.figures.shortfall().unwrap_or_default(),
+        plots: plots.html()?.unwrap_or_default(),
+        rows: run
+            .figures
+            .ordered()
+            .into_iter()
+            .map(|(f, op)| row(f, op))
+            .collect(),
+        intended: run.scan.intended,
+        errors: errors(run),
+        bucket: span(all.width),
+    };
+    Ok(Some(body.render()?))
+}
+
+/// Buckets put together, so that there are at most [`MAX_POINTS`] and each is at least `least` ns
+/// wide: its middle in seconds, its width in nanoseconds, its sum.
+fn merged(run: &Run, series: &Series, least: i64) -> Vec<(f64, i64, Bucket)> {
+    let width = run.scan.latencies.width;
+    let by_points = run.scan.last / width / MAX_POINTS + 1;
+    let n = by_points.max((least + width - 1) / width).max(1);
+    let groups = series.buckets.chunks(n as usize).enumerate();
+    let groups = groups.map(|(at, group)| {
+        let mut sum = group[0].clone();
+        for more in &group[1..] {
+            sum.add(more);
+        }
+        (s(at as i64 * n * width + n * width / 2), n * width, sum)
+    });
+    groups.collect()
+}
+
+/// Acquires asked for (dashed) and granted a second, within the load.
+fn rates(run: &Run, acquires: &Series) -> (Curves, String) {
+    let (from, to) = run.scan.load_span();
+    let (mut asked, mut granted) = (Points::new(), Points::new());
+    for (x, width, bucket) in merged(run, acquires, LEAST) {
+        // One at the edge of the load counts for the part that is in it.
+        let begin = (x * 1e9) as i64 - width / 2;
+        let part = (begin + width).min(to) - begin.max(from);
+        if part > width / 4 {
+            asked.push((x, bucket.invoked as f64 / s(part)));
+            granted.push((x, bucket.ok as f64 / s(part)));
+        }
+    }
+    let parts = run.scan.parts.all();
+    let (a, g) = parts
+        .iter()
+        .fold((0, 0), |(a, g), p| (a + p.asked, g + p.granted));
+    let length = s((to - from).max(1));
+    let note = format!(
+        "{} granted (line) of {} asked (dashed)",
+        rate(g as f64 / length),
+        rate(a as f64 / length)
+    );
+    (
+        Curves {
+            line: granted,
+            dashed: asked,
+            names: ["granted", "asked", "", ""],
+            ..Curves::default()
+        },
+        note,
+    )
+}
+
+fn row(f: &str, op: &Operation) -> Row {
+    let counts = [op.ok, op.failed, op.unknown].map(count);
+    let times = [op.p50_ms, op.p90_ms, op.p99_ms, op.p999_ms, op.max_ms].map(known);
+    Row {
+        f: f.to_string(),
+        cells: counts.into_iter().chain(times).collect(),
+    }
+}
+
+fn known(value: Option<f64>) -> String {
+    value.map_or("–".into(), ms)
+}
+
+fn errors(run: &Run) -> Vec<String> {
+    let mut all: Vec<_> = run.scan.errors.iter().collect();
+    all.sort_by_key(|((f, error), n)| (std::cmp::Reverse(**n), f, error));
+    let lines = all.into_iter().take(MAX_ERRORS);
+    lines
+        .map(|((f, error), n)| format!("{} × {f}: {error}", count(*n)))
+        .collect()
+}

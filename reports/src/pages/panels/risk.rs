@@ -1,0 +1,108 @@
+//! How much the answers weigh: rates of violations with their intervals, and what a check that
+//! holds could have shown.
+
+use askama::Template;
+use fencepost_checker::checks::{self};
+use fencepost_checker::verdict::Verdict;
+
+use super::Panel;
+use crate::ReportError;
+use crate::explain::risk::{at_most, share};
+use crate::read::Run;
+use crate::read::verdict::Check;
+use crate::words::{count, seconds};
+
+pub(crate) const PANEL: Panel = Panel {
+    id: "risk",
+    title: "How sure",
+    open: false,
+    body,
+};
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r##"
+{% if !seen.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Violated</th><th scope="col" class="num">Times</th><th scope="col" class="num">Of</th><th scope="col" class="num">Share</th><th scope="col" class="num">95 % interval</th><th scope="col" class="num">Told at</th></tr></thead><tbody>
+{% for r in seen %}<tr><th scope="row"><code>{{ r[0] }}</code></th>{% for n in r.iter().skip(1) %}<td class="num">{{ n }}</td>{% endfor %}</tr>
+{% endfor %}</tbody></table></div>{% endif %}
+{% if !held.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Held</th><th scope="col" class="num">Put to the test</th><th scope="col" class="num">So it fails, with 95 %, no more often than</th></tr></thead><tbody>
+{% for r in held %}<tr><th scope="row"><code>{{ r[0] }}</code></th>{% for n in r.iter().skip(1) %}<td class="num">{{ n }}</td>{% endfor %}</tr>
+{% endfor %}</tbody></table></div>{% endif %}
+<p class="small">{{ grants }} grants; {{ takeovers }} went to a client whose predecessor's lease had run out under it. The intervals (Wilson's; for what held, the exact bound of
+zero seen) take each occasion for itself. Violations come in bursts, so that the true ones are wider, and they are about this load and these faults only.</p>
+"##
+)]
+struct Body {
+    seen: Vec<Vec<String>>,
+    held: Vec<Vec<String>>,
+    grants: String,
+    takeovers: String,
+}
+
+fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    let checks = || {
+        run.verdicts
+            .iter()
+            .flat_map(|v| &v.checks)
+            .filter(|c| c.name != checks::COVERAGE && c.name != checks::DOUBLE_HOLDER)
+    };
+    let grants = run.scan.grants();
+    let seen: Vec<_> = checks()
+        .filter(|c| c.result.verdict == Verdict::Violated)
+        .map(|c| violated(c, grants))
+        .collect();
+    let held = checks().filter(|c| c.result.verdict == Verdict::Holds && c.result.exercised > 0);
+    let held: Vec<_> = held.map(holds).collect();
+    if seen.is_empty() && held.is_empty() {
+        return Ok(None);
+    }
+    let takeovers = checks()
+        .find(|c| c.name == checks::LEASE_OVERRUN)
+        .map_or(0, |c| c.result.exercised);
+    let body = Body {
+        seen,
+        held,
+        grants: count(grants),
+        takeovers: count(takeovers),
+    };
+    Ok(Some(body.render()?))
+}
+
+/// What a violation is counted over: updates for those that were lost, else grants.
+fn violated(check: &Check, grants: u64) -> Vec<String> {
+    let r = &check.result;
+    let (of, unit) = match check.name.as_str() {
+        checks::LOST_UPDATE => (r.exercised, "updates"),
+        _ => (grants, "grants"),
+    };
+    let first = r.story.last().map_or("–".into(), |s| seconds(s.time));
+    let percent = |x: f64| format!("{:.2} %", x * 100.0);
+    let (point, interval) = match r.count <= of && of > 0 {
+        true => {
+            let (low, high) = share(r.count, of);
+            (
+                percent(r.count as f64 / of as f64),
+                format!("{} to {}", percent(low), percent(high)),
+            )
+        }
+        false => ("–".into(), "–".into()),
+    };
+    vec![
+        check.name.clone(),
+        count(r.count),
+        format!("{} {unit}", count(of)),
+        point,
+        interval,
+        first,
+    ]
+}
+
+fn holds(check: &Check) -> Vec<String> {
+    let n = check.result.exercised;
+    let bound = match (1.0 / at_most(n)).floor() as u64 {
+        0 | 1 => "–, too few to say".to_owned(),
+        one_in => format!("1 in {}", count(one_in)),
+    };
+    vec![check.name.clone(), count(n), bound]
+}

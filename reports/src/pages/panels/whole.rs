@@ -1,0 +1,166 @@
+//! The whole run at a glance, and any stretch of it on any lock. The strip stands without the
+//! page's script; the window below it is the script's (assets/whole.js).
+
+use askama::Template;
+use fencepost_history::F;
+
+use super::Panel;
+use crate::ReportError;
+use crate::draw::svg::esc;
+use crate::read::Run;
+use crate::read::scan::receipts::Told;
+use crate::words::{clip, count, rate, seconds};
+
+pub(crate) const PANEL: Panel = Panel {
+    id: "run",
+    title: "The whole run",
+    open: true,
+    body,
+};
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r##"
+<figure class="run" id="whole" data-from="{{ from }}" data-to="{{ to }}" data-lock="{{ lock }}">
+{{ strip|safe }}
+<figcaption>Grants a second, at most {{ most }}; shaded: a fault in force; red marks: violations. {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
+<div class="window" hidden>
+<form class="tools"><label>Lock <input name="lock" list="locks" size="14" autocomplete="off" spellcheck="false"></label><datalist id="locks"></datalist>
+<label>Find <input name="find" size="16" placeholder="event, lock or worker" autocomplete="off" spellcheck="false"></label>
+<button type="button" data-move="-1" aria-label="Earlier">←</button><button type="button" data-move="1" aria-label="Later">→</button>
+<button type="button" data-zoom="0.5">Zoom in</button><button type="button" data-zoom="2">Zoom out</button><button type="button" data-zoom="0">Whole run</button>{% if told %}<button type="button" data-zoom="story">Story</button>{% endif %}</form>
+<div class="stage" tabindex="0" role="group" aria-label="Operations in the window. Arrow keys move it, plus and minus zoom, Enter goes to the next operation."></div>
+<p class="detail" role="status"></p>
+<ul class="legend">
+<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> believes so, its lease is over</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> nobody knows</li></ul>
+</div>
+<template id="run-data">{{ data|safe }}</template>
+</figure>
+"##
+)]
+struct Body {
+    from: i64,
+    to: i64,
+    lock: String,
+    strip: String,
+    most: String,
+    total: String,
+    dropped: String,
+    told: bool,
+    data: String,
+}
+
+fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    let Some(focus) = &run.focus else {
+        return Ok(None);
+    };
+    let (strip, most) = strip(run);
+    let scan = &run.scan;
+    let kept = scan.whole.kept().map(|kept| {
+        let spans: Vec<String> = kept
+            .iter()
+            .map(|(a, b)| format!("{} to {}", seconds((*a).max(0)), seconds(*b)))
+            .collect();
+        format!(
+            "Single operations are in this page from {}; {} more are in history.jsonl.",
+            clip(&spans.join(", "), 200),
+            count(scan.whole.dropped)
+        )
+    });
+    let body = Body {
+        from: focus.from,
+        to: focus.to,
+        lock: clip(&focus.lock, 120),
+        strip,
+        most: rate(most),
+        total: count(scan.events),
+        dropped: kept.unwrap_or_default(),
+        told: run.story.is_some(),
+        data: scan.whole.pack(&scan.fold, scan.last),
+    };
+    Ok(Some(body.render()?))
+}
+
+/// The strip, and the most grants a second. Shapes are stretched to the page's width; texts stand
+/// beside them, by share of it.
+fn strip(run: &Run) -> (String, f64) {
+    let scan = &run.scan;
+    let last = scan.last.max(1);
+    let x = |t: i64| t.clamp(0, last) as f64 / last as f64 * 100.0;
+    let (mut shapes, mut texts) = (String::new(), String::new());
+    let mut faults: Vec<(&Told, i64, i64)> = Vec::new();
+    faults.extend(
+        scan.faults
+            .iter()
+            .filter_map(|f| f.span(last).map(|(a, b)| (f, a, b))),
+    );
+    for (n, (fault, from, to)) in faults.iter().enumerate() {
+        let title = esc(&fault.title());
+        shapes += &format!(
+            "<rect class=\"band\" data-a=\"{from}\" data-b=\"{to}\" x=\"{:.3}\" y=\"0\" width=\"{:.3}\" height=\"60\"><title>{title}, \
+             {} to {}</title></rect>",
+            x(*from),
+            (x(*to) - x(*from)).max(0.15),
+            seconds(*from),
+            seconds(*to)
+        );
+        let next = faults[n + 1..]
+            .iter()
+            .map(|f| x(f.1))
+            .find(|next| *next > x(*from));
+        let room = next.unwrap_or(100.0) - x(*from);
+        if room > 4.0 {
+            texts += &format!(
+                "<span class=\"name\" style=\"left:{:.2}%;width:{room:.2}%\">{title}</span>",
+                x(*from)
+            );
+        }
+    }
+    let all = &scan.latencies;
+    let acquires = all.series.get(F::Acquire.name());
+    let buckets = acquires.map_or(&[][..], |s| &s.buckets);
+    let most = buckets.iter().map(|b| b.ok).max().unwrap_or(0).max(1);
+    for (n, bucket) in buckets.iter().enumerate().filter(|(_, b)| b.ok > 0) {
+        let (a, b) = (x(n as i64 * all.width), x((n as i64 + 1) * all.width));
+        let high = bucket.ok as f64 / most as f64 * 52.0;
+        shapes += &format!(
+            "<rect class=\"grants\" x=\"{a:.3}\" y=\"{:.1}\" width=\"{:.3}\" height=\"{high:.1}\"/>",
+            60.0 - high,
+            (b - a) * 0.9
+        );
+    }
+    for check in run.verdicts.iter().flat_map(|v| v.violated()) {
+        if let Some(step) = check.result.story.last() {
+            let (name, at) = (esc(&check.name), seconds(step.time));
+            texts += &format!(
+                "<span class=\"harm\" style=\"left:{:.2}%\" title=\"{name} violated at {at}\">▼</span>",
+                x(step.time)
+            );
+        }
+    }
+    let step = tick(last);
+    for at in (0..=last / step).map(|n| n * step) {
+        let digits = if step < 1_000_000_000 { 1 } else { 0 };
+        texts += &format!(
+            "<span class=\"tick\" style=\"left:{:.2}%\">{:.digits$} s</span>",
+            x(at),
+            at as f64 / 1e9
+        );
+    }
+    let strip = format!(
+        "<div class=\"strip\" data-last=\"{last}\" role=\"img\" aria-label=\"Grants over the whole run, with its faults and violations\">\
+         <svg viewBox=\"0 0 100 60\" preserveAspectRatio=\"none\">{shapes}</svg>{texts}</div>"
+    );
+    (strip, most as f64 * 1e9 / all.width as f64)
+}
+
+/// Distance of marks: 1, 2 or 5 times a power of ten, so that there are at most ten.
+fn tick(length: i64) -> i64 {
+    let powers = (0..).map(|n| 1_000_000_i64.saturating_mul(10_i64.saturating_pow(n)));
+    let steps = powers.flat_map(|p| [1, 2, 5].map(|f| p.saturating_mul(f)));
+    steps
+        .into_iter()
+        .find(|s| length / s <= 10)
+        .unwrap_or(i64::MAX)
+}

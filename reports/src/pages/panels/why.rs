@@ -1,0 +1,60 @@
+//! Why: the faults in force during the story, with what proves them, and what servers and workers
+//! wrote then.
+
+use askama::Template;
+
+use super::Panel;
+use crate::ReportError;
+use crate::read::Run;
+use crate::read::logs::Log;
+use crate::words::{seconds, span};
+
+pub(crate) const PANEL: Panel = Panel {
+    id: "why",
+    title: "At that time",
+    open: false,
+    body,
+};
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r##"
+{% if faults.is_empty() %}<p>No fault was in force during the story.</p>{% else %}<ul>{% for (fault, when) in faults %}<li><strong>{{ fault }}</strong> {{ when }}</li>{% endfor %}</ul>
+<p class="small"><a href="#faults">Their receipts</a></p>{% endif %}
+{% if !logs.is_empty() %}<h3>In the logs, to the second</h3>
+{% for log in logs %}<p class="log"><strong>{{ log.name }}</strong>{% if log.more > 0 %} and {{ log.more }} more lines{% endif %}</p><pre>{% for line in log.lines %}{{ line }}
+{% endfor %}</pre>{% endfor %}{% endif %}
+"##
+)]
+struct Body<'a> {
+    faults: Vec<(String, String)>,
+    logs: &'a [Log],
+}
+
+fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    let steps = || run.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
+    let (Some(from), Some(to)) = (steps().min(), steps().max()) else {
+        return Ok(None);
+    };
+    let last = run.scan.last;
+    let faults = run
+        .scan
+        .faults
+        .iter()
+        .filter_map(|f| f.span(last).map(|(a, b)| (f, a, b)));
+    let then = faults.filter(|(_, a, b)| *a <= to && *b >= from);
+    let faults = then.take(20).map(|(f, a, b)| {
+        (
+            f.title(),
+            format!("from {} to {}, {}", seconds(a), seconds(b), span(b - a)),
+        )
+    });
+    Ok(Some(
+        Body {
+            faults: faults.collect(),
+            logs: &run.logs,
+        }
+        .render()?,
+    ))
+}

@@ -1,0 +1,165 @@
+//! The page around the panels: `report.html`, one self-contained file.
+
+use askama::Template;
+
+use crate::ReportError;
+use crate::explain::headline;
+use crate::explain::headline::remedy::Remedy;
+use crate::explain::outcome::{finding, outcome};
+use crate::pages::panels;
+use crate::read::Run;
+use crate::words::{Tone, clip, count, span};
+
+/// Sentences about the report itself; what they are about is listed again where it stands.
+const MAX_NOTES: usize = 40;
+pub(crate) const CSS: &str = include_str!("../../assets/report.css");
+const JS: &str = concat!(
+    include_str!("../../assets/report.js"),
+    include_str!("../../assets/whole.js")
+);
+
+#[derive(Template)]
+#[template(path = "page.html")]
+pub(crate) struct Page<'a> {
+    pub css: &'static str,
+    pub js: &'static str,
+    pub name: &'a str,
+    pub subject: String,
+    pub headline: String,
+    pub how: String,
+    pub remedy: Option<Advice>,
+    pub outcome: String,
+    pub class: &'static str,
+    pub mark: &'static str,
+    pub finding: String,
+    pub facts: Vec<(&'static str, String)>,
+    pub notes: &'a [String],
+    pub sections: Vec<Section>,
+}
+
+/// What would have helped, or did.
+pub(crate) struct Advice {
+    pub title: &'static str,
+    pub text: &'static str,
+    /// The run that shows it, where one lies beside this one, and the command that makes one.
+    pub href: String,
+    pub command: String,
+}
+
+pub(crate) struct Section {
+    pub id: &'static str,
+    pub title: &'static str,
+    pub open: bool,
+    pub body: String,
+}
+
+/// The report as HTML.
+pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
+    let mut sections = Vec::new();
+    for panel in panels::ALL {
+        if let Some(body) = (panel.body)(run)? {
+            sections.push(Section {
+                id: panel.id,
+                title: panel.title,
+                open: panel.open,
+                body,
+            });
+        }
+    }
+    let (outcome, tone) = outcome(run);
+    let said = headline::of(run);
+    let notes: Vec<String> = run
+        .notes
+        .iter()
+        .take(MAX_NOTES)
+        .map(|n| clip(n, 600))
+        .collect();
+    let page = Page {
+        css: CSS,
+        js: JS,
+        name: &clip(run.name(), 120),
+        subject: clip(&subject(run), 300),
+        headline: said.what,
+        how: said.how,
+        remedy: said.remedy.map(|r| advice(&r, said.tone, run)),
+        outcome,
+        class: tone.class(),
+        mark: tone.mark(),
+        finding: finding(run),
+        facts: facts(run),
+        notes: &notes,
+        sections,
+    };
+    Ok(shown(page.render()?))
+}
+
+/// Nothing in a page turns text around or hides it: what the run's files hold of that is spelled
+/// out.
+pub(crate) fn shown(html: String) -> String {
+    let hostile = |c: char| c != '\n' && fencepost_history::hostile(c);
+    if !html.contains(hostile) {
+        return html;
+    }
+    let mut out = String::with_capacity(html.len() + 64);
+    for c in html.chars() {
+        match hostile(c) {
+            true => out.extend(c.escape_unicode()),
+            false => out.push(c),
+        }
+    }
+    out
+}
+
+fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
+    Advice {
+        title: match tone {
+            Tone::Good => "What prevented it",
+            Tone::Unsure => "What to do now",
+            _ => "What would have prevented it",
+        },
+        text: remedy.text,
+        href: remedy
+            .proof
+            .and_then(|name| run.sibling_reports.get(name))
+            .cloned()
+            .unwrap_or_default(),
+        command: remedy.command(run).unwrap_or_default(),
+    }
+}
+
+/// `on redis 8.0.2, store that checks no fencing tokens, local host`.
+pub(crate) fn subject(run: &Run) -> String {
+    let mut parts = Vec::new();
+    parts.extend(run.system().map(|s| format!("on {s}")));
+    if !run.facts.store.kind.is_empty() {
+        let store = match run.facts.store.kind.as_str() {
+            "witness" => "store".to_owned(),
+            kind => format!("{kind} store"),
+        };
+        let tokens = match run.facts.store.fenced {
+            true if run.facts.system.fence => " that checks fencing tokens",
+            true => " that checks fencing tokens, of which this lock has none",
+            false => " that checks no fencing tokens",
+        };
+        parts.push(store + tokens);
+    }
+    parts.extend(run.facts.host.map(|h| format!("{h} host")));
+    parts.join(", ")
+}
+
+fn facts(run: &Run) -> Vec<(&'static str, String)> {
+    let scan = &run.scan;
+    let mut facts = Vec::new();
+    let length = scan.last - scan.first.unwrap_or(0);
+    facts.push(("length", span(length)));
+    facts.push(("events", count(scan.events)));
+    facts.push(("grants", count(scan.grants())));
+    let applied = scan.faults.iter().filter(|f| f.applied()).count();
+    let known = scan.faults.len() as u64 + scan.more_faults;
+    facts.push(("faults applied", format!("{applied} of {}", count(known))));
+    facts.extend(run.seed().map(|seed| ("seed", seed)));
+    if let Some(code) = run.verdicts.as_ref().map(|v| v.outcome.exit_code()) {
+        facts.push(("exit code", code.to_string()));
+    }
+    facts
+}

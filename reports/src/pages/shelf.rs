@@ -1,0 +1,204 @@
+//! Pages about many run folders, for `fencepost serve`: the list of all, and some beside each
+//! other.
+
+use askama::Template;
+use fencepost_checker::verdict::Outcome;
+
+use crate::ReportError;
+use crate::pages::link::escaped;
+use crate::pages::report::{CSS, shown};
+use crate::words::{clip, outcome_of};
+
+/// One run folder, as the list has it.
+#[derive(Clone, Debug, Default)]
+pub struct Listed {
+    /// Path below the shelf, parts joined by `/`.
+    pub path: String,
+    pub name: String,
+    /// Service and version.
+    pub system: String,
+    pub seed: String,
+    /// RFC 3339.
+    pub started: String,
+    /// `None` where nobody has judged it.
+    pub outcome: Option<Outcome>,
+    /// What its report says first.
+    pub says: String,
+    /// Whether there is a report to lead to.
+    pub report: bool,
+}
+
+impl Listed {
+    /// Whether every word is somewhere in what the list shows of it.
+    pub fn fits(&self, words: &str) -> bool {
+        let all = [
+            self.outcome.map_or("", Outcome::name),
+            &self.path,
+            &self.name,
+            &self.system,
+            &self.says,
+            &self.started,
+        ];
+        let text = all.map(|s| s.to_lowercase()).join(" ") + " seed " + &self.seed;
+        words
+            .to_lowercase()
+            .split_whitespace()
+            .all(|word| text.contains(word))
+    }
+}
+
+#[derive(Template)]
+#[template(path = "shelf.html")]
+struct Shelf<'a> {
+    css: &'static str,
+    asked: &'a str,
+    rows: Vec<Row<'a>>,
+    total: usize,
+    /// Folders of many runs that have a page of their own.
+    pages: &'a [String],
+    more: bool,
+}
+
+struct Row<'a> {
+    it: &'a Listed,
+    href: String,
+    class: &'static str,
+    mark: &'static str,
+    outcome: &'static str,
+}
+
+/// The list of runs that fit the words asked for; `more`: there are others that were not looked at.
+///
+/// # Errors
+/// When the template cannot be filled in.
+pub fn list(
+    all: &[Listed],
+    asked: &str,
+    pages: &[String],
+    more: bool,
+) -> Result<String, ReportError> {
+    let rows = all.iter().filter(|l| l.fits(asked)).map(|it| {
+        let (outcome, tone) = outcome_of(it.outcome);
+        Row {
+            it,
+            href: escaped(&it.path),
+            class: tone.class(),
+            mark: tone.mark(),
+            outcome,
+        }
+    });
+    let asked = &clip(asked, 200);
+    let page = Shelf {
+        css: CSS,
+        asked,
+        rows: rows.collect(),
+        total: all.len(),
+        pages,
+        more,
+    };
+    Ok(shown(page.render()?))
+}
+
+/// Some runs beside each other: a column each.
+#[derive(Clone, Debug, Default)]
+pub struct Beside {
+    pub runs: Vec<Listed>,
+    /// Name of a row, and its cell of each run.
+    pub rows: Vec<(String, Vec<String>)>,
+}
+
+#[derive(Template)]
+#[template(path = "beside.html")]
+struct Columns<'a> {
+    css: &'static str,
+    heads: Vec<Head<'a>>,
+    rows: Vec<Cells<'a>>,
+}
+
+struct Head<'a> {
+    run: &'a Listed,
+    href: String,
+    class: &'static str,
+    outcome: String,
+}
+
+struct Cells<'a> {
+    name: &'a str,
+    differ: bool,
+    all: &'a [String],
+}
+
+/// The runs beside each other as HTML.
+///
+/// # Errors
+/// When the template cannot be filled in.
+pub fn beside(it: &Beside) -> Result<String, ReportError> {
+    let heads = it.runs.iter().map(|run| {
+        let (said, tone) = outcome_of(run.outcome);
+        Head {
+            run,
+            href: escaped(&run.path),
+            class: tone.class(),
+            outcome: format!("{} {said}", tone.mark()),
+        }
+    });
+    let rows = it.rows.iter().map(|(name, all)| Cells {
+        name,
+        differ: all.windows(2).any(|w| w[0] != w[1]),
+        all,
+    });
+    let page = Columns {
+        css: CSS,
+        heads: heads.collect(),
+        rows: rows.collect(),
+    };
+    Ok(shown(page.render()?))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn run(path: &str, says: &str) -> Listed {
+        Listed {
+            path: path.into(),
+            says: says.into(),
+            seed: "7".into(),
+            outcome: Some(Outcome::Violated),
+            ..Listed::default()
+        }
+    }
+
+    #[test]
+    fn the_list_has_what_fits_every_word() {
+        let all = [
+            run("redis-a", "Two clients held one lock"),
+            run("etcd-b", "<script>"),
+        ];
+        let html = list(&all, "REDIS two", &[], false).unwrap();
+        assert!(html.contains("redis-a") && !html.contains("etcd-b"));
+        assert!(list(&all, "seed 7", &[], false).unwrap().contains("etcd-b"));
+        assert!(!list(&all, "", &[], false).unwrap().contains("<script"));
+        assert!(
+            !list(&all, "\"><script>", &[], false)
+                .unwrap()
+                .contains("<script")
+        );
+    }
+
+    #[test]
+    fn what_differs_is_marked() {
+        let cells = |a: &str, b: &str| vec![a.to_owned(), b.to_owned()];
+        let it = Beside {
+            runs: vec![run("a b", ""), run("c", "")],
+            rows: vec![
+                ("fair".into(), cells("holds", "violated")),
+                ("herd".into(), cells("holds", "holds")),
+            ],
+        };
+        let html = beside(&it).unwrap();
+        assert!(html.contains("/runs/a%20b/report.html"));
+        assert_eq!(html.matches("class=\"unmet\"").count(), 1);
+    }
+}

@@ -1,0 +1,357 @@
+//! One run of many, as it was planned and as it came out: a row of `matrix.json` or `ci.json`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fencepost_checker::exit;
+use fencepost_checker::tried::Tried;
+use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
+use fencepost_history::run::Facts;
+use fencepost_history::words;
+use serde::{Deserialize, Serialize};
+
+use crate::read::batch::limits::{Figures, Limit, Measured};
+
+/// What `fencepost run` is told, and what its figures have to be.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Planned {
+    /// Name of its folder beside the others.
+    pub run: String,
+    pub system: String,
+    /// Column of a matrix.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub fault: String,
+    /// The scenario's own name, and the word by which it is found.
+    pub scenario: String,
+    pub found_by: String,
+    pub seed: u64,
+    /// Command line of the workers; our own when there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub worker: Option<String>,
+    /// The scenario's own host when there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub params: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration: Option<String>,
+    /// It ends at the first violation that is certain and not allowed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fail_fast: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<Limit>,
+    /// How long its load lasts at most, in seconds.
+    pub lasts: u64,
+    /// Of the scenario: results of another one are none of this.
+    pub fingerprint: String,
+}
+
+impl Planned {
+    /// The arguments of `fencepost` that carry it out, its folder left out.
+    pub fn command(&self) -> Vec<String> {
+        let mut all = vec!["run".to_owned(), self.found_by.clone()];
+        let mut say = |flag: &str, value: &str| all.extend([flag.to_owned(), value.to_owned()]);
+        say("--system", &self.system);
+        if let Some(host) = &self.host {
+            say("--on", host);
+        }
+        if let Some(rate) = self.rate {
+            say("--rate", &rate.to_string());
+        }
+        if let Some(duration) = &self.duration {
+            say("--duration", duration);
+        }
+        for param in &self.params {
+            say("--param", param);
+        }
+        if let Some(worker) = &self.worker {
+            say("--worker", worker);
+        }
+        say("--seed", &self.seed.to_string());
+        all.extend(self.fail_fast.then(|| "--fail-fast".to_owned()));
+        all
+    }
+
+    pub fn length(&self) -> Duration {
+        Duration::from_secs(self.lasts)
+    }
+
+    /// What runs have in common that differ by their seed alone: scenario, service, and what else
+    /// was set.
+    pub fn kind(&self) -> [String; 3] {
+        let host = self.host.iter().filter(|host| *host != "local");
+        let settings = host
+            .map(|host| format!("on {host}"))
+            .chain(self.params.iter().cloned())
+            .chain(self.rate.map(|rate| format!("{rate}/s")))
+            .chain(self.duration.iter().map(|time| format!("for {time}")))
+            .chain(self.worker.iter().cloned());
+        [
+            self.scenario.clone(),
+            self.system.clone(),
+            settings.collect::<Vec<_>>().join(", "),
+        ]
+    }
+}
+
+/// How a run of many came out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "an outcome that docs/reference/outcomes.md does not know"
+)]
+pub enum Came {
+    Judged(Outcome),
+    Not(Not),
+}
+
+words! {
+    /// Why there is no verdict, although nothing failed.
+    Not {
+        /// The service does not offer what the scenario needs.
+        Applicable = "not-applicable",
+        /// The time of all runs was over before, or they were interrupted.
+        Run = "not-run",
+    }
+}
+
+impl Came {
+    pub const WELL: Came = Came::Judged(Outcome::AsExpected);
+    pub const UNFIT: Came = Came::Not(Not::Applicable);
+
+    /// As it is written.
+    pub fn name(self) -> &'static str {
+        match self {
+            Came::Judged(outcome) => outcome.name(),
+            Came::Not(not) => not.name(),
+        }
+    }
+
+    pub(crate) fn judged(self) -> Option<Outcome> {
+        match self {
+            Came::Judged(outcome) => Some(outcome),
+            Came::Not(_) => None,
+        }
+    }
+}
+
+/// One row of `matrix.json` or `ci.json`. What a run cannot say is null or absent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Row {
+    #[serde(flatten)]
+    pub planned: Planned,
+    pub outcome: Came,
+    /// Why it did not come out as expected.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// What its report says first of the lock.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub says: String,
+    /// What the service promises, and how many servers it had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promises: Option<Facts>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<u64>,
+    #[serde(default)]
+    pub checks: BTreeMap<String, Verdict>,
+    /// What was not demanded of the service, and why.
+    #[serde(default)]
+    pub undemanded: Vec<String>,
+    /// Reasons of tries that the harness failed before this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_before: Vec<String>,
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// What was measured for each limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub measured: Vec<Measured>,
+    /// Its faults, and how things stood when they came.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tried: Vec<Tried>,
+}
+
+impl Row {
+    pub fn new(planned: &Planned, outcome: Came, reason: impl Into<String>) -> Self {
+        Row {
+            planned: planned.clone(),
+            outcome,
+            reason: reason.into(),
+            says: String::new(),
+            promises: None,
+            servers: None,
+            checks: BTreeMap::new(),
+            undemanded: Vec::new(),
+            failed_before: Vec::new(),
+            figures: Figures::default(),
+            measured: Vec::new(),
+            tried: Vec::new(),
+        }
+    }
+
+    /// The row of a verdict, without any figures.
+    pub fn judged(planned: &Planned, verdict: &VerdictFile) -> Self {
+        let reason = match verdict.outcome {
+            Outcome::AsExpected => "",
+            _ => &verdict.reason,
+        };
+        let mut row = Row::new(planned, Came::Judged(verdict.outcome), reason);
+        let checks = verdict.checks.iter();
+        row.checks = checks.map(|(name, c)| (name.clone(), c.verdict)).collect();
+        row.tried = verdict.tried.clone();
+        row
+    }
+
+    /// Its exit code, limits included; `None` where no run was to be made.
+    pub fn code(&self) -> Option<u8> {
+        let code = match self.outcome {
+            Came::Judged(outcome) => outcome.exit_code(),
+            Came::Not(Not::Applicable) => return None,
+            Came::Not(Not::Run) => exit::UNKNOWN,
+        };
+        let by_limit = self.measured.iter().map(Measured::code);
+        Some(first([code].into_iter().chain(by_limit)))
+    }
+
+    /// Whether it came to an end of its own: it was neither interrupted, nor left out, nor failed
+    /// by the harness.
+    pub fn is_final(&self) -> bool {
+        !matches!(
+            self.outcome,
+            Came::Not(Not::Run) | Came::Judged(Outcome::Interrupted | Outcome::HarnessFailure)
+        )
+    }
+
+    /// Whether its figures are those of a lock, and not of a harness that failed or was stopped.
+    pub fn is_measured(&self) -> bool {
+        let Came::Judged(outcome) = self.outcome else {
+            return false;
+        };
+        !matches!(
+            outcome,
+            Outcome::HarnessFailure | Outcome::Interrupted | Outcome::Malformed
+        )
+    }
+
+    /// In one word, as the JSON has it; `over-limit` where only a limit was passed.
+    pub fn word(&self) -> String {
+        match self.code() {
+            Some(exit::OVER_LIMIT) if self.outcome == Came::WELL => "over-limit".into(),
+            _ => self.outcome.name().into(),
+        }
+    }
+
+    /// Why it did not come out as expected, what else broke, and what was passed.
+    pub fn said(&self) -> String {
+        let broke = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
+        let named = |name: &&str| !self.reason.contains(name);
+        let broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
+        let also = if self.reason.is_empty() { "" } else { "also " };
+        let broke = match broke.is_empty() {
+            true => None,
+            false => Some(format!("{also}violated: {}", broke.join(", "))),
+        };
+        // Why it was tolerated is worth saying where something broke.
+        let tolerated = if broke.is_some() {
+            &self.undemanded[..]
+        } else {
+            &[]
+        };
+        let reason = Some(self.reason.clone()).filter(|r| !r.is_empty());
+        let parts = reason
+            .into_iter()
+            .chain(broke)
+            .chain(tolerated.iter().cloned());
+        let passed = self.measured.iter().filter_map(Measured::complaint);
+        parts.chain(passed).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Codes of findings first, then of what kept a run from finding any: nothing hides a violation or
+/// a limit that was passed.
+const ORDER: [u8; 9] = [
+    exit::VIOLATED,
+    exit::OVER_LIMIT,
+    exit::INTERNAL,
+    exit::MALFORMED,
+    exit::HARNESS,
+    exit::INTERRUPTED,
+    exit::NOT_APPLIED,
+    exit::NOT_SEEN,
+    exit::UNKNOWN,
+];
+
+/// The first of these codes in that order.
+pub fn first(codes: impl Iterator<Item = u8>) -> u8 {
+    let codes: Vec<u8> = codes.collect();
+    let found = ORDER.into_iter().find(|code| codes.contains(code));
+    found.unwrap_or(exit::OK)
+}
+
+/// The exit code of all runs together. Without any run nothing is known.
+pub fn exit_code<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u8 {
+    let codes: Vec<u8> = rows.into_iter().filter_map(Row::code).collect();
+    if codes.is_empty() {
+        return exit::UNKNOWN;
+    }
+    first(codes.into_iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read::batch::limits::Updates;
+
+    fn row(outcome: Came) -> Row {
+        Row::new(&Planned::default(), outcome, "")
+    }
+
+    #[test]
+    fn nothing_hides_a_finding() {
+        let good = row(Came::Judged(Outcome::AsExpected));
+        let failed = row(Came::Judged(Outcome::HarnessFailure));
+        let broke = row(Came::Judged(Outcome::Violated));
+        let unfit = row(Came::Not(Not::Applicable));
+        assert_eq!(exit_code([&good, &unfit]), exit::OK);
+        assert_eq!(exit_code([&good, &failed]), exit::HARNESS);
+        assert_eq!(exit_code([&failed, &broke, &good]), exit::VIOLATED);
+        assert_eq!(exit_code([&row(Came::Not(Not::Run)), &good]), exit::UNKNOWN);
+        assert_eq!(exit_code([&unfit]), exit::UNKNOWN, "no run shows nothing");
+    }
+
+    #[test]
+    fn every_code_has_its_place() {
+        for (code, name, _) in exit::ALL {
+            let placed = ORDER.contains(code) || [exit::OK, exit::USAGE].contains(code);
+            assert!(placed, "{name} has no place in ORDER");
+        }
+    }
+
+    #[test]
+    fn what_broke_without_being_demanded_says_why() {
+        let mut row = row(Came::Judged(Outcome::AsExpected));
+        row.undemanded = vec!["not demanded of r: x".into()];
+        row.checks
+            .insert("fence-monotonic".into(), Verdict::Violated);
+        assert_eq!(
+            row.said(),
+            "violated: fence-monotonic; not demanded of r: x"
+        );
+        row.checks.insert("fence-monotonic".into(), Verdict::Holds);
+        assert_eq!(row.said(), "");
+    }
+
+    #[test]
+    fn a_row_reads_back_as_itself() {
+        let mut row = row(Came::Not(Not::Run));
+        row.figures.updates = Some(Updates {
+            acknowledged: 3,
+            lost: 1,
+        });
+        let text = serde_json::to_string(&row).unwrap_or_default();
+        assert!(text.contains("\"outcome\":\"not-run\""), "{text}");
+        assert_eq!(serde_json::from_str::<Row>(&text).ok(), Some(row));
+    }
+}

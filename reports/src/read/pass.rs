@@ -1,0 +1,90 @@
+//! The pass over `store.jsonl` and the history: the judge's own where it has just judged, else one
+//! of the report's.
+
+use std::path::Path;
+
+use fencepost_checker::fold::{Fold, Seen};
+use fencepost_checker::judge::{JudgeError, Observer, history_of, judge_observed};
+use fencepost_checker::store::StoreOp;
+use fencepost_checker::verdict::VerdictFile;
+use fencepost_history::Event;
+
+use super::events::events;
+use super::run::Run;
+use super::store::Store;
+use crate::ReportError;
+use crate::read::scan::{Asked, Scan};
+
+#[derive(Default)]
+struct Gathered {
+    store: Store,
+    scan: Scan,
+}
+
+impl Observer for Gathered {
+    fn store(&mut self, op: &StoreOp) {
+        self.store.push(op);
+    }
+
+    fn event(&mut self, event: &Event, seen: &Seen, fold: &Fold) {
+        self.scan.push(event, seen, fold, &self.store);
+    }
+}
+
+/// What was gathered while a folder was judged; by default nothing.
+#[derive(Default)]
+pub struct Pass(Option<(Gathered, Fold)>);
+
+impl Pass {
+    /// Judges a run folder, and gathers on the way what its reports need. Writes nothing.
+    ///
+    /// # Errors
+    /// As [`fencepost_checker::judge::judge`].
+    pub fn judge(folder: &Path) -> Result<(VerdictFile, Pass), JudgeError> {
+        let mut gathered = Gathered::default();
+        let (verdict, observed) = judge_observed(folder, &mut gathered)?;
+        let pass = observed.map(|end| {
+            gathered.store.log = end.log;
+            (gathered, end.fold)
+        });
+        Ok((verdict, Pass(pass)))
+    }
+
+    /// Gives `run` its store and its scan, and reads what is missing for that. Returns what was odd
+    /// about the history.
+    pub(super) fn complete(
+        self,
+        run: &mut Run,
+        folder: &Path,
+        asked: Asked,
+    ) -> Result<Vec<String>, ReportError> {
+        // A long run was thinned before it was known which moments matter.
+        let fits =
+            |(g, _): &(Gathered, Fold)| g.scan.whole.dropped == 0 || asked.moments.is_empty();
+        let (gathered, judged) = self.0.filter(fits).unzip();
+        match gathered {
+            Some(Gathered { store, scan }) => (run.store, run.scan) = (store, scan),
+            None => {
+                let path = folder.join("store.jsonl");
+                run.store =
+                    Store::read(folder).map_err(|source| ReportError::Read { path, source })?;
+            }
+        }
+        let (first, evidence) = (judged.is_none(), !asked.shown.is_empty());
+        run.scan.ask(asked);
+        let (mut fold, mut odd) = (Fold::new(&run.facts), Vec::new());
+        // Which events are evidence is known only after the last: they are looked up.
+        if first || evidence {
+            odd = events(&history_of(folder), |event| {
+                let seen = fold.step(&event);
+                if first {
+                    run.scan.push(&event, &seen, &fold, &run.store);
+                }
+                run.scan.attend(event, &seen, &fold) || first
+            });
+        }
+        run.scan.close.finish(&fold);
+        run.scan.finish(judged.unwrap_or(fold));
+        Ok(odd)
+    }
+}

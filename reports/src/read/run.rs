@@ -1,0 +1,58 @@
+//! What is known of a run.
+
+use std::collections::BTreeMap;
+
+use fencepost_checker::Report;
+use fencepost_history::{Event, RunFile};
+
+use super::logs::Log;
+use super::store::Store;
+use super::trace::Story;
+use super::verdict::Answers;
+use crate::read::metrics::Figures;
+use crate::read::scan::Scan;
+
+/// Everything that panels are made of.
+#[derive(Default)]
+pub struct Run {
+    /// `run.json`, as far as it can be read.
+    pub facts: RunFile,
+    /// The resolved scenario in it, whose type is the harness's.
+    pub scenario: serde_json::Value,
+    pub verdicts: Option<Answers>,
+    pub scan: Scan,
+    pub store: Store,
+    /// The story, when a check was violated.
+    pub story: Option<Story>,
+    pub focus: Option<Focus>,
+    pub figures: Figures,
+    /// Events of the focused lock around the story that are no evidence.
+    pub context: BTreeMap<u64, Event>,
+    /// What no order of acquires and releases explains, where the check `linearizable` is
+    /// violated.
+    pub contradiction: Option<Box<Report>>,
+    /// What servers and workers wrote during the story.
+    pub logs: Vec<Log>,
+    /// Links to the reports in sibling folders, by scenario.
+    pub sibling_reports: BTreeMap<String, String>,
+    /// What is missing, torn or left out: one sentence each.
+    pub notes: Vec<String>,
+}
+
+/// Which lock is shown first, when, and why. Times in nanoseconds since the run began.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Focus {
+    /// Its name; empty where the history has one lock without a name.
+    pub lock: String,
+    pub from: i64,
+    pub to: i64,
+    /// One sentence.
+    pub why: String,
+}
+
+impl Run {
+    /// Whether the event with this index is shown, so that a link to it resolves.
+    pub fn shows(&self, index: u64) -> bool {
+        self.scan.shown.contains_key(&index) || self.context.contains_key(&index)
+    }
+}

@@ -1,0 +1,173 @@
+//! The story that the report tells, put together from those of the checks.
+
+use fencepost_checker::checks::{self};
+use fencepost_checker::verdict::{Step, Verdict};
+
+use super::events::line_of;
+use super::verdict::{Answers, Check};
+use crate::read::scan::Scan;
+use crate::words::clip;
+
+/// Steps that are told; a check's own story has about six.
+const MAX_STEPS: usize = 10;
+const MAX_TEXT: usize = 400;
+
+/// What happened, in the order of time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Story {
+    /// The checks whose stories it tells, the most telling one first.
+    pub checks: Vec<String>,
+    pub steps: Vec<Step>,
+    /// Evidence of the first of the checks.
+    pub evidence: Vec<u64>,
+}
+
+impl Story {
+    /// The story of the most telling violation, with the steps that other violations
+    /// add to it: the same harm seen by several checks is one story. Of a check with
+    /// evidence but no story the events are told.
+    pub fn tell(verdicts: &Answers, scan: &Scan) -> Option<Story> {
+        let told = verdicts.told()?;
+        let mut checks = vec![told.name.clone()];
+        // Several steps may rest on one event: an answer, and the lease that it began.
+        let mut steps: Vec<Step> = told.result.story.iter().take(MAX_STEPS).cloned().collect();
+        let times = steps.iter().map(|s| s.time);
+        let span = times.clone().min().zip(times.max());
+        if let Some((from, to)) = span {
+            for other in verdicts
+                .violated()
+                .filter(|c| shares(c, &told.result.story))
+            {
+                let before = steps.len();
+                for step in &other.result.story {
+                    let answer = scan.close.answer_of(step.index);
+                    let said = |s: &Step| s.index == step.index || Some(s.index) == answer;
+                    let new = !steps.iter().any(said);
+                    if new && (from..=to).contains(&step.time) && steps.len() < MAX_STEPS {
+                        steps.push(step.clone());
+                    }
+                }
+                if steps.len() > before {
+                    checks.push(other.name.clone());
+                }
+            }
+        } else {
+            let known = told
+                .result
+                .evidence
+                .iter()
+                .filter_map(|index| scan.shown.get(index));
+            for event in known.take(MAX_STEPS) {
+                let text = line_of(event);
+                steps.push(Step {
+                    index: event.index,
+                    time: event.time,
+                    text,
+                });
+            }
+        }
+        steps.sort_by_key(|s| (s.time, s.index));
+        for step in &mut steps {
+            step.text = clip(&step.text, MAX_TEXT);
+        }
+        Some(Story {
+            checks,
+            steps,
+            evidence: told.result.evidence.clone(),
+        })
+    }
+}
+
+/// Whether it tells of the same harm.
+fn shares(check: &Check, story: &[Step]) -> bool {
+    let ours = check.result.story.iter();
+    let common = ours.filter(|s| story.iter().any(|t| t.index == s.index));
+    // Who frees another's lock has no more to do with it than the grant that it ends.
+    let enough = if check.name == checks::OWNER_ONLY {
+        1
+    } else {
+        2
+    };
+    check.result.verdict == Verdict::Violated && common.count() >= enough
+}
+
+/// The release that freed the lock of this story under its holder, by somebody whose lock it was
+/// not.
+pub(crate) fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
+    let story = &told.result.story;
+    let indexes = story.iter().map(|s| s.index);
+    let span = indexes.clone().min().zip(indexes.max());
+    let checks = verdicts.violated();
+    let checks = checks.filter(move |c| c.name == checks::OWNER_ONLY && shares(c, story));
+    let steps = checks.flat_map(|c| c.result.story.iter().map(|s| s.index));
+    steps.filter(move |i| span.is_some_and(|(from, to)| (from..=to).contains(i)))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(story: &[(u64, i64, &str)], evidence: &[u64]) -> Value {
+        let story: Vec<Value> = story
+            .iter()
+            .map(|(index, time, text)| json!({"index": index, "time": time, "text": text}))
+            .collect();
+        json!({"verdict": "violated", "expected": "violated", "reason": "r", "evidence": evidence, "story": story})
+    }
+
+    fn answers(checks: Value) -> Answers {
+        let (file, bad) =
+            fencepost_checker::verdict::VerdictFile::salvage(json!({"checks": checks}));
+        assert!(bad.is_empty());
+        Answers::of(file)
+    }
+
+    fn tell(checks: Value) -> Story {
+        Story::tell(&answers(checks), &Scan::default()).unwrap()
+    }
+
+    #[test]
+    fn one_harm_seen_by_several_checks_is_one_story() {
+        let story = tell(json!({
+            "stale-fence-accepted": check(&[(1, 10, "grant"), (5, 50, "grant"), (9, 90, "stale")], &[1, 9]),
+            "lease-overrun": check(&[(1, 10, "other words"), (3, 70, "expiry"), (5, 50, "grant"), (20, 200, "after")], &[1]),
+            "lost-update": check(&[(5, 50, "grant"), (6, 60, "elsewhere")], &[5]),
+        }));
+        let told: Vec<(u64, &str)> = story
+            .steps
+            .iter()
+            .map(|s| (s.index, s.text.as_str()))
+            .collect();
+        assert_eq!(
+            told,
+            [(1, "grant"), (5, "grant"), (3, "expiry"), (9, "stale")]
+        );
+        assert_eq!(story.checks, ["stale-fence-accepted", "lease-overrun"]);
+        assert_eq!(story.evidence, [1, 9]);
+    }
+
+    #[test]
+    fn who_freed_the_lock_is_told_with_whom_it_was_given_to() {
+        let checks = json!({
+            "double-holder.service": check(&[(5, 50, "grant"), (9, 90, "another grant")], &[5, 9]),
+            "owner-only": check(&[(1, 10, "old grant"), (5, 50, "grant"), (7, 70, "old release")], &[1, 5, 7]),
+        });
+        let told: Vec<u64> = tell(checks.clone()).steps.iter().map(|s| s.index).collect();
+        assert_eq!(told, [5, 7, 9]);
+        let verdicts = answers(checks);
+        let check = verdicts.told().unwrap();
+        assert_eq!(stray(&verdicts, check).collect::<Vec<_>>(), [5, 7]);
+    }
+
+    #[test]
+    fn steps_that_rest_on_one_event_are_all_told() {
+        let story = tell(json!({
+            "lease-overrun": check(&[(1, 10, "grant"), (1, 60, "its lease ends"), (5, 50, "other")], &[1, 5]),
+        }));
+        let told: Vec<&str> = story.steps.iter().map(|s| s.text.as_str()).collect();
+        assert_eq!(told, ["grant", "other", "its lease ends"]);
+    }
+}
