@@ -80,7 +80,7 @@ pub(crate) fn instead(
         undemand(&mut varied, &system.facts());
     }
     let path = dir.join(format!("{}.toml", planned.run));
-    std::fs::write(&path, to_toml(&varied)).map_err(|e| format!("{}: {e}", path.display()))?;
+    std::fs::write(&path, to_toml(&varied)?).map_err(|e| format!("{}: {e}", path.display()))?;
     let found_by = path.display().to_string();
     let Planned {
         lasts, fingerprint, ..

@@ -23,7 +23,8 @@ use crate::scenario::{self, Scenario, longest};
 ///
 /// Every third run has the schedule as it is written; in the others times are a quarter to four
 /// times as long, and faults hit others of the same kind. There, what no lease can prevent is no
-/// finding. Exit code 1: found, 0: not found in this time.
+/// finding. The exit code is 1 for a finding and 0 if most runs passed. Otherwise it is that of the
+/// inconclusive runs.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Name of a built-in scenario, or the path of your own .toml
@@ -180,20 +181,32 @@ fn found(row: &Row) -> bool {
     row.code() == Some(exit::VIOLATED)
 }
 
+/// A hunt without a finding counts as a pass only if most of its runs passed.
+fn is_conclusive(rows: &[Row]) -> bool {
+    let passed = rows.iter().filter(|r| r.code() == Some(exit::OK)).count();
+    passed * 2 > rows.len() && !is_over(rows)
+}
+
 fn tell(results: &Results, interrupted: bool) -> ExitCode {
     let rows = results.rows();
     println!("{}", summary::tally(rows));
     let Some(row) = rows.iter().find(|r| found(r)) else {
         let good = rows.iter().filter(|r| r.code() == Some(exit::OK)).count();
-        if good > 0 {
+        let conclusive = is_conclusive(rows);
+        if conclusive {
             let most = at_most(good as u64) * 100.0;
             println!(
-                "nothing unexpected in {good} runs: with 95 %, no more than {most:.1} % of such runs show such a violation"
+                "No violation in {good} runs. The 95% upper bound of the failure rate is {most:.1}%."
+            );
+        } else {
+            println!(
+                "Inconclusive: only {good} of {} runs passed, and the others showed nothing. Their reasons are above.",
+                rows.len()
             );
         }
-        return ExitCode::from(match (interrupted, is_over(rows)) {
+        return ExitCode::from(match (interrupted, conclusive) {
             (true, _) => exit::INTERRUPTED,
-            (false, false) if good > 0 => exit::OK,
+            (false, true) => exit::OK,
             _ => results.exit_code(),
         });
     };
@@ -209,4 +222,21 @@ fn tell(results: &Results, interrupted: bool) -> ExitCode {
     );
     println!("smaller: fencepost shrink {}", show::near(&dir));
     ExitCode::from(exit::VIOLATED)
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_checker::verdict::Outcome;
+    use fencepost_reports::row::Came;
+
+    use super::*;
+
+    #[test]
+    fn a_hunt_passes_only_if_most_of_its_runs_did() {
+        let row = |outcome| Row::new(&Planned::default(), Came::Judged(outcome), "");
+        let (passed, unknown) = (Outcome::AsExpected, Outcome::Unknown);
+        assert!(is_conclusive(&[passed, passed, unknown].map(row)));
+        assert!(!is_conclusive(&[passed, unknown, unknown].map(row)));
+        assert!(!is_conclusive(&[]));
+    }
 }

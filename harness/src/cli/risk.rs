@@ -136,7 +136,7 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
     for place in places(args)? {
         let s = place.scenario(args.times).map_err(|e| e.to_string())?;
         let path = dir.join(format!("{}.toml", place.name()));
-        std::fs::write(&path, to_toml(&s)).map_err(|e| format!("{}: {e}", path.display()))?;
+        std::fs::write(&path, to_toml(&s)?).map_err(|e| format!("{}: {e}", path.display()))?;
         let planned = Planned {
             system: args.system.clone(),
             fault: place.name(),

@@ -126,6 +126,12 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
         }
     }
     let mut scenario = ran.scenario.clone();
+    // run.json does not record the folder of a system file, but the original scenario does.
+    if let Some(Ok(original)) = ran.command.get(2).map(|word| crate::scenario::find(word))
+        && original.system.name() == scenario.system.name()
+    {
+        scenario.system = original.system;
+    }
     let mut like = Planned {
         worker: said("--worker"),
         ..Planned::default()
@@ -283,7 +289,7 @@ impl Search<'_> {
         }
         std::fs::create_dir_all(&tries).map_err(failed(&tries))?;
         let file = tries.join("try.toml");
-        std::fs::write(&file, to_toml(s)).map_err(failed(&file))?;
+        std::fs::write(&file, to_toml(s)?).map_err(failed(&file))?;
         let mut results = Results::create(&tries, "tries.json", "shrink", Vec::new())?;
         let pool = Pool {
             jobs: self.args.jobs.get(),
@@ -318,7 +324,7 @@ impl Search<'_> {
     /// The smallest so far, and a run that shows it.
     fn keep(&self, s: &Scenario, shown: &Shown) -> Result<(), Stop> {
         let (file, kept) = (self.out.join(SHRUNK), self.out.join("shown"));
-        std::fs::write(&file, to_toml(s)).map_err(failed(&file))?;
+        std::fs::write(&file, to_toml(s)?).map_err(failed(&file))?;
         if let Some((run, _)) = &shown.last {
             if kept.exists() {
                 std::fs::remove_dir_all(&kept).map_err(failed(&kept))?;

@@ -297,7 +297,11 @@ mix = [{ fault = "pause", target = "workers" }, { fault = "pause", target = "all
                 let varied = Explorer::new(&s).vary(seed);
                 assert_eq!(varied, Explorer::new(&s).vary(seed), "{name}");
                 validate(&varied).unwrap_or_else(|e| panic!("{name} {seed}: {e}"));
-                assert_eq!(parse(name, &to_toml(&varied)).unwrap(), varied, "{name}");
+                assert_eq!(
+                    parse(name, &to_toml(&varied).unwrap()).unwrap(),
+                    varied,
+                    "{name}"
+                );
             }
         }
     }

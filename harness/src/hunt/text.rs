@@ -3,14 +3,44 @@
 use toml::{Table, Value};
 
 use crate::scenario::Scenario;
+use crate::system::Which;
 
-/// The file of a scenario: what is not as by default.
-pub(crate) fn to_toml(s: &Scenario) -> String {
-    let table =
-        |s: &Scenario| Table::try_from(s).expect("invariant: a scenario was read from TOML");
-    let mut own = table(s);
-    trim(&mut own, &table(&Scenario::default()));
-    toml::to_string(&own).expect("invariant: a table is TOML")
+/// The text of a scenario file, without the settings that have their default. The file can be
+/// saved in any folder.
+///
+/// # Errors
+/// If a parameter has a value that TOML cannot express, such as null.
+pub(crate) fn to_toml(s: &Scenario) -> Result<String, String> {
+    let unwritable = |e: toml::ser::Error| {
+        format!(
+            "cannot write scenario {:?} as TOML: {e}; check the values of --param",
+            s.name
+        )
+    };
+    let named = Scenario {
+        system: s.system.name().into(),
+        ..s.clone()
+    };
+    let mut own = Table::try_from(named).map_err(unwritable)?;
+    let default = Table::try_from(Scenario::default()).map_err(unwritable)?;
+    trim(&mut own, &default);
+    if let Which::Described(system) = &s.system {
+        let mut table = system.said();
+        drop_nulls(&mut table);
+        if !system.here.as_os_str().is_empty() {
+            table["here"] = system.here.display().to_string().into();
+        }
+        own.insert("system".into(), Value::try_from(table).map_err(unwritable)?);
+    }
+    toml::to_string(&own).map_err(unwritable)
+}
+
+/// In a system's table an absent field means the same as a null, which TOML lacks.
+fn drop_nulls(value: &mut serde_json::Value) {
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|_, field| !field.is_null());
+        fields.values_mut().for_each(drop_nulls);
+    }
 }
 
 fn trim(own: &mut Table, default: &Table) {
@@ -37,12 +67,31 @@ mod tests {
     fn every_scenario_reads_back_as_itself() {
         for (name, text) in builtins() {
             let s = parse(name, text).unwrap();
-            let written = to_toml(&s);
+            let written = to_toml(&s).unwrap();
             assert_eq!(parse(name, &written).unwrap(), s, "{written}");
             assert!(
                 !written.contains("start_timeout"),
                 "defaults are left out: {written}"
             );
         }
+    }
+
+    #[test]
+    fn a_scenario_with_a_system_file_can_be_saved_in_another_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let system =
+            "like = 'redis'\nworker = 'python3 {here}/lock.py'\n[hooks]\nclock = ['date']\n";
+        std::fs::write(dir.path().join("own.toml"), system).unwrap();
+        let path = dir.path().join("s.toml").display().to_string();
+        let s = parse(&path, "system = 'own.toml'").unwrap();
+        let again = parse("elsewhere/s.toml", &to_toml(&s).unwrap()).unwrap();
+        assert_eq!(again.system, s.system);
+    }
+
+    #[test]
+    fn a_value_that_toml_lacks_is_an_error() {
+        let mut s = Scenario::default();
+        s.params.insert("aof".into(), serde_json::Value::Null);
+        assert!(to_toml(&s).unwrap_err().contains("--param"));
     }
 }

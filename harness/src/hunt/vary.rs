@@ -125,7 +125,11 @@ mod tests {
             for seed in 0..5 {
                 let varied = vary(&s, seed);
                 validate(&varied).unwrap_or_else(|e| panic!("{name} {seed}: {e}"));
-                assert_eq!(parse(name, &to_toml(&varied)).unwrap(), varied, "{name}");
+                assert_eq!(
+                    parse(name, &to_toml(&varied).unwrap()).unwrap(),
+                    varied,
+                    "{name}"
+                );
                 assert!(s.faults.is_empty() || varied.faults != s.faults);
                 // A broken service stays a finding.
                 let whole = s.expect.get("double-holder");

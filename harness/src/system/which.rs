@@ -98,8 +98,8 @@ impl Which {
 /// Commands are code: what a run has written down is no place to run them from.
 fn not_of_a_run(path: &str, table: &Definition) -> Result<(), FileError> {
     let commands = !table.commands().is_empty() || !table.worker.is_empty();
-    if commands && table.here.join("run.json").exists() && table.here.join("history.jsonl").exists()
-    {
+    let beside = |name: &str| Path::new(path).with_file_name(name).exists();
+    if commands && beside("run.json") && beside("history.jsonl") {
         return Err(FileError::OfARun { path: path.into() });
     }
     Ok(())

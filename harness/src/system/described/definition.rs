@@ -64,8 +64,8 @@ pub struct Definition {
     pub version: Option<Command>,
     pub promises: Promises,
     pub hooks: Hooks,
-    /// The directory of the file that it stands in.
-    #[serde(skip)]
+    /// The folder that `{here}` stands for. The default is the folder of this file.
+    #[serde(skip_serializing)]
     pub here: PathBuf,
 }
 
@@ -194,12 +194,10 @@ impl Definition {
             let stem = path.file_stem().map(|n| n.to_string_lossy().into_owned());
             self.name = stem.unwrap_or_default();
         }
-        self.here = match path.parent() {
-            Some(dir) if dir != Path::new("") => dir.into(),
-            _ => ".".into(),
-        };
+        let folder = Path::new(".").join(path.parent().unwrap_or(Path::new("")));
+        let here: PathBuf = folder.join(&self.here).components().collect();
         // Programs are started elsewhere.
-        self.here = std::path::absolute(&self.here).unwrap_or_default();
+        self.here = std::path::absolute(here).unwrap_or_default();
     }
 
     #[must_use]
