@@ -9,7 +9,7 @@ use fencepost_workloads::protocol::Promises;
 use parking_lot::Mutex;
 
 use super::fits::fits;
-use crate::scenario::Scenario;
+use crate::scenario::{Mode, Scenario};
 use crate::system::Facts;
 
 #[derive(Debug)]
@@ -31,6 +31,15 @@ impl Promised {
             told: OnceLock::new(),
             refused: Mutex::default(),
         }
+    }
+
+    /// For a worker of the user's own. A scenario that asks it for a mode declares that its lock
+    /// has that mode, unless the worker or the scenario's `[promises]` says otherwise.
+    pub(crate) fn of_own_worker(scenario: &Scenario, mut service: Facts) -> Self {
+        let modes = scenario.modes();
+        service.shared |= modes.contains(&Mode::Shared);
+        service.semaphore |= modes.contains(&Mode::Semaphore);
+        Self::new(scenario, service)
     }
 
     pub(crate) fn facts(&self) -> &Facts {
@@ -80,7 +89,6 @@ impl Promised {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::scenario::Mode;
 
     fn shared(promises: &str) -> Promised {
         let s = Scenario {
@@ -116,5 +124,21 @@ mod tests {
         assert!(why.contains("has no shared locks"), "{why}");
         assert_eq!(lock.refusal(), Some(why));
         assert!(shared("shared = true").hear(&Promises::default()).is_ok());
+    }
+
+    #[test]
+    fn asking_an_own_worker_for_a_mode_declares_that_mode() {
+        for (mode, denial) in [
+            (Mode::Shared, r#"{"shared":false}"#),
+            (Mode::Semaphore, r#"{"semaphore":false}"#),
+        ] {
+            let s = Scenario {
+                mode,
+                ..Scenario::default()
+            };
+            let lock = || Promised::of_own_worker(&s, Facts::leased("redis"));
+            lock().hear(&Promises::default()).unwrap();
+            assert!(lock().hear(&serde_json::from_str(denial).unwrap()).is_err());
+        }
     }
 }

@@ -61,7 +61,10 @@ impl Testbed {
     pub(crate) async fn open(options: &Options) -> Result<Self, RunError> {
         let s = &options.scenario;
         let system = s.system.open(s.params.clone())?;
-        let promised = Promised::new(s, system.facts());
+        let promised = match options.worker {
+            Some(_) => Promised::of_own_worker(s, system.facts()),
+            None => Promised::new(s, system.facts()),
+        };
         // What a worker of somebody's own promises is known once it runs.
         if options.worker.is_none() {
             fits::fits(s, promised.facts())?;
