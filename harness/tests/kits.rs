@@ -131,3 +131,22 @@ fn a_read_write_lock_on_redis_and_its_mistake() {
     let two = verdict(&dir.path().join("wrong"), "double-holder.service");
     assert_eq!(two, "violated", "{said}");
 }
+
+#[test]
+fn worker_check_accepts_a_kit_worker_without_renew() {
+    if !have(&["python3"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/python");
+    let source = std::fs::read_to_string(kit.join("raftlock_http.py")).unwrap();
+    let without = source.replace("def renew(", "def unused(");
+    assert_ne!(without, source);
+    std::fs::write(dir.path().join("lock.py"), without).unwrap();
+    let out = command(dir.path(), "worker-check -- python3 -B lock.py")
+        .env("PYTHONPATH", kit)
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("skipped  renew"), "{}", told(&out));
+}

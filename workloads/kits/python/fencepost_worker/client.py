@@ -97,7 +97,9 @@ class Client:
 
     def renew(self, r: Request) -> Any:
         held, sent = self.of(r), monotonic()
-        if not self.renewable or not settled(self.lock.renew(held)):
+        if not self.renewable:
+            raise NoEffect("this lock has no renew method")
+        if not settled(self.lock.renew(held)):
             raise NoEffect("not-held")
         with self.lines.lock:
             if held.owner in self.grants.live:
