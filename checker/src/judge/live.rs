@@ -5,6 +5,7 @@ use std::collections::{HashSet, VecDeque};
 use fencepost_history::{Event, RunFile};
 
 use super::outcome;
+use super::tokenless::Tokens;
 use crate::checks::{Finding, Lineup};
 use crate::store::StoreOp;
 use crate::verdict::Expected;
@@ -67,6 +68,7 @@ impl Certain {
 pub struct Live {
     run: RunFile,
     lineup: Lineup,
+    tokens: Tokens,
     told: HashSet<&'static str>,
     /// Became certain at one event; told one at a time, unexpected ones first.
     waiting: VecDeque<Certain>,
@@ -77,6 +79,7 @@ impl Live {
         Live {
             run: run.clone(),
             lineup: Lineup::live(run),
+            tokens: Tokens::default(),
             told: HashSet::new(),
             waiting: VecDeque::new(),
         }
@@ -84,7 +87,8 @@ impl Live {
 
     /// The next event, in the order in which it is recorded.
     pub fn push(&mut self, event: &Event) -> Option<Certain> {
-        self.lineup.event(event);
+        let seen = self.lineup.event(event);
+        self.tokens.event(&seen, self.lineup.fold());
         self.next()
     }
 
@@ -99,9 +103,14 @@ impl Live {
             if !self.told.insert(check) {
                 continue;
             }
+            let expected = if self.tokens.waives(&self.run, check) {
+                Expected::Any
+            } else {
+                outcome::expected(&self.run, check)
+            };
             let certain = Certain {
                 check,
-                expected: outcome::expected(&self.run, check),
+                expected,
                 finding,
             };
             match certain.is_unexpected() {

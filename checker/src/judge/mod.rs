@@ -4,6 +4,7 @@
 mod asked;
 mod live;
 mod outcome;
+mod tokenless;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,11 +17,13 @@ use fencepost_history::{
 use self::asked::Asked;
 pub use self::live::{Certain, Live};
 use self::outcome::Circumstances;
+pub use self::tokenless::NO_TOKEN;
+use self::tokenless::Tokens;
 use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
-use crate::verdict::{Step, Verdict, VerdictFile};
+use crate::verdict::{Expected, Step, Verdict, VerdictFile};
 
 /// Why a folder could not be judged at all. What is wrong inside a history is no
 /// error here but the outcome `malformed`, beside what could be judged.
@@ -150,6 +153,7 @@ pub fn history_of(folder: &Path) -> PathBuf {
 struct Judging {
     lineup: Lineup,
     asked: Asked,
+    tokens: Tokens,
     tried: tried::Count,
     events: u64,
     warnings: Vec<String>,
@@ -192,6 +196,7 @@ impl Judging {
         Ok(Judging {
             lineup,
             asked: Asked::default(),
+            tokens: Tokens::default(),
             tried: tried::Count::default(),
             events: 0,
             warnings: Vec::new(),
@@ -238,6 +243,7 @@ impl Judging {
             self.phase = phase;
         }
         self.asked.event(event);
+        self.tokens.event(&seen, self.lineup.fold());
         self.tried.event(&seen, self.lineup.fold());
         observer.event(event, &seen, self.lineup.fold());
         self.events += 1;
@@ -366,6 +372,12 @@ impl Judging {
             outcome::of_the_lock(&mut checks);
         }
         outcome::expect(run, &mut checks);
+        for (name, check) in &mut checks {
+            if self.tokens.waives(run, name) {
+                check.expected = Expected::Any;
+            }
+        }
+        self.warnings.extend(self.tokens.note(run));
         let (outcome, reason) = outcome::decide(run, &checks, &around);
         let verdict = VerdictFile {
             format: 1,

@@ -113,7 +113,10 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
     match serde_json::from_slice(&output.stdout) {
         Ok(Told::Run { undemanded }) => {
             return match folder::row(planned, dir) {
-                Ok(row) => Row { undemanded, ..row },
+                Ok(row) => Row {
+                    undemanded: [undemanded, row.undemanded].concat(),
+                    ..row
+                },
                 Err(e) => Row::new(planned, Came::Judged(Outcome::HarnessFailure), e),
             };
         }

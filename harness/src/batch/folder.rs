@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use fencepost_checker::checks::{self};
+use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::run::Facts;
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
@@ -59,6 +60,8 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let (ran, verdict) = (ran(dir)?, verdict(dir)?);
     let mut row = Row::judged(planned, &verdict);
     row.figures = figures(&read(dir, "latency.json")?, dir);
+    row.undemanded = verdict.warnings.clone();
+    row.undemanded.retain(|note| note.starts_with(NO_TOKEN));
     row.figures.version = Some(ran.system.version.clone());
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     row.says = first_of(&summary).unwrap_or_default();

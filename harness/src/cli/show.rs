@@ -6,9 +6,10 @@ use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
 use fencepost_checker::checks::told;
 use fencepost_checker::exit;
+use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
 use fencepost_reports::Lines;
-use fencepost_reports::row::Came;
+use fencepost_reports::row::{Came, Row};
 use serde_json::json;
 
 use crate::batch::{Results, lost, summary, table};
@@ -86,6 +87,14 @@ pub(crate) fn results(results: &Results, page: &str) {
                 summary::shell(&row.planned.command())
             );
         }
+    }
+    let tokenless = |row: &&Row| row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN));
+    let tokenless = rows.iter().filter(tokenless).count();
+    if tokenless > 0 {
+        println!(
+            "warning: {NO_TOKEN} ({tokenless} of {} runs). The token checks do not apply, and a paused client can still overwrite data.",
+            rows.len()
+        );
     }
     println!("{}", summary::tally(rows));
     println!("more:    {}", near(&results.dir().join(page)));

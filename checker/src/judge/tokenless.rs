@@ -1,0 +1,57 @@
+//! What is required of a user's lock that returns no fencing token.
+//!
+//! Most Redis locks have no token, although the built-in client of the same server has one. A
+//! fenced store cannot reject a late write that carries no token. A scenario that relies on the
+//! store to survive its faults therefore cannot require `lost-update` to hold.
+
+use fencepost_history::RunFile;
+
+use crate::checks::LOST_UPDATE;
+use crate::fold::{Fold, Seen};
+use crate::verdict::Expected;
+
+/// How [`VerdictFile::warnings`](crate::verdict::VerdictFile::warnings) begins the note about a
+/// lock without a token.
+pub const NO_TOKEN: &str = "the lock returns no fencing token";
+
+/// Whether the grants so far had tokens.
+#[derive(Default)]
+pub(super) struct Tokens {
+    granted: bool,
+    any_token: bool,
+}
+
+impl Tokens {
+    pub(super) fn event(&mut self, seen: &Seen, fold: &Fold) {
+        if !self.any_token
+            && let Some(grant) = seen.granted.and_then(|id| fold.grant(id))
+        {
+            self.granted = true;
+            self.any_token = grant.fence.is_some();
+        }
+    }
+
+    fn absent(&self, run: &RunFile) -> bool {
+        run.foreign_worker && self.granted && !self.any_token
+    }
+
+    /// Whether the scenario's requirement of this check is waived.
+    pub(super) fn waives(&self, run: &RunFile, check: &str) -> bool {
+        let relies_on_fencing = run.store.fenced && run.faults_planned > 0;
+        check == LOST_UPDATE
+            && self.absent(run)
+            && relies_on_fencing
+            && run.expect.get(check) == Some(&Expected::Holds)
+    }
+
+    /// What the user must know about this run, if the lock has no token.
+    pub(super) fn note(&self, run: &RunFile) -> Option<String> {
+        if self.waives(run, LOST_UPDATE) {
+            return Some(format!(
+                "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived"
+            ));
+        }
+        (self.absent(run) && run.system.fence)
+            .then(|| format!("{NO_TOKEN}, so the token checks do not apply"))
+    }
+}
