@@ -428,3 +428,19 @@ fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
     let second = std::fs::read_to_string(rows[1]["found_by"].as_str().unwrap()).unwrap();
     assert!(second.contains("event = "), "{second}");
 }
+
+#[test]
+fn refused_cycles_count_as_served_but_not_as_granted() {
+    let dir = tempfile::tempdir().unwrap();
+    let contended =
+        "[load]\nrate = 50.0\nlocks = 1\nwork = '300ms'\nwait = '0s'\nduration = '2s'\n";
+    std::fs::write(dir.path().join("contended.toml"), contended).unwrap();
+    let limits = "limits = ['served > 50%', 'granted > 50%', 'granted > 0%']";
+    let gate = format!("[[runs]]\nscenarios = ['contended.toml']\n{limits}\n");
+    std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let out = fencepost(dir.path(), "ci gate.toml");
+    assert_eq!(code(&out), 9, "{}", told(&out));
+    let measured = &json(&dir.path().join("runs/ci/ci.json"))["rows"][0]["measured"];
+    let within = [0, 1, 2].map(|n| measured[n]["within"].as_bool().unwrap());
+    assert_eq!(within, [true, false, true]);
+}

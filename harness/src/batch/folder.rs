@@ -105,12 +105,16 @@ fn figures(latency: &Value, dir: &Path) -> Figures {
         latency_ms.insert(op.clone(), ms.collect::<Quantiles>());
     }
     let acquire = |quantile: &str| latency_ms.get("acquire")?.get(quantile).copied();
+    let cycles = |which: &str| latency["cycles"][which].as_f64();
     let gaps = gaps::read(dir);
     Figures {
         acquire_p50_ms: acquire("p50"),
         acquire_p99_ms: acquire("p99"),
         throughput: latency["achieved_rate"].as_f64(),
         target_rate: latency["target_rate"].as_f64(),
+        granted: cycles("granted")
+            .zip(cycles("due").filter(|due| *due > 0.0))
+            .map(|(granted, due)| granted / due),
         outage_ms: gaps.outage_ms,
         recovery_ms: gaps.recovery_ms,
         latency_ms,

@@ -41,7 +41,7 @@ pub(crate) fn fits(limit: &Limit, s: &Scenario) -> Result<(), String> {
         Metric::Lost if s.load.workload != Workload::Set => {
             "does not count its updates (workload = \"set\")"
         }
-        Metric::Served if s.load.rate <= 0.0 => "asks for no load",
+        Metric::Served | Metric::Granted if s.load.rate <= 0.0 => "asks for no load",
         _ => return Ok(()),
     };
     Err(format!(

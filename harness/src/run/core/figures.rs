@@ -51,6 +51,8 @@ pub(crate) struct Figures {
     /// Cycles of the load that ended, and those of them that found the lock busy.
     pub ended: u64,
     pub busy: u64,
+    /// Cycles of the load that got every lock that they asked for.
+    pub granted: u64,
     /// Every operation asked, stories included.
     pub requests: u64,
     /// Nanoseconds from the load's beginning to its end.
@@ -75,6 +77,7 @@ impl Default for Figures {
             due: 0,
             ended: 0,
             busy: 0,
+            granted: 0,
             requests: 0,
             load_ns: 0,
             series: TIMED.map(|_| series()).into(),
@@ -181,7 +184,7 @@ impl Figures {
         json!({
             "format": 1, "target_rate": target_rate, "achieved_rate": round(self.achieved()),
             "requests_per_second": round(self.requests_per_second()), "load_s": round(self.load_ns as f64 / 1e9),
-            "cycles": {"due": self.due, "ended": self.ended, "busy": self.busy}, "requests": self.requests,
+            "cycles": {"due": self.due, "ended": self.ended, "busy": self.busy, "granted": self.granted}, "requests": self.requests,
             "ops": serde_json::Map::from_iter(ops),
         })
     }

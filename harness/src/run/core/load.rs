@@ -141,7 +141,11 @@ impl Load {
             OpName::Release => self.holders.leaves(&key, worker),
             _ => {}
         }
+        let of_load = s.role == Role::Load;
         let next = self.clients.answered(slot, answer);
+        let has_every_lock =
+            matches!(answer, Answer::Granted(_)) && !matches!(next, Next::Ask(Op::Acquire(_)));
+        self.figures.granted += u64::from(of_load && has_every_lock);
         let cue = cue_kind(op, answer).map(|kind| {
             let owner = match answer {
                 Answer::Granted(g) => Some(g.owner.clone()),

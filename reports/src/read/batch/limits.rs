@@ -21,6 +21,9 @@ pub struct Figures {
     /// Lock cycles a second, and how many there should have been.
     pub throughput: Option<f64>,
     pub target_rate: Option<f64>,
+    /// The share of the requested lock cycles in which the lock was granted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub granted: Option<f64>,
     /// The longest time without a grant that overlaps a fault.
     pub outage_ms: Option<f64>,
     /// From the last healing to the next grant.
@@ -56,8 +59,10 @@ pub enum Metric {
     Lost,
     /// Lock cycles a second.
     Rate,
-    /// Lock cycles, as a share of those that were asked for.
+    /// The share of the requested lock cycles that ended, including those that were refused.
     Served,
+    /// The share of the requested lock cycles in which the lock was granted.
+    Granted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +98,7 @@ impl Metric {
     fn unit(&self) -> &'static str {
         match self {
             Metric::Latency { .. } | Metric::Outage | Metric::Recovery => "ms",
-            Metric::Lost | Metric::Served => "%",
+            Metric::Lost | Metric::Served | Metric::Granted => "%",
             Metric::Rate => "/s",
         }
     }
@@ -108,6 +113,7 @@ impl Metric {
             Metric::Outage => run.outage_ms,
             Metric::Recovery => run.recovery_ms,
             Metric::Rate => run.throughput,
+            Metric::Granted => run.granted,
             Metric::Served => Some(run.throughput? / run.target_rate.filter(|rate| *rate > 0.0)?),
             Metric::Lost => {
                 let updates = run.updates.filter(|u| u.acknowledged > 0)?;
@@ -144,6 +150,7 @@ impl FromStr for Metric {
             "lost" => return Ok(Metric::Lost),
             "rate" => return Ok(Metric::Rate),
             "served" => return Ok(Metric::Served),
+            "granted" => return Ok(Metric::Granted),
             _ => {}
         }
         match word.split_once('.') {
@@ -154,7 +161,7 @@ impl FromStr for Metric {
                 })
             }
             _ => Err(format!(
-                "`{word}` is not measured: write outage, recovery, lost, served, rate, or one of {} with one of {}, such as p99.acquire",
+                "`{word}` is not measured: write outage, recovery, lost, granted, served, rate, or one of {} with one of {}, such as p99.acquire",
                 QUANTILES.join(", "),
                 OPERATIONS.join(", ")
             )),
@@ -174,6 +181,7 @@ impl fmt::Display for Metric {
             Metric::Lost => f.write_str("lost"),
             Metric::Rate => f.write_str("rate"),
             Metric::Served => f.write_str("served"),
+            Metric::Granted => f.write_str("granted"),
         }
     }
 }
