@@ -6,6 +6,7 @@
 #![warn(unreachable_pub)]
 
 pub mod checks;
+mod details;
 mod engine;
 mod error;
 pub mod exit;

@@ -159,7 +159,7 @@ fn lease(grant: &Grant, now: Stamp) -> Option<Lease> {
     if ended && !releasing {
         return None;
     }
-    let Some(promised) = grant.promised.filter(|_| grant.ttl.is_some()) else {
+    let Some(promised) = grant.earliest_expiry().filter(|_| grant.ttl.is_some()) else {
         return Some(Lease::None);
     };
     let since = grant.renewed.map_or(grant.asked, |(sent, _)| sent).time;

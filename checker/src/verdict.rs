@@ -6,6 +6,7 @@ pub use fencepost_history::Expected;
 use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
+pub use crate::details::{Culprit, Details, FaultRecord, GrantRecord, Role};
 use crate::exit;
 use crate::tried::Tried;
 
@@ -49,6 +50,9 @@ pub struct CheckResult {
     /// that keeps the values): the answer is unknown then, and is not demanded.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub applicable: bool,
+    /// The grants, the operation and the faults behind a violation. Older files have none.
+    #[serde(default, skip_serializing_if = "Details::is_empty")]
+    pub details: Details,
 }
 
 fn yes() -> bool {

@@ -359,8 +359,7 @@ fn every_step_of_every_story_has_the_stamp_of_its_event() {
             for step in &check.story {
                 told.insert(name.clone());
                 let at = times[step.index as usize];
-                let follows =
-                    step.text.contains("promised end") || step.text.contains("until here");
+                let follows = step.text.contains("earliest possible expiry");
                 assert!(step.time == at || follows, "{name}: {step:?}, not {at}");
             }
         }

@@ -1,7 +1,7 @@
 //! A place in a history, and times on its axis.
 
 /// Where an event stands in the history.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Stamp {
     pub index: u64,
     /// Nanoseconds since the run began.

@@ -17,7 +17,7 @@ use super::finding::{Findings, Otherwise, plural, seconds};
 use super::serving::Serving;
 use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Op, Stamp, What};
+use crate::fold::{F, Fold, Op, Recovery, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "available",
@@ -49,7 +49,9 @@ struct Available {
     workers: BTreeMap<u32, Worker>,
     faulted: bool,
     healed: Option<Stamp>,
-    recovered: Option<(Stamp, Stamp)>,
+    recovery: Recovery,
+    /// The first grant after the heal.
+    recovered: Option<Stamp>,
     /// Last answer to an acquire that was asked for after the heal, and last refusal of a lock
     /// that nobody held.
     last: Option<Stamp>,
@@ -80,8 +82,9 @@ impl Available {
             }
             return;
         };
-        if self.recovered.is_none() && kind == EventType::Ok && now.index > healed.index {
-            self.recovered = Some((op.invoke, now));
+        if kind == EventType::Ok {
+            self.recovery.granted(now.time);
+            self.recovered.get_or_insert(now);
         }
         if op.invoke.index <= healed.index {
             return;
@@ -125,6 +128,7 @@ impl Available {
         match phase {
             Some(Phase::Healed) => {
                 self.healed = Some(now);
+                self.recovery.healed(now.time);
                 self.recovered = None;
                 (self.last, self.vain) = (None, None);
                 for w in self.workers.values_mut() {
@@ -172,8 +176,8 @@ impl Available {
     /// Whether there was anything to say about recovery; a finding if it took too long.
     fn slow(&mut self) -> Option<String> {
         let healed = self.healed.filter(|_| self.faulted)?;
-        let (late, at) = match (self.recovered, self.vain) {
-            (Some((_, ok)), _) => (ok.time - healed.time, ok),
+        let (late, at) = match (self.recovery.time().zip(self.recovered), self.vain) {
+            (Some(recovered), _) => recovered,
             (None, Some(last)) => (last.time - healed.time, last),
             (None, None) => return None,
         };

@@ -1,7 +1,7 @@
 //! What checks find, and how it becomes a result.
 
-use crate::fold::{Fault, Grant, Stamp};
-use crate::verdict::{CheckResult, Expected, Step, Verdict};
+use crate::fold::{Faults, Grant, Scope, Stamp};
+use crate::verdict::{CheckResult, Culprit, Details, Expected, FaultRecord, Step, Verdict};
 
 /// One violation with its smallest evidence.
 #[derive(Clone, Debug)]
@@ -10,6 +10,7 @@ pub struct Finding {
     pub reason: String,
     pub evidence: Vec<u64>,
     pub story: Vec<Step>,
+    pub details: Details,
 }
 
 impl Finding {
@@ -18,6 +19,7 @@ impl Finding {
             reason,
             evidence: Vec::new(),
             story: Vec::new(),
+            details: Details::default(),
         }
     }
 
@@ -46,6 +48,57 @@ impl Finding {
         self
     }
 
+    /// Records a grant in the details, without a step in the story.
+    #[must_use]
+    pub(crate) fn involving(mut self, grant: &Grant) -> Finding {
+        if self.details.grants.iter().all(|g| g.id != grant.id) {
+            self.details.grants.push(grant.into());
+        }
+        self
+    }
+
+    /// Records the operation that caused the violation.
+    #[must_use]
+    pub(crate) fn caused_by(mut self, operation: Culprit) -> Finding {
+        self.details.operation = Some(operation);
+        self
+    }
+
+    /// Records the event that completes the violation, and the faults that preceded it. Call it
+    /// after the grants and the operation are recorded, because they select the faults.
+    #[must_use]
+    pub fn at(mut self, at: Stamp, faults: &Faults) -> Finding {
+        let Details {
+            grants, operation, ..
+        } = &self.details;
+        let involved = grants.iter().map(|g| (g.who, g.acquire));
+        let involved: Vec<_> = involved
+            .chain(operation.map(|op| (op.who, op.invoke)))
+            .collect();
+        let since = involved.first().map_or(at, |(_, since)| *since);
+        let mut active = Vec::new();
+        for (who, _) in involved {
+            let scope = who.worker.map_or(Scope::Any, Scope::WorkerOrServers);
+            active.extend(faults.affecting(scope, since.time, at.time));
+        }
+        active.retain(|fault| fault.start.index < at.index);
+        active.sort_by_key(|fault| fault.start.index);
+        active.dedup_by_key(|fault| fault.start.index);
+        self.details.faults = active.iter().map(|f| FaultRecord::new(f, since)).collect();
+        self.details.at = Some(at);
+        self
+    }
+
+    /// Marks the recorded fault that hid the end of `g` from its holder, if there is one.
+    #[must_use]
+    pub(crate) fn hidden_from(mut self, g: &Grant, faults: &Faults) -> Finding {
+        let start = faults.hid_expiry(g).map(|fault| fault.start);
+        for record in &mut self.details.faults {
+            record.hid_expiry = Some(record.start) == start;
+        }
+        self
+    }
+
     /// How a grant came to be.
     #[must_use]
     pub fn granted(self, g: &Grant) -> Finding {
@@ -59,8 +112,8 @@ impl Finding {
             g.name,
             g.fence_words()
         );
-        let told = self.cite(g.acquire).tell(g.ok, words);
-        match (g.renewed, g.promised) {
+        let told = self.involving(g).cite(g.acquire).tell(g.ok, words);
+        match (g.renewed, g.earliest_expiry()) {
             (Some((_, answer)), Some(p)) => told.tell(
                 answer,
                 format!("its lease is renewed, until {} at least", seconds(p)),
@@ -69,38 +122,51 @@ impl Finding {
         }
     }
 
-    /// How the hold of `g` ended: a fault across the end of its lease, the end itself, or its
-    /// release.
+    /// Completes a violation at `at` in which `g` was used after its hold had ended. Tells what
+    /// ended the hold, and the fault that hid the end from the holder, as far as they preceded
+    /// `at`.
     #[must_use]
-    pub(crate) fn ran_out(mut self, g: &Grant, fault: Option<&Fault>) -> Finding {
-        if let Some(fault) = fault {
+    pub(crate) fn outlived(mut self, g: &Grant, at: Stamp, faults: &Faults) -> Finding {
+        self = self.at(at, faults).hidden_from(g, faults);
+        let before = |s: &Stamp| s.index < at.index;
+        if let Some(fault) = faults.hid_expiry(g).filter(|f| before(&f.start)) {
             let hit = g.who.whole();
-            let begin = fault.sure.unwrap_or(fault.start);
+            let begin = fault.sure.filter(before).unwrap_or(fault.start);
             self = self.tell(begin, format!("{} of {hit} begins", fault.fault));
-            if let Some(heal) = fault.heal {
+            if let Some(heal) = fault.heal.filter(before) {
                 self = self.tell(heal, format!("{} of {hit} ends", fault.fault));
             }
         }
-        match (g.release, g.passed) {
-            (Some(r), p) if p.is_none_or(|p| r.time <= p) => {
-                self.tell(r, format!("{} releases {}", g.who(), g.name))
-            }
-            (None, _) if let Some(told) = g.given_up() => {
-                self.tell(told, format!("{} reports that it lost {}", g.who(), g.name))
-            }
-            (_, Some(p)) => {
-                let from = g.renewed.map_or(g.acquire, |(sent, _)| sent);
-                let words = match g.ends_idle() {
-                    true => format!(
-                        "the session of {} may end: it was silent for as long as the server allows",
-                        g.who()
-                    ),
-                    false => format!("the promised end of the lease of {} passes", g.who()),
-                };
-                self.follow(from, p, words)
-            }
-            _ => self,
+        let in_time = |r: &Stamp| g.latest_expiry().is_none_or(|end| r.time <= end);
+        if let Some(release) = g.release.filter(before).filter(in_time) {
+            return self.tell(release, format!("{} releases {}", g.who(), g.name));
         }
+        if let Some(reported) = g.given_up().filter(before) {
+            return self.tell(
+                reported,
+                format!("{} reports that it lost {}", g.who(), g.name),
+            );
+        }
+        if g.earliest_expiry().is_some_and(|end| end <= at.time) {
+            return self.earliest_expiry(g);
+        }
+        self
+    }
+
+    /// Tells the earliest possible expiry of `g`, as the bound that it is.
+    #[must_use]
+    pub(crate) fn earliest_expiry(self, g: &Grant) -> Finding {
+        let Some(time) = g.earliest_expiry() else {
+            return self;
+        };
+        let what = if g.ends_idle() {
+            "idle session"
+        } else {
+            "lease"
+        };
+        let from = g.renewed.map_or(g.acquire, |(sent, _)| sent);
+        let words = format!("earliest possible expiry of the {what} of {}", g.who());
+        self.follow(from, time, words)
     }
 
     pub(super) fn sorted(mut self) -> Finding {
@@ -178,6 +244,7 @@ impl Findings {
         CheckResult {
             evidence: best.evidence,
             story: best.story,
+            details: best.details,
             count: self.count,
             ..result(Verdict::Violated, best.reason, exercised)
         }
@@ -209,6 +276,7 @@ pub(crate) fn result(verdict: Verdict, reason: String, exercised: u64) -> CheckR
         count: 0,
         exercised,
         applicable: true,
+        details: Details::default(),
     }
 }
 

@@ -71,7 +71,7 @@ impl LostEarly {
         self.exercised += 1;
         let now = cx.seen.now;
         let needed = g.ttl.map_or(0, |ttl| ttl / LEFT);
-        let enough = g.promised.is_none_or(|p| p - now.time > needed);
+        let enough = g.earliest_expiry().is_none_or(|p| p - now.time > needed);
         if !enough || g.release.is_some() || self.lost.len() >= WAITING {
             return;
         }
@@ -89,7 +89,7 @@ impl LostEarly {
 
 fn story(g: &Grant, loss: &Loss, release: Stamp, answer: Stamp) -> Finding {
     let left = g
-        .promised
+        .earliest_expiry()
         .map(|p| format!(" {} before its promised end", seconds(p - loss.told.time)));
     Finding::new(format!(
         "{} gives {}{} up{} ({}), though it was held still and nothing disturbed it",

@@ -8,38 +8,31 @@ mod available;
 mod barred;
 mod check;
 mod coverage;
-mod crossing;
+mod cycle;
 mod deadlock;
-mod double_holder;
 mod fair;
-mod fence_monotonic;
 mod finding;
 mod freed_in_time;
 mod herd;
-mod lease_overrun;
-mod linearizable;
 mod lineup;
 mod lost_early;
-mod lost_update;
-mod order;
-mod owner_only;
-mod pending;
-mod reentrant;
+mod priority;
 mod refused;
 mod registry;
+mod safety;
 mod servers;
 mod serving;
-mod stale_fence;
 mod tally;
-mod together;
-mod told;
-mod unheld_write;
 
 pub use self::check::{Answers, Check, Cx, Entry, New};
 pub use self::coverage::applied;
+pub use self::cycle::shortest_cycle;
 pub use self::finding::{Finding, Findings, plural, seconds, unknown};
-pub use self::linearizable::{is_modelled, pictured};
 pub use self::lineup::{Lineup, Results};
-pub use self::order::shortest_cycle;
+pub use self::priority::told;
 pub use self::registry::*;
-pub use self::told::told;
+pub use self::safety::linearizable::{is_modelled, pictured};
+use self::safety::{
+    double_holder, fence_monotonic, lease_overrun, linearizable, lost_update, owner_only,
+    reentrant, stale_fence, unheld_write,
+};

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use fencepost_history::body::{Action, FaultStatus, Told};
 use fencepost_history::{FaultKind, Serves, Stamp};
 
+use super::grant::Grant;
+
 /// One fault from its first action to its last.
 #[derive(Clone, Debug)]
 pub struct Fault {
@@ -50,6 +52,15 @@ impl Fault {
         let to = self.end.map(|end| self.heal.unwrap_or(end));
         (!self.skipped).then(|| (self.sure.unwrap_or(self.start), to))
     }
+}
+
+/// The processes that a question about faults concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope {
+    Worker(u32),
+    WorkerOrServers(u32),
+    Any,
 }
 
 /// What an event was the first to say of a fault.
@@ -132,56 +143,59 @@ impl Faults {
         })
     }
 
-    /// A fault that may have kept this worker, across this moment, from noticing that its lease ran
-    /// out.
-    pub fn across(&self, worker: Option<u32>, time: i64) -> Option<&Fault> {
-        let w = worker?;
-        self.all.iter().find(|i| {
-            !i.skipped
-                && i.is(FaultKind::hides_the_loss)
-                && i.workers.contains(&w)
-                && i.start.time <= time
-                && i.end.is_none_or(|e| time <= e.time)
+    /// The faults that may have been active on `scope` at some time from `from` to `to`, in the
+    /// order in which they began.
+    pub fn affecting(&self, scope: Scope, from: i64, to: i64) -> impl Iterator<Item = &Fault> {
+        self.all.iter().filter(move |fault| {
+            let active = fault.start.time <= to && fault.end.is_none_or(|end| from <= end.time);
+            let in_scope = || match scope {
+                Scope::Worker(w) => fault.workers.contains(&w),
+                Scope::WorkerOrServers(w) => fault.nodes || fault.workers.contains(&w),
+                Scope::Any => true,
+            };
+            active && !fault.skipped && in_scope()
         })
+    }
+
+    /// A fault that may have kept this worker from noticing an expiry at `time`.
+    pub fn across(&self, worker: Option<u32>, time: i64) -> Option<&Fault> {
+        self.affecting(Scope::Worker(worker?), time, time)
+            .find(|fault| fault.is(FaultKind::hides_the_loss))
+    }
+
+    /// A fault that may have kept the holder of `grant` from noticing that its hold ended.
+    pub fn hid_expiry(&self, grant: &Grant) -> Option<&Fault> {
+        let at_earliest = || self.across(grant.worker, grant.earliest_expiry()?);
+        self.across(grant.worker, grant.end_time())
+            .or_else(at_earliest)
     }
 
     /// The last moment between these at which a fault on packets may have closed a connection of
     /// this worker. Unlike other faults it lets new connections through, and may close those
     /// too.
     pub(super) fn may_close(&self, worker: Option<u32>, from: Stamp, to: Stamp) -> Option<Stamp> {
-        let w = worker?;
-        let on_packets =
-            |i: &&Fault| !i.skipped && i.kind == Some(FaultKind::Packets) && i.workers.contains(&w);
         let ends = self
-            .all
-            .iter()
-            .filter(on_packets)
-            .map(|i| i.end.unwrap_or(to));
+            .affecting(Scope::Worker(worker?), i64::MIN, i64::MAX)
+            .filter(|fault| fault.kind == Some(FaultKind::Packets))
+            .map(|fault| fault.end.unwrap_or(to));
         ends.filter(|end| end.index > from.index)
             .max_by_key(|end| end.index)
     }
 
     /// A fault that affects the service or this worker may be in force between these times.
     pub fn touch(&self, worker: Option<u32>, from: i64, to: i64) -> bool {
-        self.all.iter().any(|i| {
-            let ours = i.nodes || worker.is_none_or(|w| i.workers.contains(&w));
-            ours && !i.skipped && i.start.time <= to && i.end.is_none_or(|e| from <= e.time)
-        })
+        let scope = worker.map_or(Scope::Any, Scope::WorkerOrServers);
+        self.affecting(scope, from, to).next().is_some()
     }
 
     /// A fault that affects this worker may be in force between these times.
     pub fn touch_worker(&self, worker: Option<u32>, from: i64, to: i64) -> bool {
-        self.all.iter().any(|i| {
-            let hit = worker.is_some_and(|w| i.workers.contains(&w));
-            hit && !i.skipped && i.start.time <= to && i.end.is_none_or(|e| from <= e.time)
-        })
+        worker.is_some_and(|w| self.affecting(Scope::Worker(w), from, to).next().is_some())
     }
 
     /// Some fault may be in force between these times.
     pub fn any_between(&self, from: i64, to: i64) -> bool {
-        self.all
-            .iter()
-            .any(|i| !i.skipped && i.start.time <= to && i.end.is_none_or(|e| from <= e.time))
+        self.touch(None, from, to)
     }
 }
 

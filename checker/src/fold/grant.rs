@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use fencepost_history::{Mode, Stamp, Value};
 
-use super::who::Who;
+use super::client::Who;
+use super::lease::LeaseBounds;
 
 /// A lock of this history: `0..`[`Fold::keys`](super::Fold::keys).
 pub type KeyId = u32;
@@ -25,7 +26,7 @@ pub enum End {
     Exited,
 }
 
-/// Certain from `ok` until the earliest of `until` and `promised`.
+/// A grant is provably held from `ok` until `until` or its earliest expiry, whichever comes first.
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub id: GrantId,
@@ -49,16 +50,13 @@ pub struct Grant {
     pub ok: Stamp,
     /// As granted, nanoseconds; `None` without a lease.
     pub ttl: Option<i64>,
-    /// Promised end, nanoseconds since the run began: the asking, or the sending of the last
-    /// renewal answered ok, + the granted TTL − margin; without a lease, + what the server
-    /// allows a silent session. `None`: held until released.
+    /// Without a TTL, the bounds come from the server's limit on idle sessions, if it has one.
+    pub(super) lease: Option<LeaseBounds>,
+    #[deprecated(note = "use `earliest_expiry()`")]
     pub promised: Option<i64>,
-    /// From then on its worker goes on past its lease: nobody does before the answer + TTL, since
-    /// the lease may have begun as late as that, unless a later grant was answered sooner
-    /// (`Fold::made_by`), or took over from a holder that a fault
-    /// held (`Fold::taken_over_by`); a renewal's end is its promised end.
+    #[deprecated(note = "use `latest_expiry()`")]
     pub passed: Option<i64>,
-    /// Sent and answer of the renewal that `promised` rests on.
+    /// The sending and the response of the renewal that the earliest expiry rests on.
     pub renewed: Option<(Stamp, Stamp)>,
     /// Times that one owner holds it (re-entrant), less the releases asked for.
     pub depth: u32,
@@ -78,10 +76,32 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The bounds on the end of its lease, or `None` if it is held until it is released.
+    pub fn lease(&self) -> Option<&LeaseBounds> {
+        self.lease.as_ref()
+    }
+
+    /// The time of [`LeaseBounds::earliest_expiry`].
+    pub fn earliest_expiry(&self) -> Option<i64> {
+        self.lease().map(|lease| lease.earliest_expiry.time)
+    }
+
+    /// The time of [`LeaseBounds::latest_expiry`].
+    pub fn latest_expiry(&self) -> Option<i64> {
+        self.lease().map(|lease| lease.latest_expiry.time)
+    }
+
+    /// Changes the lease, and keeps the deprecated fields equal to it.
+    #[allow(deprecated)]
+    pub(super) fn set_lease(&mut self, lease: Option<LeaseBounds>) {
+        self.lease = lease;
+        (self.promised, self.passed) = (self.earliest_expiry(), self.latest_expiry());
+    }
+
     /// Has no lease, and may end when its session was silent for too long: by a setting of the
     /// server, no promise.
     pub(crate) fn ends_idle(&self) -> bool {
-        self.ttl.is_none() && self.promised.is_some()
+        self.ttl.is_none() && self.lease.is_some()
     }
 
     /// Whether it is surely held at this moment.
@@ -91,29 +111,76 @@ impl Grant {
 
     /// Whether it surely lasts beyond this moment, if it was made before.
     pub fn outlasts(&self, s: Stamp) -> bool {
-        self.until.is_none_or(|u| s.index < u.index) && self.promised.is_none_or(|p| s.time < p)
+        self.until.is_none_or(|u| s.index < u.index)
+            && self.earliest_expiry().is_none_or(|p| s.time < p)
     }
 
     /// Whether its lease has passed, or its hold ended otherwise, by this moment.
     pub fn over_at(&self, s: Stamp) -> bool {
-        self.until.is_some_and(|u| s.index >= u.index) || self.passed.is_some_and(|p| s.time > p)
+        self.until.is_some_and(|u| s.index >= u.index)
+            || self.latest_expiry().is_some_and(|p| s.time > p)
     }
 
-    /// [`Grant::passed`] for an operation that took effect no earlier than `act`. Who goes on after
-    /// it has reported its loss is owed no doubt about when its lease began. What it did before
-    /// still is: a loss says nothing of that, and so cannot correct `passed` itself.
-    pub(crate) fn passed_for(&self, act: Stamp) -> Option<i64> {
+    /// The time after which a write that took effect no earlier than `act` is past the lease. That
+    /// is the latest expiry, or the earliest if the worker had reported the loss before `act`.
+    pub(crate) fn write_deadline(&self, act: Stamp) -> Option<i64> {
         match self.end {
-            Some((End::Lost, told)) if told.index < act.index => self.promised,
-            _ => self.passed,
+            Some((End::Lost, reported)) if reported.index < act.index => self.earliest_expiry(),
+            _ => self.latest_expiry(),
         }
+    }
+
+    /// Whether a write that took effect no earlier than `act` was past the lease.
+    pub(crate) fn expired_for(&self, act: Stamp) -> bool {
+        self.write_deadline(act).is_some_and(|end| act.time > end)
+    }
+
+    /// Decides whether a write under this grant was late, and returns the rival among `grants` if
+    /// so. The write took effect no earlier than `act` ([`Op::act`](super::Op::act)). It is late if
+    /// the lease had expired by then and the lock had been granted to another client.
+    pub fn late_write<'g>(
+        &self,
+        act: Stamp,
+        grants: impl IntoIterator<Item = &'g Grant>,
+    ) -> Option<&'g Grant> {
+        self.expired_for(act).then(|| self.successor(act, grants))?
+    }
+
+    /// Whether `other` is a later grant that conflicts with this one.
+    pub fn is_superseded_by(&self, other: &Grant) -> bool {
+        other.id != self.id && other.later_than(self) && other.conflicts(self)
+    }
+
+    /// The first of `grants` that supersedes this one and was returned no later than `by`.
+    pub(crate) fn successor<'g>(
+        &self,
+        by: Stamp,
+        grants: impl IntoIterator<Item = &'g Grant>,
+    ) -> Option<&'g Grant> {
+        let mut grants = grants.into_iter();
+        grants.find(|other| other.ok.index <= by.index && self.is_superseded_by(other))
+    }
+
+    /// The time until which it is provably held, or `i64::MAX` while nothing limits that.
+    pub fn certain_until(&self) -> i64 {
+        let until = self.until.map_or(i64::MAX, |u| u.time);
+        self.earliest_expiry().unwrap_or(i64::MAX).min(until)
+    }
+
+    /// The time until which its holder may use it: the latest expiry, or the release, close or exit
+    /// if that came first. A reported loss counts only if the grant has no lease.
+    pub fn held_until(&self) -> Option<i64> {
+        let ended = self.end.filter(|(how, _)| *how != End::Lost);
+        let ends = ended.map(|(_, at)| at.time).into_iter();
+        let end = ends.chain(self.latest_expiry()).min();
+        end.or(self.until.map(|u| u.time))
     }
 
     /// Time at which its lease passed or will pass, or its hold ended otherwise; `i64::MAX` while
     /// that is open.
     pub fn end_time(&self) -> i64 {
         let until = self.until.map_or(i64::MAX, |u| u.time);
-        self.passed.unwrap_or(i64::MAX).min(until)
+        self.latest_expiry().unwrap_or(i64::MAX).min(until)
     }
 
     /// Whether this is surely a later grant than `other`: asked for after the other was there, or
@@ -163,7 +230,9 @@ impl Grant {
     /// When its worker reported that it had lost it, if that was before its lease had passed.
     pub fn given_up(&self) -> Option<Stamp> {
         match self.end {
-            Some((End::Lost, told)) if self.passed.is_none_or(|p| told.time <= p) => Some(told),
+            Some((End::Lost, told)) if self.latest_expiry().is_none_or(|p| told.time <= p) => {
+                Some(told)
+            }
             _ => None,
         }
     }
@@ -171,7 +240,7 @@ impl Grant {
     /// What ended its hold before its lease did, if anything: follows "after it".
     pub fn ended_otherwise(&self) -> Option<&'static str> {
         let until = self.until?;
-        if self.passed.is_some_and(|p| p < until.time) {
+        if self.latest_expiry().is_some_and(|p| p < until.time) {
             return None;
         }
         let released = self.release.is_some_and(|r| r.index <= until.index);

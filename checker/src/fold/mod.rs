@@ -6,9 +6,9 @@
 //! [`Seen`], and the fold then has the state after it. Who wants to keep more than the present, to
 //! draw it, say, finds there:
 //!
-//! - holds: [`Seen::granted`] begins one. It goes on to change (its promised end by renewals, its
-//!   end); [`Seen::forgotten`] hands it out whole when the fold is done with it, and
-//!   [`Fold::grants`] has the others at the end.
+//! - holds: [`Seen::granted`] begins one. It goes on to change (its lease by renewals, its end);
+//!   [`Seen::forgotten`] hands it out whole when the fold is done with it, and [`Fold::grants`] has
+//!   the others at the end.
 //! - operations: [`What::Done`] is a completed one, from its invocation, under the grant that it
 //!   named; [`Fold::open_ops`] has at the end those that nobody answered.
 //! - faults: [`Fold::faults`] keeps all, with [`Fault::span`]; a pause is one whose kind
@@ -39,12 +39,14 @@
 //! # Ok::<(), fencepost_history::ReadError>(())
 //! ```
 
+mod client;
 mod faults;
 mod grant;
-mod known;
-mod op;
+mod lease;
+mod operation;
+mod recovery;
+mod returned_grants;
 mod step;
-mod who;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -57,11 +59,13 @@ pub use fencepost_history::{F, Mode, Stamp};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-pub use self::faults::{Fault, Faults};
+pub use self::client::{Clients, Who};
+pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
-pub use self::known::{Known, value_hash};
-pub use self::op::Op;
-pub use self::who::{Clients, Who};
+pub use self::lease::{Basis, Bound, LeaseBounds};
+pub use self::operation::Op;
+pub use self::recovery::Recovery;
+pub use self::returned_grants::{Known, value_hash};
 
 /// Ended grants that are remembered, a key.
 const PAST: usize = 64;

@@ -71,10 +71,10 @@ fn a_permit_past_its_lease_is_too_many_only_while_all_are_surely_held() {
 }
 
 #[test]
-fn who_waited_holds_for_98_percent_of_a_lease_from_the_promised_end_before() {
+fn a_waiter_holds_for_ttl_less_margin_from_the_previous_earliest_expiry() {
     let answered = |ms| blame(first().t(10).acq(1).t(ms).got(1, "b", 2));
-    assert_eq!(answered(984 + 979), (0, 1));
-    assert_eq!(answered(984 + 980), (0, 0));
+    assert_eq!(answered(984 + 983), (0, 1));
+    assert_eq!(answered(984 + 984), (0, 0));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn a_story_says_how_the_first_hold_ended() {
     // Nobody is past this lease before 986 ms.
     let at = |ms| script().grant(0, "a", 1).t(ms);
     let released = |ms| at(ms).rel(0, "a", 1).held(0, true);
-    let passes = "the promised end of the lease of worker 0 passes";
+    let passes = "earliest possible expiry of the lease of worker 0";
     for (s, words) in [
         (at(500), passes),
         (released(986), "worker 0 releases L0"),

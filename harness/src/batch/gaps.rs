@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fencepost_checker::fold::Fold;
+use fencepost_checker::fold::{Fold, Recovery};
 use fencepost_checker::judge::history_of;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Reader, RunFile};
@@ -21,7 +21,7 @@ pub(crate) struct Gaps {
 /// Reads them from a run folder; a history that ends early tells what it can.
 pub(crate) fn read(dir: &Path) -> Gaps {
     let (mut fold, mut outages) = (Fold::new(&RunFile::default()), Outages::default());
-    let (mut healed, mut recovery) = (None, None);
+    let mut recovery = Recovery::default();
     let records = Reader::open(&history_of(dir)).into_iter().flatten();
     for event in records.map_while(Result::ok).map(|record| record.event) {
         match Body::decode(&event) {
@@ -30,10 +30,10 @@ pub(crate) fn read(dir: &Path) -> Gaps {
             Body::Phase {
                 phase: Some(Phase::Healed),
                 ..
-            } => healed = Some(event.time),
+            } => recovery.healed(event.time),
             Body::Granted(_) => {
                 outages.granted(event.time, &fold.faults.all);
-                recovery = recovery.or(healed.map(|at| event.time - at));
+                recovery.granted(event.time);
             }
             _ => {}
         }
@@ -42,7 +42,7 @@ pub(crate) fn read(dir: &Path) -> Gaps {
     let ms = |ns: i64| ns as f64 / 1e6;
     Gaps {
         outage_ms: outages.of.iter().filter_map(|o| o.longest).max().map(ms),
-        recovery_ms: recovery.filter(|_| faulted).map(ms),
+        recovery_ms: recovery.time().filter(|_| faulted).map(ms),
     }
 }
 

@@ -12,9 +12,9 @@ use std::thread::JoinHandle;
 use fencepost_history::{Event, F, Process, RunFile};
 use hashbrown::HashMap;
 
-use super::finding::{Otherwise, not_applicable, plural, result, unknown};
-use super::together::Together;
-use super::{Answers, Check, Cx, Entry};
+use super::overlapping_grants::OverlappingGrants;
+use crate::checks::finding::{Otherwise, not_applicable, plural, result, unknown};
+use crate::checks::{Answers, Check, Cx, Entry};
 use crate::fold::{Fold, Mode, What, Who};
 use crate::verdict::{CheckResult, Step, Verdict};
 use crate::{CheckError, Options, Outcome, Report, check_events};
@@ -47,7 +47,7 @@ struct Linearizable {
     /// The worker that carries each process: stories name workers.
     workers: HashMap<u64, Who>,
     /// Leases that overlapped: a model whose leases may end at any time cannot see them.
-    together: Option<Together>,
+    overlapping: Option<OverlappingGrants>,
 }
 
 /// The model's name for [`check_events`], or why none fits.
@@ -87,8 +87,8 @@ impl Linearizable {
             fences: 0,
             fenceless: 0,
             workers: HashMap::new(),
-            together: (run.system.lease || run.system.ends_with_connection)
-                .then(|| Together::new(run.permits.unwrap_or(1).max(1))),
+            overlapping: (run.system.lease || run.system.ends_with_connection)
+                .then(|| OverlappingGrants::new(run.permits.unwrap_or(1).max(1))),
         }
     }
 
@@ -198,8 +198,8 @@ fn conclude(answer: Answer, workers: &HashMap<u64, Who>) -> CheckResult {
 
 impl Check for Linearizable {
     fn event(&mut self, cx: &Cx<'_>) {
-        if let Some(together) = &mut self.together {
-            together.event(cx);
+        if let Some(overlapping) = &mut self.overlapping {
+            overlapping.event(cx);
         }
         let e = cx.event;
         if !is_modelled(e) || self.model.is_err() {
@@ -245,7 +245,7 @@ impl Check for Linearizable {
                 }
             }
         };
-        let overlapping = self.together.take().map(Together::finish);
+        let overlapping = self.overlapping.take().map(OverlappingGrants::finish);
         let answer = match overlapping {
             Some(found) if answer.verdict != Verdict::Violated && found.count > 0 => {
                 let exercised = answer.exercised;

@@ -5,8 +5,8 @@
 
 use fencepost_history::{EventType, Refusal, RunFile};
 
-use super::finding::{Findings, Otherwise, not_applicable, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Mode, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -48,7 +48,8 @@ impl Reentrant {
         match kind {
             EventType::Ok => self.entered += 1,
             EventType::Fail if busy && held.certain_at(now) => {
-                self.findings.add(story(op, held, now));
+                self.findings
+                    .add(story(op, held, now).at(now, &cx.fold.faults));
             }
             _ => {}
         }

@@ -7,8 +7,8 @@ use fencepost_history::Stamp;
 use fencepost_history::body::Call;
 use fencepost_history::stamp::nanos;
 
+use super::client::Who;
 use super::grant::{GrantId, KeyId};
-use super::who::Who;
 
 /// What was asked for ([`Call`], whose members it has), and what the fold knows of it.
 #[derive(Clone, Debug)]

@@ -65,6 +65,7 @@ mod tests {
             count: 1,
             exercised: 1,
             applicable: true,
+            details: Default::default(),
         }
     }
 

@@ -11,9 +11,10 @@ use fencepost_history::run::StoreFacts;
 use fencepost_history::{EventType, RunFile, Value};
 use hashbrown::HashMap;
 
-use super::finding::{Findings, Otherwise, not_applicable, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Mode, Op, Seen, Stamp, What, Who, value_hash};
+use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::fold::{F, Fold, GrantId, Mode, Op, Seen, Stamp, What, Who, value_hash};
+use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "lost-update",
@@ -34,6 +35,7 @@ struct Update {
     done: Stamp,
     who: Who,
     fence: Option<u64>,
+    grant: Option<GrantId>,
 }
 
 /// A write that has not been acknowledged: `prev`, and whether a later write shows that it applied.
@@ -87,18 +89,25 @@ impl LostUpdate {
         }
     }
 
-    fn acknowledged(&mut self, op: &Op, done: Stamp) {
+    fn acknowledged(&mut self, fold: &Fold, op: &Op, done: Stamp) {
         self.updates += 1;
         let update = Update {
             invoke: op.invoke,
             done,
             who: op.who,
             fence: op.fence,
+            grant: op.grant,
         };
         let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
         let slot = (op.key, prev);
         match self.young.get(&slot).or_else(|| self.old.get(&slot)) {
-            Some(first) => self.findings.add(shared(op, first, &update)),
+            Some(first) => self.findings.add(with_grants(
+                shared(op, first, &update),
+                fold,
+                first,
+                op,
+                done,
+            )),
             None => {
                 let room = if self.to_the_end {
                     CONSUMED
@@ -219,6 +228,23 @@ fn shared(op: &Op, a: &Update, b: &Update) -> Finding {
     .tell(b.done, "it is acknowledged, and undoes the other")
 }
 
+/// Adds the grants of two conflicting updates to a finding. The second update is `op`.
+fn with_grants(mut f: Finding, fold: &Fold, first: &Update, op: &Op, done: Stamp) -> Finding {
+    let grant = |id: Option<GrantId>| fold.grant(id?);
+    let (rival, held) = (grant(first.grant), grant(op.grant));
+    let mut grants: Vec<_> = rival.into_iter().chain(held).collect();
+    grants.sort_by_key(|g| g.ok.index);
+    f = grants.into_iter().fold(f, Finding::involving);
+    if held.is_some_and(|held| held.late_write(op.act, rival).is_some()) {
+        f = f.caused_by(Culprit::new(Role::LateWrite, op, Some(done)));
+    }
+    f = f.at(done, &fold.faults);
+    if let Some(held) = held.filter(|_| f.details.operation.is_some()) {
+        f = f.hidden_from(held, &fold.faults);
+    }
+    f
+}
+
 fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
     Finding::new(format!(
         "an acknowledged update of {name} is missing from the final chain"
@@ -246,7 +272,7 @@ impl Check for LostUpdate {
                 }
             }
             What::Done(op, kind) => match (op.f, kind) {
-                (F::Write, EventType::Ok) => self.acknowledged(op, cx.seen.now),
+                (F::Write, EventType::Ok) => self.acknowledged(cx.fold, op, cx.seen.now),
                 (F::Write, EventType::Fail) => {
                     if let Some(r) = self.registers.get_mut(&op.key) {
                         r.afloat.remove(&value_hash(&op.value));
@@ -286,7 +312,7 @@ impl Check for LostUpdate {
             return not_applicable(why).into();
         }
         if self.silent {
-            return super::finding::unknown("the store itself was under a fault").into();
+            return crate::checks::finding::unknown("the store itself was under a fault").into();
         }
         self.missing(fold);
         let unread = self

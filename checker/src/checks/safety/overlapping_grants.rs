@@ -14,9 +14,11 @@
 //! longer than its TTL, is certain at none. The grants beside B need no comparing with each other,
 //! since all were answered before B and end after it: permits are counted by the same rule.
 
-use super::finding::Findings;
-use super::{Cx, Finding};
-use crate::fold::{Belief, Fold, Grant, GrantId, Mode, Stamp, What};
+use super::stale_operations::StaleOperations;
+use crate::checks::finding::Findings;
+use crate::checks::{Cx, Finding};
+use crate::fold::{Belief, Fold, Grant, GrantId, Mode, Scope, Stamp, What};
+use crate::verdict::{Culprit, Role};
 
 /// Certain unless a loss that was noticed earlier is reported later.
 struct Pending {
@@ -31,10 +33,11 @@ struct Pending {
 const PENDING: usize = 256;
 
 /// Notices grants that do not fit beside those that surely stand.
-pub(super) struct Together {
+pub(super) struct OverlappingGrants {
     permits: u64,
     pending: Vec<Pending>,
     sure: Findings,
+    stale: StaleOperations,
 }
 
 /// Whether the lease of `b`, which began at some instant up to this answer, overlaps the hold of
@@ -50,12 +53,13 @@ pub(super) fn overlaps(a: &Grant, b: &Grant) -> bool {
     overlap(a, b, b.ok)
 }
 
-impl Together {
+impl OverlappingGrants {
     pub(crate) fn new(permits: u64) -> Self {
-        Together {
+        OverlappingGrants {
             permits,
             pending: Vec::new(),
             sure: Findings::default(),
+            stale: StaleOperations::default(),
         }
     }
 
@@ -67,6 +71,7 @@ impl Together {
         if let Some(b) = begun.and_then(|id| cx.fold.grant(id)) {
             self.begins(cx, b);
         }
+        self.stale.event(cx);
         for belief in &cx.seen.beliefs {
             self.confirm(*belief);
         }
@@ -97,7 +102,7 @@ impl Together {
                     holders.len() + 1,
                     self.permits
                 );
-                self.suspect(b, &holders, now, text);
+                self.suspect(cx, b, &holders, text);
             }
             return;
         }
@@ -114,20 +119,37 @@ impl Together {
                 b.who(),
                 b.fence_words()
             );
-            self.suspect(b, &[a], now, text);
+            self.suspect(cx, b, &[a], text);
         }
     }
 
-    fn suspect(&mut self, b: &Grant, others: &[&Grant], at: Stamp, reason: String) {
+    /// The operation that plausibly let `b` be held together with `a`.
+    fn cause(&self, cx: &Cx<'_>, a: &Grant, b: &Grant) -> Option<Culprit> {
+        let now = cx.seen.now;
+        if let Some((_, sent, _)) = cx.seen.renewed {
+            return Some(Culprit::under(Role::StaleRenewal, b, sent, Some(now)));
+        }
+        self.stale.against(cx.fold, a, now).or_else(|| {
+            let (sent, answered) = a.renewed?;
+            // A server under a fault may have lost the renewal, together with the grant.
+            let mut faults = cx
+                .fold
+                .faults
+                .affecting(Scope::Any, a.acquire.time, now.time);
+            let ignored = a.lease()?.needs_renewal_at(now.time) && !faults.any(|f| f.nodes);
+            ignored.then(|| Culprit::under(Role::IgnoredRenewal, a, sent, Some(answered)))
+        })
+    }
+
+    fn suspect(&mut self, cx: &Cx<'_>, b: &Grant, others: &[&Grant], reason: String) {
+        let at = cx.seen.now;
         let mut finding = Finding::new(reason);
         for g in others {
-            finding = finding.granted(g);
-            if let Some(p) = g.promised {
-                let words = format!("{} may hold {} until here at least", g.who(), g.name);
-                finding = finding.follow(g.ok, p, words);
-            }
+            finding = finding.granted(g).earliest_expiry(g);
         }
         finding = finding.granted(b);
+        finding.details.operation = others.iter().find_map(|a| self.cause(cx, a, b));
+        let finding = finding.at(at, &cx.fold.faults);
         if self.pending.len() >= PENDING {
             let sure = self.pending.remove(0);
             self.sure.add(sure.finding);

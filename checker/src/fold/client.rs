@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A caller: its process, the worker that carries it, and which of the worker's clients it is,
 /// where there are several.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Who {
     pub process: u64,
     pub worker: Option<u32>,

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use fencepost_history::RunFile;
 use hashbrown::HashMap;
 
-use super::finding::{Findings, holds_if, not_applicable, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Mode, Stamp, What, value_hash};
 use crate::store::{ChangeId, StoreOp};
-use crate::verdict::CheckResult;
+use crate::verdict::{CheckResult, Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "stale-fence-accepted",
@@ -127,6 +127,9 @@ impl StaleFence {
                     f => (f, value_hash(&op.value)) == line.change,
                 };
                 if same && op.fence == Some(line.fence) && op.name == pair.key {
+                    // The lease may have been renewed or taken over since it was granted.
+                    let current = op.grant.and_then(|id| cx.fold.grant(id));
+                    line.grant = current.cloned().or(line.grant.take());
                     line.invoke = Some(op.invoke);
                     line.done = Some(cx.seen.now);
                 }
@@ -172,9 +175,18 @@ fn story(pair: &Pair, fold: &Fold) -> Finding {
             f = f.cite(invoke);
         }
     }
-    if let Some(a) = &grant(low) {
-        let fault = a.passed.and_then(|p| fold.faults.across(a.worker, p));
-        f = f.ran_out(a, fault);
+    let at = low
+        .done
+        .into_iter()
+        .chain(high.done)
+        .max_by_key(|s| s.index);
+    if let Some((a, at)) = grant(low).zip(at) {
+        // If the fences went backwards, the lower one belongs to the newer holder.
+        let superseded = grant(high).is_some_and(|b| a.is_superseded_by(&b));
+        if let Some(invoke) = low.invoke.filter(|_| superseded && low.f.changes()) {
+            f = f.caused_by(Culprit::under(Role::LateWrite, &a, invoke, low.done));
+        }
+        f = f.outlived(&a, at, &fold.faults);
     }
     // In the order of the store, which the stamps of the answers need not follow.
     for (line, words) in [(high, "is accepted"), (low, "is accepted after it")] {
@@ -242,7 +254,7 @@ impl StaleFence {
 
     fn conclude(self, fold: &Fold) -> CheckResult {
         match self.silent {
-            Some(why) if self.exclusive => return super::finding::unknown(why),
+            Some(why) if self.exclusive => return crate::checks::finding::unknown(why),
             Some(why) => return not_applicable(why),
             None => {}
         }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use fencepost_history::RunFile;
 use hashbrown::HashMap;
 
-use super::finding::{Findings, holds_if, not_applicable, plural, unknown};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Mode, What};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -57,7 +57,7 @@ impl FenceMonotonic {
             let together = a.mode == Mode::Shared && b.mode == Mode::Shared;
             let again = fence == low && (together || a.same_owner(&b));
             if fence <= low && !again {
-                self.findings.add(story(&a, &b, "is not above"));
+                self.findings.add(story(fold, &a, &b, "is not above"));
             }
         }
         let slot = (b.key, fence);
@@ -66,7 +66,7 @@ impl FenceMonotonic {
             && !a.same_owner(&b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            self.findings.add(story(a, &b, "is again"));
+            self.findings.add(story(fold, a, &b, "is again"));
         }
         if self.young.len() >= RECENT {
             self.old = std::mem::take(&mut self.young);
@@ -92,7 +92,7 @@ fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
     highest.cloned().map(Arc::new)
 }
 
-fn story(a: &Grant, b: &Grant, how: &str) -> Finding {
+fn story(fold: &Fold, a: &Grant, b: &Grant, how: &str) -> Finding {
     let (x, y) = (a.fence.unwrap_or(0), b.fence.unwrap_or(0));
     Finding::new(format!(
         "fence {y} of {}, granted to {}, {how} fence {x}, granted to {}",
@@ -103,6 +103,7 @@ fn story(a: &Grant, b: &Grant, how: &str) -> Finding {
     .granted(a)
     .tell(b.acquire, format!("{} asks for {}", b.who(), b.name))
     .granted(b)
+    .at(b.ok, &fold.faults)
 }
 
 impl Check for FenceMonotonic {

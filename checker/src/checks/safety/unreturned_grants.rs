@@ -3,7 +3,7 @@
 
 use fencepost_history::{EventType, Value};
 
-use super::Finding;
+use crate::checks::Finding;
 use crate::fold::{F, Fold, KeyId, Op};
 
 /// Findings in question at a time.
@@ -19,9 +19,9 @@ struct Question {
 }
 
 #[derive(Default)]
-pub(crate) struct Pending(Vec<Question>);
+pub(crate) struct UnreturnedGrants(Vec<Question>);
 
-impl Pending {
+impl UnreturnedGrants {
     /// The finding itself where no acquire of the key is open; else it waits for them.
     pub(crate) fn add(&mut self, fold: &Fold, op: &Op, finding: Finding) -> Option<Finding> {
         let acquires = fold

@@ -4,10 +4,11 @@
 
 use fencepost_history::{EventType, RunFile};
 
-use super::finding::{Findings, holds_if, not_applicable, plural};
-use super::pending::Pending;
-use super::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, Mode, Op, Stamp, What};
+use super::unreturned_grants::UnreturnedGrants;
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::fold::{F, Fold, Grant, Mode, Op, What};
+use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "owner-only",
@@ -24,7 +25,7 @@ struct OwnerOnly {
     findings: Findings,
     /// Those that rest on the order of fences: nothing if any went back.
     by_fence: Vec<Finding>,
-    pending: Pending,
+    pending: UnreturnedGrants,
     /// Releases and renewals of what was not held, whatever the answer.
     exercised: u64,
     /// Releases whose answers say whether the lock was held, and those that say nothing.
@@ -38,32 +39,30 @@ impl OwnerOnly {
             self.stranger(cx, op, success);
             return;
         };
-        let verb = if op.f == F::Renew {
-            "renews"
-        } else {
-            "releases"
-        };
+        let operation = culprit(cx, op);
+        let verb = verb(operation);
         if let Some(freed) = a.freed.filter(|f| f.index < op.invoke.index) {
             self.exercised += 1;
             if success {
                 let f = reused(a, verb)
                     .tell(freed, "its release is answered: it was held")
                     .tell(op.invoke, format!("{} {verb} {} again", a.who(), a.name))
-                    .tell(cx.seen.now, "and succeeds");
+                    .tell(cx.seen.now, "and succeeds")
+                    .caused_by(operation)
+                    .at(cx.seen.now, &cx.fold.faults);
                 self.findings.add(f);
             }
             return;
         }
-        self.superseded(cx, a, verb, op.invoke, success);
+        self.superseded(cx, a, operation, success);
     }
 
-    fn superseded(&mut self, cx: &Cx<'_>, a: &Grant, verb: &str, sent: Stamp, success: bool) {
+    fn superseded(&mut self, cx: &Cx<'_>, a: &Grant, operation: Culprit, success: bool) {
         if a.mode == Mode::Semaphore {
             return;
         }
-        let rival = cx.fold.recent_of(a.key, LOOK_BACK).find(|b| {
-            b.id != a.id && b.conflicts(a) && b.ok.index <= sent.index && b.later_than(a)
-        });
+        let (verb, sent) = (verb(operation), operation.invoke);
+        let rival = a.successor(sent, cx.fold.recent_of(a.key, LOOK_BACK));
         let Some(b) = rival else { return };
         self.exercised += 1;
         if !success {
@@ -83,7 +82,9 @@ impl OwnerOnly {
             sent,
             format!("{} {verb} {}{}", a.who(), a.name, a.fence_words()),
         )
-        .tell(cx.seen.now, "and succeeds");
+        .tell(cx.seen.now, "and succeeds")
+        .caused_by(operation)
+        .at(cx.seen.now, &cx.fold.faults);
         if b.asked.index >= a.ok.index {
             self.findings.add(f);
         } else {
@@ -114,7 +115,9 @@ impl OwnerOnly {
             op.fence.map(|f| format!(", fence {f}")).unwrap_or_default(),
         ))
         .tell(op.invoke, format!("{} names a grant never made", op.who))
-        .tell(cx.seen.now, "and succeeds");
+        .tell(cx.seen.now, "and succeeds")
+        .caused_by(culprit(cx, op))
+        .at(cx.seen.now, &cx.fold.faults);
         let certain = self.pending.add(cx.fold, op, finding);
         self.certain(certain);
     }
@@ -124,6 +127,21 @@ impl OwnerOnly {
             self.exercised += 1;
             self.findings.add(finding);
         }
+    }
+}
+
+fn culprit(cx: &Cx<'_>, op: &Op) -> Culprit {
+    let role = match op.f {
+        F::Renew => Role::StaleRenewal,
+        _ => Role::StaleRelease,
+    };
+    Culprit::new(role, op, Some(cx.seen.now))
+}
+
+fn verb(operation: Culprit) -> &'static str {
+    match operation.role {
+        Role::StaleRenewal => "renews",
+        _ => "releases",
     }
 }
 
@@ -165,7 +183,8 @@ impl Check for OwnerOnly {
         if let Some((id, sent, _)) = cx.seen.renewed
             && let Some(a) = cx.fold.grant(id)
         {
-            self.superseded(cx, a, "renews", sent, true);
+            let renewal = Culprit::under(Role::StaleRenewal, a, sent, Some(cx.seen.now));
+            self.superseded(cx, a, renewal, true);
         }
     }
 

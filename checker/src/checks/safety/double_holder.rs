@@ -10,13 +10,13 @@
 use fencepost_history::RunFile;
 use hashbrown::HashSet;
 
-use super::crossing::{Crossing, Crossings};
-use super::finding::{Findings, Otherwise, holds_if, plural};
-use super::together::{self, Together};
-use super::{Answers, Check, Cx, Entry, Finding};
+use super::overlapping_grants::{OverlappingGrants, overlaps};
+use super::store_order::StoreOrder;
+use crate::checks::finding::{Findings, Otherwise, holds_if, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Stamp, What};
 use crate::store::StoreOp;
-use crate::verdict::{CheckResult, Verdict};
+use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "double-holder",
@@ -25,7 +25,7 @@ pub(crate) const ENTRY: Entry = Entry {
     // The log is gone through again at the end only.
     live: Some(|run| {
         Box::new(DoubleHolder {
-            crossings: None,
+            store_order: None,
             ..DoubleHolder::new(run)
         })
     }),
@@ -41,10 +41,10 @@ const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
     permits: u64,
-    service: Together,
+    service: OverlappingGrants,
     client: Findings,
     limit: Findings,
-    crossings: Option<Crossings>,
+    store_order: Option<StoreOrder>,
     told: HashSet<(GrantId, GrantId)>,
     handovers: u64,
     takeovers: u64,
@@ -56,10 +56,10 @@ impl DoubleHolder {
         let permits = run.permits.unwrap_or(1).max(1);
         DoubleHolder {
             permits,
-            service: Together::new(permits),
+            service: OverlappingGrants::new(permits),
             client: Findings::default(),
             limit: Findings::default(),
-            crossings: Some(Crossings::default()),
+            store_order: Some(StoreOrder::default()),
             told: HashSet::new(),
             handovers: 0,
             takeovers: 0,
@@ -75,13 +75,18 @@ impl DoubleHolder {
         if !a.over_at(belief.at) {
             return;
         }
+        let op = match &cx.seen.what {
+            What::Done(op, _) => Some(op),
+            _ => None,
+        };
         let proof = Proof {
             how: belief.how,
             act: cx.seen.now,
-            from: match &cx.seen.what {
-                What::Done(op, _) => Some(op.invoke),
-                _ => None,
-            },
+            at: cx.seen.now,
+            from: op.map(|op| op.invoke),
+            write: op
+                .filter(|op| op.f.changes())
+                .map(|op| Culprit::new(Role::LateWrite, op, Some(cx.seen.now))),
         };
         if a.mode == Mode::Semaphore {
             let others: Vec<&Grant> = cx
@@ -105,12 +110,9 @@ impl DoubleHolder {
     }
 
     fn overheld(&mut self, fold: &Fold, a: &Grant, others: &[&Grant], proof: &Proof) {
-        // A loss that was noticed late counts from the last request read before it, which may lie
-        // before the fault: what counts as well is the promised end.
-        let faults = &fold.faults;
-        let fault = faults
-            .across(a.worker, a.end_time())
-            .or_else(|| faults.across(a.worker, a.promised?));
+        let at = proof.at;
+        let fault = fold.faults.hid_expiry(a);
+        let fault = fault.filter(|fault| fault.start.index < at.index);
         // To notice a loss late is neither a claim nor a use.
         let excused = fault.is_some() || a.ends_idle();
         if !excused && proof.how == How::Noticed {
@@ -125,7 +127,7 @@ impl DoubleHolder {
             self.told
                 .retain(|(a, b)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
         }
-        let finding = story(a, others, fault, proof);
+        let finding = story(a, others, fault, proof).outlived(a, at, &fold.faults);
         match excused {
             true => self.limit.add(finding),
             false => self.client.add(finding),
@@ -201,7 +203,10 @@ fn times(n: u64) -> String {
 struct Proof {
     how: How,
     act: Stamp,
+    /// The event that completes the violation.
+    at: Stamp,
     from: Option<Stamp>,
+    write: Option<Culprit>,
 }
 
 /// `b` was surely held at some moment after `a` was over, up to `x`, and the two were never both
@@ -215,11 +220,12 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
     if b.id == a.id || !b.conflicts(a) || b.ok.index > x.index {
         return false;
     }
-    let after_a = a
-        .promised
-        .zip(b.ttl.filter(|_| b.later_than(a)))
-        .map(|(p, ttl)| p + ttl - ttl / 50);
-    let lease = b.promised.map(|p| p.max(after_a.unwrap_or(p)));
+    let lease = match (a.lease(), b.lease()) {
+        (Some(first), Some(second)) if b.ttl.is_some() && a.is_superseded_by(b) => {
+            Some(second.earliest_expiry_after(first))
+        }
+        _ => b.earliest_expiry(),
+    };
     let over = |s: Stamp| {
         b.until.is_some_and(|u| u.index <= s.index) || lease.is_some_and(|p| p <= s.time)
     };
@@ -227,7 +233,7 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
         .unwrap_or(i64::MAX)
         .min(b.until.map_or(i64::MAX, |u| u.time));
     let both = !over(b.ok) && !over(a.ok) && end > a.end_time();
-    both && !together::overlaps(a, b) && !together::overlaps(b, a)
+    both && !overlaps(a, b) && !overlaps(b, a)
 }
 
 fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> Finding {
@@ -257,20 +263,20 @@ fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> 
         a.fence_words()
     ))
     .granted(a);
-    f = f.ran_out(a, fault);
     for b in others {
         f = f.granted(b);
     }
     if let Some(from) = proof.from {
         f = f.cite(from);
     }
+    f.details.operation = proof.write;
     f.tell(proof.act, format!("{} {verb} {} still", a.who(), a.name))
 }
 
 impl Check for DoubleHolder {
     fn event(&mut self, cx: &Cx<'_>) {
-        if let Some(crossings) = &mut self.crossings {
-            crossings.event(cx);
+        if let Some(store_order) = &mut self.store_order {
+            store_order.event(cx);
         }
         if let Some(b) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
             let (handed, taken) = turnover(cx.fold, b);
@@ -285,23 +291,22 @@ impl Check for DoubleHolder {
     }
 
     fn asks_store(&self, fold: &Fold) -> bool {
-        self.crossings.as_ref().is_some_and(|c| c.suspects(fold))
+        self.store_order.as_ref().is_some_and(|c| c.suspects(fold))
     }
 
     fn store_again(&mut self, fold: &Fold, op: &StoreOp) {
-        let crossing = self.crossings.as_mut().and_then(|c| c.store(fold, op));
-        let Some(Crossing { a, b, op, done }) = crossing else {
+        let late = self.store_order.as_mut().and_then(|c| c.store(fold, op));
+        let Some(late) = late.filter(|late| overlap(&late.a, &late.b, late.b.ok)) else {
             return;
         };
-        if !overlap(&a, &b, b.ok) {
-            return;
-        }
         let proof = Proof {
             how: How::Acted,
-            act: done.unwrap_or(op),
-            from: Some(op),
+            act: late.done.unwrap_or(late.op),
+            at: late.at(),
+            from: Some(late.op),
+            write: Some(late.culprit()),
         };
-        self.overheld(fold, &a, &[&b], &proof);
+        self.overheld(fold, &late.a, &[&late.b], &proof);
     }
 
     fn certain(&self) -> u64 {
@@ -353,7 +358,7 @@ pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
         handed |= a.conflicts(b) || b.mode == Mode::Semaphore;
         let ran_out = a
             .release
-            .is_none_or(|r| a.promised.is_some_and(|p| r.time > p));
+            .is_none_or(|r| a.earliest_expiry().is_some_and(|p| r.time > p));
         if ran_out && !a.ends_idle() && a.over_at(b.ok) && a.conflicts(b) {
             return (true, true);
         }

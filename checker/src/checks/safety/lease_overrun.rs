@@ -4,19 +4,20 @@
 
 use fencepost_history::{EventType, Refusal, RunFile};
 
-use super::crossing::{Crossing, Crossings, successor};
 use super::double_holder::turnover;
-use super::finding::{Findings, holds_if, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
+use super::store_order::StoreOrder;
+use crate::checks::finding::{Findings, holds_if, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Op, Stamp, What};
 use crate::store::StoreOp;
+use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "lease-overrun",
     about: "a write reached the store after its lease ran out and another client was granted the lock",
     new: |_| {
         Box::new(LeaseOverrun {
-            crossings: Some(Crossings::default()),
+            store_order: Some(StoreOrder::default()),
             ..LeaseOverrun::default()
         })
     },
@@ -27,7 +28,7 @@ pub(crate) const ENTRY: Entry = Entry {
 #[derive(Default)]
 struct LeaseOverrun {
     findings: Findings,
-    crossings: Option<Crossings>,
+    store_order: Option<StoreOrder>,
     takeovers: u64,
     late: u64,
     leases: bool,
@@ -43,28 +44,23 @@ impl LeaseOverrun {
         let Some(a) = op.grant.and_then(|id| cx.fold.grant(id)) else {
             return;
         };
-        if a.ends_idle() || a.passed_for(op.act).is_none_or(|p| op.act.time <= p) {
+        if a.ends_idle() {
             return;
         }
-        match successor(cx.fold, a, op.act) {
+        match a.late_write(op.act, cx.fold.grants_of(a.key)) {
             Some(b) => {
                 let came = if accepted { "accepted" } else { "refused" };
-                let done = Some((cx.seen.now, came));
-                let f = story(cx.fold, (a, b), op.invoke, done, op.act);
-                self.findings.add(f);
+                let (now, write) = (cx.seen.now, Role::LateWrite);
+                let f = story(a, b, Culprit::new(write, op, Some(now)), op.act, came);
+                self.findings.add(f.outlived(a, now, &cx.fold.faults));
             }
-            None => self.late += 1,
+            None => self.late += u64::from(a.expired_for(op.act)),
         }
     }
 }
 
-fn story(
-    fold: &Fold,
-    (a, b): (&Grant, &Grant),
-    op: Stamp,
-    done: Option<(Stamp, &str)>,
-    act: Stamp,
-) -> Finding {
+fn story(a: &Grant, b: &Grant, write: Culprit, act: Stamp, came: &str) -> Finding {
+    let op = write.invoke;
     let mut f = Finding::new(format!(
         "a write of {} under {}{} came after its promised end and after {} was granted it{}",
         a.who(),
@@ -73,25 +69,23 @@ fn story(
         b.who(),
         b.fence_words()
     ))
-    .granted(a);
-    let fault = a.passed.and_then(|p| fold.faults.across(a.worker, p));
-    f = f.ran_out(a, fault);
-    f = f
-        .granted(b)
-        .tell(op, format!("{} is asked to write", a.who()));
+    .caused_by(write)
+    .granted(a)
+    .granted(b)
+    .tell(op, format!("{} is asked to write", a.who()));
     if act != op {
         f = f.tell(act, format!("{} is let go, and writes", a.who()));
     }
-    match done {
-        Some((at, came)) => f.tell(at, format!("the write of {} is {came}", a.who())),
+    match write.completion {
+        Some(at) => f.tell(at, format!("the write of {} is {came}", a.who())),
         None => f,
     }
 }
 
 impl Check for LeaseOverrun {
     fn event(&mut self, cx: &Cx<'_>) {
-        if let Some(crossings) = &mut self.crossings {
-            crossings.event(cx);
+        if let Some(store_order) = &mut self.store_order {
+            store_order.event(cx);
         }
         if let Some(b) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
             self.leases |= b.ttl.is_some();
@@ -103,14 +97,15 @@ impl Check for LeaseOverrun {
     }
 
     fn asks_store(&self, fold: &Fold) -> bool {
-        self.crossings.as_ref().is_some_and(|c| c.suspects(fold))
+        self.store_order.as_ref().is_some_and(|c| c.suspects(fold))
     }
 
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {
-        let crossing = self.crossings.as_mut().and_then(|c| c.store(fold, line));
-        if let Some(Crossing { a, b, op, done }) = crossing.filter(|c| !c.a.ends_idle()) {
-            let done = done.map(|at| (at, "answered"));
-            self.findings.add(story(fold, (&a, &b), op, done, op));
+        let late = self.store_order.as_mut().and_then(|c| c.store(fold, line));
+        if let Some(late) = late.filter(|late| !late.a.ends_idle()) {
+            let f = story(&late.a, &late.b, late.culprit(), late.op, "answered");
+            self.findings
+                .add(f.outlived(&late.a, late.at(), &fold.faults));
         }
     }
 

@@ -4,11 +4,12 @@ use std::hash::BuildHasher;
 
 use fencepost_history::{EventType, Refusal, RunFile, Value};
 
-use super::finding::{Findings, holds_if, plural};
-use super::pending::Pending;
-use super::{Answers, Check, Cx, Entry, Finding};
+use super::unreturned_grants::UnreturnedGrants;
+use crate::checks::finding::{Findings, holds_if, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What, value_hash};
 use crate::store::StoreOp;
+use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "unheld-write",
@@ -20,7 +21,7 @@ pub(crate) const ENTRY: Entry = Entry {
 #[derive(Default)]
 struct UnheldWrite {
     findings: Findings,
-    pending: Pending,
+    pending: UnreturnedGrants,
     writes: u64,
     /// Sum of the [`mark`]s of the log's writes, less those of the history's under known grants: 0
     /// where they are the same.
@@ -47,7 +48,7 @@ impl UnheldWrite {
         if op.grant.is_some() || may {
             return;
         }
-        let finding = story(op, cx.seen.now);
+        let finding = story(op, cx.seen.now).at(cx.seen.now, &cx.fold.faults);
         self.findings.extend(self.pending.add(cx.fold, op, finding));
     }
 }
@@ -58,6 +59,7 @@ fn story(op: &Op, done: Stamp) -> Finding {
         "{} writes to {}{fence}, under a grant that no acquire returned",
         op.who, op.name
     ))
+    .caused_by(Culprit::new(Role::UnheldWrite, op, Some(done)))
     .tell(op.invoke, format!("{} writes{fence}", op.who))
     .tell(done, "the write reached the store")
 }

@@ -11,9 +11,10 @@ use fencepost_history::{EventType, Refusal, Value};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use super::Cx;
+use crate::checks::Cx;
 use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What, value_hash};
 use crate::store::{ChangeId, StoreOp};
+use crate::verdict::{Culprit, Role};
 
 /// Rivals remembered for one write, and grants looked at for more.
 const RIVALS: usize = 80;
@@ -22,7 +23,7 @@ const LOOK: u32 = 4096;
 const SUSPECTS: usize = 4096;
 
 /// A write of `a` landed after `b`'s grant, which came after `a`'s promised end.
-pub(crate) struct Crossing {
+pub(crate) struct LateWrite {
     pub a: Grant,
     pub b: Arc<Grant>,
     /// Invocation of the write, and its completion.
@@ -30,11 +31,24 @@ pub(crate) struct Crossing {
     pub done: Option<Stamp>,
 }
 
+impl LateWrite {
+    /// The event that completes the violation. The write landed after the grant of `b`, even if it
+    /// has no response.
+    pub(crate) fn at(&self) -> Stamp {
+        let write = self.done.unwrap_or(self.op);
+        std::cmp::max_by_key(write, self.b.ok, |s| s.index)
+    }
+
+    pub(crate) fn culprit(&self) -> Culprit {
+        Culprit::under(Role::LateWrite, &self.a, self.op, self.done)
+    }
+}
+
 struct Suspect {
     change: ChangeId,
     a: Grant,
     /// From then on this write is past the lease of `a`.
-    passed: i64,
+    deadline: i64,
     op: Stamp,
     done: Option<Stamp>,
     rivals: Vec<Arc<Grant>>,
@@ -50,7 +64,7 @@ type Suspects = SmallVec<[u32; 2]>;
 
 /// Collects suspects from the history, then meets them in the log.
 #[derive(Default)]
-pub(crate) struct Crossings {
+pub(crate) struct StoreOrder {
     suspects: Vec<Suspect>,
     /// Writes of unknown outcome, which may land at any later time, that lack rivals still.
     afloat: HashMap<KeyId, Vec<u32>>,
@@ -64,7 +78,7 @@ struct Index {
     rivals: HashMap<(KeyId, Option<u64>), Vec<Rival>>,
 }
 
-impl Crossings {
+impl StoreOrder {
     pub(crate) fn event(&mut self, cx: &Cx<'_>) {
         if let What::Done(op, kind) = &cx.seen.what {
             let refused = *kind == EventType::Fail && !cx.event.says(Refusal::StaleFence);
@@ -79,7 +93,7 @@ impl Crossings {
             afloat.retain(|n| {
                 let s = &mut self.suspects[*n as usize];
                 s.looked += 1;
-                if rivals(&s.a, s.passed, &b) {
+                if rivals(&s.a, s.deadline, &b) {
                     s.rivals.push(b.clone());
                 }
                 s.rivals.len() < RIVALS && s.looked < LOOK
@@ -95,20 +109,20 @@ impl Crossings {
             return;
         };
         // Without a promised end nobody is granted the lock after it.
-        let Some(passed) = a.passed_for(op.act) else {
+        let Some(deadline) = a.write_deadline(op.act) else {
             return;
         };
-        let late = afloat || done.is_none_or(|d| d.time > passed);
+        let late = afloat || done.is_none_or(|d| d.time > deadline);
         if !late {
             return;
         }
         // Where the stamps alone show that it came after another's grant, the log adds nothing.
-        if !afloat && op.act.time > passed && successor(fold, a, op.act).is_some() {
+        if !afloat && a.late_write(op.act, fold.grants_of(a.key)).is_some() {
             return;
         }
         let rivals: Vec<Arc<Grant>> = fold
             .grants_of(op.key)
-            .filter(|b| rivals(a, passed, b))
+            .filter(|b| rivals(a, deadline, b))
             .take(RIVALS)
             .map(|b| Arc::new(b.clone()))
             .collect();
@@ -122,7 +136,7 @@ impl Crossings {
         self.suspects.push(Suspect {
             change: (op.f, value_hash(&op.value)),
             a: a.clone(),
-            passed,
+            deadline,
             op: op.invoke,
             done: if afloat { None } else { done },
             rivals,
@@ -137,8 +151,8 @@ impl Crossings {
         !self.suspects.is_empty() || fold.open_ops().any(|op| op.f.changes())
     }
 
-    /// The next line of the log; a crossing if this line shows one.
-    pub(crate) fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<Crossing> {
+    /// The next line of the log; a late if this line shows one.
+    pub(crate) fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<LateWrite> {
         if self.index.is_none() {
             let open: Vec<Op> = fold.open_ops().cloned().collect();
             for op in open {
@@ -162,7 +176,7 @@ impl Crossings {
                     && let Some(b) = s.shown.clone()
                 {
                     s.told = true;
-                    found = Some(Crossing {
+                    found = Some(LateWrite {
                         a: s.a.clone(),
                         b,
                         op: s.op,
@@ -200,15 +214,9 @@ fn indexed(suspects: &mut [Suspect]) -> Index {
     index
 }
 
-/// A later grant that conflicts with `a`, and was answered by this moment.
-pub(crate) fn successor<'f>(fold: &'f Fold, a: &Grant, by: Stamp) -> Option<&'f Grant> {
-    fold.grants_of(a.key)
-        .find(|b| b.conflicts(a) && b.ok.index <= by.index && b.later_than(a))
-}
-
 /// `b` is a later, conflicting grant that was answered after the lease of `a` had passed.
-fn rivals(a: &Grant, passed: i64, b: &Grant) -> bool {
-    b.conflicts(a) && b.later_than(a) && b.ok.time > passed
+fn rivals(a: &Grant, deadline: i64, b: &Grant) -> bool {
+    a.is_superseded_by(b) && b.ok.time > deadline
 }
 
 /// The line is of an operation under this grant.

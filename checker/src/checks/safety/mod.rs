@@ -1,0 +1,17 @@
+//! Safety checks: something happened that a lock must never allow.
+//!
+//! Each public module is one check. The private modules hold detectors that several checks share.
+
+pub(super) mod double_holder;
+pub(super) mod fence_monotonic;
+pub(super) mod lease_overrun;
+pub(super) mod linearizable;
+pub(super) mod lost_update;
+mod overlapping_grants;
+pub(super) mod owner_only;
+pub(super) mod reentrant;
+pub(super) mod stale_fence;
+mod stale_operations;
+mod store_order;
+pub(super) mod unheld_write;
+mod unreturned_grants;

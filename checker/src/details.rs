@@ -1,0 +1,147 @@
+//! The facts behind a violation. A report lays them out and derives nothing itself.
+
+use fencepost_history::{FaultKind, Stamp, words};
+use serde::{Deserialize, Serialize};
+
+use crate::fold::{Fault, Grant, GrantId, LeaseBounds, Op, Who};
+
+/// The grants, the operation and the faults of one violation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Details {
+    /// The event that completes the violation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<Stamp>,
+    /// The earlier holder comes first, and its rival last.
+    pub grants: Vec<GrantRecord>,
+    /// The operation that caused the violation, if the history has evidence for one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<Culprit>,
+    /// The faults that were active on the servers or on a worker involved, at some time between
+    /// the first grant's acquire and `at`.
+    pub faults: Vec<FaultRecord>,
+}
+
+impl Details {
+    pub fn is_empty(&self) -> bool {
+        *self == Details::default()
+    }
+}
+
+/// A [`Grant`] as it stood when the violation was found.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GrantRecord {
+    pub id: GrantId,
+    pub lock: String,
+    pub who: Who,
+    pub fence: Option<u64>,
+    /// The invocation of the acquire.
+    pub acquire: Stamp,
+    /// The response to the acquire.
+    pub granted: Stamp,
+    /// `None` if the lock is held until it is released.
+    pub lease: Option<LeaseBounds>,
+}
+
+impl From<&Grant> for GrantRecord {
+    fn from(grant: &Grant) -> GrantRecord {
+        GrantRecord {
+            id: grant.id,
+            lock: grant.name.to_string(),
+            who: grant.who,
+            fence: grant.fence,
+            acquire: grant.acquire,
+            granted: grant.ok,
+            lease: grant.lease().copied(),
+        }
+    }
+}
+
+words! {
+    /// What is wrong with a [`Culprit`].
+    #[non_exhaustive]
+    Role {
+        /// A release by a client that did not hold the lock.
+        StaleRelease = "stale-release",
+        /// A renewal by a client that did not hold the lock.
+        StaleRenewal = "stale-renewal",
+        /// The holder's renewal succeeded, but the lock was granted again within the renewed lease.
+        IgnoredRenewal = "ignored-renewal",
+        /// A write by a client whose lock had passed to another.
+        LateWrite = "late-write",
+        /// A write under a grant that no acquire returned.
+        UnheldWrite = "unheld-write",
+    }
+}
+
+/// The operation that caused a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Culprit {
+    pub role: Role,
+    pub who: Who,
+    pub fence: Option<u64>,
+    /// The invocation. For a renewal that a worker made by itself, the last event before it.
+    pub invoke: Stamp,
+    /// `None` if no response had arrived.
+    pub completion: Option<Stamp>,
+}
+
+impl Culprit {
+    pub(crate) fn new(role: Role, op: &Op, completion: Option<Stamp>) -> Culprit {
+        Culprit {
+            role,
+            who: op.who,
+            fence: op.fence,
+            invoke: op.invoke,
+            completion,
+        }
+    }
+
+    /// An operation by the holder of `grant`.
+    pub(crate) fn under(role: Role, grant: &Grant, invoke: Stamp, end: Option<Stamp>) -> Culprit {
+        Culprit {
+            role,
+            who: grant.who,
+            fence: grant.fence,
+            invoke,
+            completion: end,
+        }
+    }
+}
+
+/// A [`Fault`] that began before the violation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FaultRecord {
+    pub id: String,
+    pub name: String,
+    pub kind: Option<FaultKind>,
+    pub workers: Vec<u32>,
+    /// Whether it affected a server or the store.
+    pub servers: bool,
+    pub start: Stamp,
+    /// Whether it may have taken effect after the first grant was made. Only such a fault can have
+    /// made a server forget that grant.
+    pub after_grant: bool,
+    /// Whether it may have kept the first holder from noticing that its lease expired.
+    pub hid_expiry: bool,
+}
+
+impl FaultRecord {
+    /// `since` is the invocation of the first grant's acquire.
+    pub(crate) fn new(fault: &Fault, since: Stamp) -> FaultRecord {
+        FaultRecord {
+            id: fault.id.to_string(),
+            name: fault.fault.to_string(),
+            kind: fault.kind,
+            workers: fault.workers.clone(),
+            servers: fault.nodes,
+            start: fault.start,
+            after_grant: fault.sure.is_none_or(|sure| sure.index > since.index),
+            hid_expiry: false,
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! How each event changes the fold.
+
+mod notices;
+mod operations;
+
+use fencepost_history::body::{Body, worker_named};
+use fencepost_history::{Event, Process};
+
+use super::{Fold, Seen};
+
+impl Fold {
+    /// Takes the next event in. What no sequential client can have caused is passed over, and said
+    /// in [`Seen::odd`].
+    pub fn step(&mut self, e: &Event) -> Seen {
+        let mut seen = Seen::nothing(e);
+        match (&e.process, Body::decode(e)) {
+            (Process::Client(p), Body::Call(call)) => {
+                seen.odd = self.invoke(*p, e, call, &mut seen).err();
+            }
+            (Process::Client(p), answer) => match self.pairs.complete(*p, &e.f, e.kind) {
+                Ok(open) => self.complete(open.kept, e, answer, &mut seen),
+                Err(why) => seen.odd = Some(why),
+            },
+            (Process::Named(name), said) => {
+                self.named(worker_named(name), &said, &mut seen);
+                seen.said = said;
+            }
+        }
+        seen
+    }
+}

@@ -1,0 +1,281 @@
+//! How the invocations and completions of clients change the fold.
+
+use fencepost_history::body::{Body, Call, Granted};
+use fencepost_history::stamp::nanos;
+use fencepost_history::{Event, EventType, Refusal, Value};
+
+use crate::fold::{
+    By, End, F, Fold, Grant, GrantId, How, KeyId, LIVE, LeaseBounds, Op, Seen, Stamp, What,
+};
+
+impl Fold {
+    pub(super) fn invoke(
+        &mut self,
+        process: u64,
+        e: &Event,
+        call: Call,
+        seen: &mut Seen,
+    ) -> Result<(), String> {
+        let (key, name) = self.key(e.key.as_ref());
+        let mut op = Op {
+            process,
+            who: self.clients.who(process, call.worker),
+            key,
+            name,
+            invoke: seen.now,
+            act: seen.now,
+            frozen: self.faults.stopped(call.worker),
+            at_point: false,
+            grant: None,
+            held: None,
+            call,
+        };
+        if !matches!(op.f, F::Acquire | F::Other) {
+            op.grant = self.resolve(key, &op.owner, op.fence, By::Client(process));
+        }
+        let (f, grant) = (op.f, op.grant);
+        self.pairs.invoke(process, &e.f, e.index, op)?;
+        if let (F::Release, Some(id)) = (f, grant)
+            && let Some(g) = self.grants.get_mut(&id)
+        {
+            g.depth = g.depth.saturating_sub(1);
+            if g.depth == 0 {
+                g.release.get_or_insert(seen.now);
+                g.end.get_or_insert((End::Released, seen.now));
+                g.end_at(seen.now);
+            }
+        }
+        seen.what = What::Invoked(process);
+        Ok(())
+    }
+
+    pub(super) fn sign_of_life(&mut self, worker: Option<u32>, at: Stamp) {
+        if let (Some(w), true) = (worker, self.ends_with_connection) {
+            let last = self.alive.entry(w).or_default();
+            if at.index > last.index {
+                *last = at;
+            }
+        }
+    }
+
+    pub(super) fn complete(&mut self, mut op: Op, e: &Event, answer: Body, seen: &mut Seen) {
+        self.sign_of_life(op.worker, op.act);
+        match answer {
+            Body::Granted(granted) => self.granted(&op, granted, seen),
+            Body::Renewed { ttl_ms } => match op.grant {
+                Some(id) => self.renew(id, op.invoke, ttl_ms, seen),
+                None => seen.renewed_unknown = Some(op.invoke),
+            },
+            Body::Released { held } => op.held = held,
+            other => seen.said = other,
+        }
+        match (op.f, e.kind) {
+            (F::Acquire, EventType::Info) => {
+                self.unknown.entry(op.key).or_insert(op.invoke);
+            }
+            (F::Release, _) => self.released(&op, seen),
+            _ => {}
+        }
+        let reached =
+            e.kind == EventType::Ok || (e.kind == EventType::Fail && e.says(Refusal::StaleFence));
+        if let (true, F::Read | F::Write | F::Add | F::Renew, Some(id)) = (reached, op.f, op.grant)
+        {
+            self.believed(id, op.act, How::Acted, seen);
+        }
+        seen.what = What::Done(op, e.kind);
+    }
+
+    /// The TTL in the response, or the requested one if the response does not mention a TTL.
+    fn granted_ttl(&self, op: &Op, reported_ms: Option<Option<f64>>) -> Option<i64> {
+        let requested = || op.ttl_ms.filter(|_| self.lease).map(nanos);
+        match reported_ms {
+            Some(ttl_ms) => ttl_ms.map(nanos),
+            None => requested().or(self.ttl_default),
+        }
+    }
+
+    fn granted(&mut self, op: &Op, granted: Granted, seen: &mut Seen) {
+        let owner = match granted.owner {
+            Value::Null => op.owner.clone(),
+            named => named,
+        };
+        let fence = granted.fence;
+        let ttl = self.granted_ttl(op, granted.ttl_ms);
+        let asked = try_sent(op, granted.after, seen.now);
+        // A keepalive before the acquire may have started the lease of its session.
+        let sent = granted
+            .after
+            .filter(|a| a.time < asked.time)
+            .unwrap_or(asked);
+        // A lock without a TTL may still end with a session that is idle for too long.
+        let length = ttl.or(self.idle_limit).map(|t| t - (self.margin)(t));
+        let mut lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
+        self.known.insert(op.key, &owner, fence);
+        if let Some(id) = self.entered_again(op, &owner, fence) {
+            if let Some(g) = self.grants.get_mut(&id) {
+                g.depth += u32::from(self.reentrant);
+                g.set_lease(g.lease.zip(lease).map(|(old, new)| old.reentered(new)));
+            }
+            return;
+        }
+        self.disordered |= fence.is_some_and(|f| self.goes_back(op.key, asked, f));
+        let id = self.next_grant;
+        self.next_grant += 1;
+        #[allow(deprecated)]
+        let mut grant = Grant {
+            id,
+            key: op.key,
+            name: op.name.clone(),
+            owner,
+            fence,
+            ordered: !self.disordered,
+            mode: op.mode,
+            process: op.process,
+            worker: op.worker,
+            who: op.who,
+            caller: (!self.reentrant).then(|| self.caller(op.process)),
+            acquire: op.invoke,
+            asked,
+            ok: seen.now,
+            ttl,
+            lease,
+            promised: None,
+            passed: None,
+            renewed: None,
+            depth: 1,
+            until: self.uncertain_from(op, seen.now),
+            release: None,
+            freed: None,
+            lost: None,
+            believed: seen.now,
+            end: None,
+        };
+        if let Some((lease, later)) = lease.as_mut().zip(self.overtaken_at(&grant)) {
+            lease.began_before(later, seen.now);
+        }
+        grant.set_lease(lease);
+        self.taken_over_by(&grant);
+        self.grants.insert(id, grant);
+        self.books[op.key as usize].live.push(id);
+        if self.books[op.key as usize].live.len() > LIVE {
+            self.retire_lapsed(op.key, seen);
+        }
+        seen.granted = Some(id);
+    }
+
+    /// Lowers the latest expiry of the grants that `b` takes over from, if a fault affected their
+    /// holders at their earliest expiry. Other holders keep the benefit of the doubt.
+    fn taken_over_by(&mut self, b: &Grant) {
+        for id in &self.books[b.key as usize].live {
+            if let Some(a) = self.grants.get_mut(id)
+                && let Some(mut lease) = a.lease
+                && let earliest = lease.earliest_expiry.time
+                && a.ok.time < earliest
+                && earliest < b.ok.time
+                && !a.over_at(b.ok)
+                && a.is_superseded_by(b)
+                && self.faults.across(a.worker, earliest).is_some()
+            {
+                lease.taken_over(b.ok);
+                a.set_lease(Some(lease));
+            }
+        }
+    }
+
+    /// The first response to a later grant, if `a` was returned after its earliest expiry while a
+    /// later grant was held. A worker under a fault is exempt: it cannot know how old a response
+    /// is.
+    fn overtaken_at(&self, a: &Grant) -> Option<Stamp> {
+        let later = || self.grants_of(a.key).filter(|b| a.is_superseded_by(b));
+        let overtaken = !a.outlasts(a.ok) && later().any(|b| b.certain_at(a.ok));
+        let (from, to) = (a.acquire.time, a.ok.time);
+        if !overtaken || self.faults.touch_worker(a.worker, from, to) {
+            return None;
+        }
+        later().map(|b| b.ok).min_by_key(|ok| ok.time)
+    }
+
+    /// A hold that ends with its connection is never certain where that may be closed at any
+    /// moment.
+    fn uncertain_from(&self, op: &Op, now: Stamp) -> Option<Stamp> {
+        let worker = op.worker.filter(|_| self.ends_with_connection);
+        self.faults.may_close(worker, op.invoke, now)
+    }
+
+    /// Whether a grant that was surely there before this was asked for has a higher fence.
+    fn goes_back(&self, key: KeyId, asked: Stamp, fence: u64) -> bool {
+        let higher = |g: &Grant| g.fence.is_some_and(|f| f > fence);
+        let earlier = |g: &Grant| g.ok.index < asked.index && higher(g);
+        // Nearly every fence is above the last ones: older grants need no look then.
+        self.recent_of(key, 1).any(higher) && self.grants_of(key).any(earlier)
+    }
+
+    /// A live grant that this acquire entered once more or, where locks are not re-entrant, that
+    /// its client was told again.
+    fn entered_again(&self, op: &Op, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
+        if *owner == Value::Null {
+            return None;
+        }
+        self.live_of(op.key)
+            .find(|g| {
+                g.owner == *owner
+                    && g.fence == fence
+                    && g.worker == op.worker
+                    && g.caller.is_none_or(|c| c == self.caller(op.process))
+                    && g.release.is_none()
+                    && g.lost.is_none()
+            })
+            .map(|g| g.id)
+    }
+
+    fn retire_lapsed(&mut self, key: KeyId, seen: &mut Seen) {
+        let lapsed: Vec<GrantId> = self
+            .live_of(key)
+            .filter(|g| g.over_at(seen.now))
+            .map(|g| g.id)
+            .collect();
+        for id in lapsed {
+            self.retire(id, seen);
+        }
+    }
+
+    fn released(&mut self, op: &Op, seen: &mut Seen) {
+        let Some(id) = op.grant else { return };
+        let Some(g) = self.grants.get_mut(&id) else {
+            return;
+        };
+        if g.depth > 0 {
+            return;
+        }
+        if op.held == Some(true) {
+            g.freed.get_or_insert(seen.now);
+        }
+        self.retire(id, seen);
+    }
+
+    pub(super) fn renew(&mut self, id: GrantId, sent: Stamp, ttl: Option<f64>, seen: &mut Seen) {
+        let now = seen.now;
+        let Some(g) = self.grants.get_mut(&id) else {
+            return;
+        };
+        let lapsed = !g.certain_at(now);
+        let ttl = ttl.map(nanos).or(g.ttl);
+        if let (Some(mut lease), Some(ttl)) = (g.lease, ttl)
+            && lease.renew(sent, ttl - (self.margin)(ttl))
+        {
+            g.set_lease(Some(lease));
+            g.renewed = Some((sent, now));
+        }
+        seen.renewed = Some((id, sent, lapsed));
+    }
+}
+
+/// When the try that was granted was sent, at the earliest. What its worker says counts where it
+/// lies within the acquire: before it lies the last keepalive of a session.
+fn try_sent(op: &Op, told: Option<Stamp>, now: Stamp) -> Stamp {
+    let within = |s: &Stamp| {
+        let times = op.invoke.time..=now.time;
+        (op.invoke.index..=now.index).contains(&s.index) && times.contains(&s.time)
+    };
+    told.filter(within).unwrap_or(op.invoke)
+}
