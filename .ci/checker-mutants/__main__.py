@@ -1,6 +1,6 @@
 """Changes the checker's own code in one place, and looks whether a test of its crates notices.
 
-    python3 .ci/checker-mutants --only checks/fair.rs     # after adding tests: survivors against new and changed tests
+    python3 .ci/checker-mutants --only checks/liveness/fair.rs     # after adding tests: survivors against new and changed tests
     python3 .ci/checker-mutants --only fast/ --budget inf # with the slow tests too
     python3 .ci/checker-mutants --again --apart           # everything, believing no earlier result: for a figure to quote
 

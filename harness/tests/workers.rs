@@ -116,8 +116,17 @@ fn a_worker_that_does_not_start() {
 }
 
 #[test]
-fn a_worker_that_hangs() {
-    misbehaves("hangs", "worker:0 did not answer request");
+fn an_acquire_that_hangs_in_a_responsive_worker_is_a_violation() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("short.toml"), SHORT.replace("30s", "1s")).unwrap();
+    let script = repo("harness/tests/workers/odd.sh");
+    let out = command(dir.path(), "run short.toml --out run --worker")
+        .arg(format!("sh {} hangs", script.display()))
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let verdict = json(&dir.path().join("run/verdict.json"));
+    assert_eq!(verdict["checks"]["returns-in-time"]["verdict"], "violated");
 }
 
 #[test]

@@ -11,7 +11,7 @@ import threading
 from time import monotonic, sleep, time
 
 from client import Connection, Entries, Right
-from fencepost_worker import Held, NoEffect, run, worker
+from fencepost_worker import Acquire, Held, NoEffect, run, worker
 
 MISTAKES = {"right": Right}
 
@@ -36,6 +36,17 @@ class SeparateExpire(Right):
         sleep(self.gap)
         self.ask(("PEXPIRE", lock, round(ask.ttl * 1000)))
         return self.held(ask, owner)
+
+
+@mistake("oversleeps")
+class Oversleeps(Right):
+    """Waits for a busy lock's lease to end, but passes milliseconds where seconds are expected."""
+
+    def acquire(self, ask: Acquire) -> "Held | None":
+        held = super().acquire(ask)
+        if held is None:
+            sleep(ask.ttl * 1000)
+        return held
 
 
 @mistake("get-then-set")

@@ -10,5 +10,9 @@ pub fn worker_gone(error: Option<&str>) -> bool {
     error.is_some_and(|e| e.starts_with(WORKER_GONE))
 }
 
+/// How the `error` of a lock operation begins if the controller stopped waiting for it while its
+/// worker still answered pings.
+pub const OVERDUE: &str = "overdue: ";
+
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";

@@ -14,7 +14,7 @@ use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::finding::{Findings, Otherwise, plural, seconds};
-use super::serving::Serving;
+use super::liveness::serving::Serving;
 use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Recovery, Stamp, What};

@@ -5,23 +5,15 @@
 //! docs/reference/outcomes.md and the design.
 
 mod available;
-mod barred;
 mod check;
 mod coverage;
 mod cycle;
-mod deadlock;
-mod fair;
 mod finding;
-mod freed_in_time;
-mod herd;
 mod lineup;
-mod lost_early;
+mod liveness;
 mod priority;
-mod refused;
 mod registry;
 mod safety;
-mod servers;
-mod serving;
 mod tally;
 
 pub use self::check::{Answers, Check, Cx, Entry, New};

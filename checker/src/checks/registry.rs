@@ -2,10 +2,14 @@
 
 use super::check::Entry;
 use super::double_holder;
+use super::liveness::freed_in_time;
 
 /// Every name that `expect` may use: the checks, and the classes of those that have some.
 pub fn result_names() -> impl Iterator<Item = &'static str> {
-    let classes = double_holder::CLASSES.iter().copied();
+    let classes = double_holder::CLASSES
+        .iter()
+        .chain(freed_in_time::CLASSES)
+        .copied();
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
@@ -18,10 +22,10 @@ pub fn meaning(name: &str) -> Option<&'static str> {
 
 /// The line of one check: how other code names it, and its file.
 macro_rules! checks {
-    ($($name:ident => $module:ident,)*) => {
+    ($($name:ident => $($module:ident)::+,)*) => {
         /// Every check.
-        pub const CHECKS: &[Entry] = &[$(super::$module::ENTRY),*];
-        $(pub const $name: &str = super::$module::ENTRY.name;)*
+        pub const CHECKS: &[Entry] = &[$(super::$($module)::+::ENTRY),*];
+        $(pub const $name: &str = super::$($module)::+::ENTRY.name;)*
     };
 }
 
@@ -34,20 +38,24 @@ checks! {
     UNHELD_WRITE => unheld_write,
     OWNER_ONLY => owner_only,
     LINEARIZABLE => linearizable,
-    FREED_IN_TIME => freed_in_time,
-    FAIR => fair,
-    HERD => herd,
+    FREED_IN_TIME => liveness::freed_in_time,
+    RETURNS_IN_TIME => liveness::returns_in_time,
+    FAIR => liveness::fair,
+    HERD => liveness::herd,
     REENTRANT => reentrant,
-    DEADLOCK => deadlock,
+    DEADLOCK => liveness::deadlock,
     AVAILABLE => available,
-    LOST_EARLY => lost_early,
-    SERVERS_RUN_ON => servers,
+    LOST_EARLY => liveness::lost_early,
+    SERVERS_RUN_ON => liveness::servers,
     COVERAGE => coverage,
 }
 
 pub const DOUBLE_HOLDER_SERVICE: &str = double_holder::SERVICE;
 pub const DOUBLE_HOLDER_CLIENT: &str = double_holder::CLIENT;
 pub const DOUBLE_HOLDER_LIMIT: &str = double_holder::LIMIT;
+pub const FREED_IN_TIME_ORPHAN: &str = freed_in_time::ORPHAN;
+pub const FREED_IN_TIME_LEAK: &str = freed_in_time::LEAK;
+pub const FREED_IN_TIME_WAKEUP: &str = freed_in_time::WAKEUP;
 
 #[cfg(test)]
 mod tests {

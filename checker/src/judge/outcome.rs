@@ -10,8 +10,6 @@ use crate::checks::{
 };
 use crate::verdict::{CheckResult, Expected, Outcome, Verdict};
 
-const OVERALL: &str = checks::DOUBLE_HOLDER;
-
 /// What else decides: how the recording and the faults went.
 #[derive(Default)]
 pub(crate) struct Circumstances {
@@ -23,25 +21,27 @@ pub(crate) struct Circumstances {
     pub useless: Option<String>,
 }
 
-/// What is expected of one entry. The classes of `double-holder` and the whole are one finding:
-/// whichever is named is compared.
+/// What is expected of one entry. A check and its classes are one finding: whichever is named is
+/// compared.
 pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
-    let whole = run.expect.get(OVERALL);
+    let whole = whole_of(name);
     match run.expect.get(name) {
         Some(expected) => *expected,
-        None if name == OVERALL && class_named(run) => Expected::Any,
-        None if is_class(name) && !class_named(run) => whole.copied().unwrap_or_default(),
+        None if !class_named(run, whole) => run.expect.get(whole).copied().unwrap_or_default(),
+        None if name == whole => Expected::Any,
         None => Expected::default(),
     }
 }
 
-fn is_class(name: &str) -> bool {
-    name.split_once('.')
-        .is_some_and(|(whole, _)| whole == OVERALL)
+/// The check that a class belongs to, or the name itself if it is a check.
+fn whole_of(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(whole, _)| whole)
 }
 
-fn class_named(run: &RunFile) -> bool {
-    run.expect.keys().any(|k| is_class(k))
+fn class_named(run: &RunFile, whole: &str) -> bool {
+    run.expect
+        .keys()
+        .any(|k| k != whole && whole_of(k) == whole)
 }
 
 /// Notes in each result what was expected of it.
@@ -57,8 +57,9 @@ pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) 
             continue;
         }
         // The classes and the whole are one finding: whichever is named is compared.
-        let whole_named = run.expect.contains_key(OVERALL) && !class_named(run);
-        if (name == OVERALL && class_named(run)) || (is_class(name) && whole_named) {
+        let whole = whole_of(name);
+        let by_class = class_named(run, whole);
+        if (by_class && name == whole) || (!by_class && run.expect.contains_key(whole)) {
             result.expected = Expected::Any;
         }
     }
@@ -123,7 +124,9 @@ const OF_THE_SERVICE: &[&str] = &[
     checks::DOUBLE_HOLDER_SERVICE,
     checks::FENCE_MONOTONIC,
     checks::FAIR,
-    checks::FREED_IN_TIME,
+    checks::FREED_IN_TIME_ORPHAN,
+    checks::FREED_IN_TIME_LEAK,
+    checks::FREED_IN_TIME_WAKEUP,
     checks::LINEARIZABLE,
     checks::OWNER_ONLY,
 ];

@@ -83,7 +83,7 @@ impl Asking for Script {
         let told = self
             .events
             .iter()
-            .position(|e| live.push(e).is_some_and(|c| c.check == check));
+            .position(|e| live.push(e).is_some_and(|c| c.check.starts_with(check)));
         assert_eq!(told, Some(self.events.len() - 1));
     }
 }

@@ -258,11 +258,7 @@ fn a_free_lock_that_is_refused_again_and_again_was_not_freed() {
     assert_eq!(unexplained(&stuck), 4);
     let stuck = stuck.violates("freed-in-time");
     let r = &stuck.judge()["freed-in-time"];
-    assert!(
-        r.reason.contains("after worker 0 gave it back"),
-        "{}",
-        r.reason
-    );
+    assert!(r.reason.contains("although nobody held it"), "{}", r.reason);
     assert!(
         r.story[0].text.contains("worker 0 is granted L0"),
         "{:?}",
@@ -270,9 +266,9 @@ fn a_free_lock_that_is_refused_again_and_again_was_not_freed() {
     );
     // One or two may be polls that missed.
     assert_eq!(unexplained(&given_back(NO_LEASE, 2).clean()), 2);
-    // With leases the bound is theirs: 1 s x 2.
-    given_back(&format!("{LEASED}}}"), 4).clean();
-    given_back(&format!("{LEASED}}}"), 6).violates("freed-in-time");
+    // A lease does not extend the allowance after a release.
+    given_back(&format!("{LEASED}}}"), 2).clean();
+    given_back(&format!("{LEASED}}}"), 4).violates("freed-in-time");
 }
 
 #[test]

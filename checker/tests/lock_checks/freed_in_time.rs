@@ -32,7 +32,7 @@ fn delayed(mut s: Script, ms: u64) -> Script {
 
 #[test]
 fn a_lock_is_due_after_ttl_and_lock_delay_times_the_factor() {
-    due(dead, 3000, "after its holder died, 2.000 s allowed");
+    due(dead, 3000, "after its holder died (2.000 s allowed)");
     due(|| delayed(dead(), 500), 4000, "3.000 s allowed");
     let granted = |ms| held().acq(1).t(1000).exits(0).t(ms).got(1, "b", 2);
     granted(3000).holds(CHECK);
@@ -84,8 +84,8 @@ fn a_failure_is_no_refusal() {
 
 #[test]
 fn a_grant_that_was_asked_for_after_a_refusal_does_not_explain_it() {
-    let refused = dead().acq(2).tries(1, 4000, "busy").clean();
-    refused.grant(3, "d", 2).violates(CHECK);
+    let refused = dead().acq(2).tries(1, 4000, "busy").grant(3, "d", 2);
+    refused.clean().fail(2, "busy").violates(CHECK);
 }
 
 fn reads(s: Script, p: u64) -> Script {
@@ -107,16 +107,16 @@ fn dead_reader() -> Script {
 }
 
 #[test]
-fn three_lone_writers_are_not_refused_once_a_dead_readers_lease_is_over() {
+fn writers_are_not_refused_once_a_dead_readers_lease_is_over() {
     for s in [dead_reader(), dead_reader().bystanders()] {
-        let s = writers(s, &[3000, 4000, 6500]);
-        s.answers(CHECK, Violated, "writers are refused L0 3 times in 3.510 s");
-        assert_eq!(
-            s.story(CHECK)[1],
-            "worker 0 is gone, and never gave it back"
+        let s = writers(s, &[3001, 4000]);
+        s.answers(
+            "freed-in-time.orphan",
+            Violated,
+            "refused 2 times in 1.010 s",
         );
     }
-    assert_eq!(writers(dead_reader(), &[2999, 4000, 6500]).found(CHECK), 0);
+    assert_eq!(writers(dead_reader(), &[2999, 4000]).found(CHECK), 0);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_writer_is_rightly_refused_where_a_reader_held_since_it_asked() {
         writers(reads(script(), 0), &[3000, 4000, 6500]).found(CHECK),
         0
     );
-    let s = reads(writers(dead_reader(), &[3000, 4000]).t(6500), 1);
+    let s = reads(writers(dead_reader(), &[4000]).t(6500), 1);
     let s = s.acq(2).gives_back(1, "p1", 1).fail(2, "busy");
     assert_eq!(s.found(CHECK), 0);
 }
@@ -151,11 +151,10 @@ fn refused(s: Script, times: &[i64]) -> Script {
 }
 
 #[test]
-fn a_free_lock_is_not_refused_three_times_for_more_than_a_second() {
+fn a_free_lock_is_not_refused_for_longer_than_the_allowance() {
     let found = |s, times: &[i64]| refused(freed(takes(s, 0), 100), times).found(CHECK);
-    assert_eq!(found(leaseless(), &[500, 800, 1101]), 1);
-    assert_eq!(found(leaseless(), &[500, 800, 1100]), 0);
-    assert_eq!(found(leaseless(), &[500, 1101]), 0);
+    assert_eq!(found(leaseless(), &[500, 1001]), 1);
+    assert_eq!(found(leaseless(), &[500, 800, 1000]), 0);
     assert_eq!(found(leaseless().bystanders(), &[500, 800, 1101]), 1);
     // Who died with it holds it no more once another was granted it.
     assert_eq!(found(takes(leaseless(), 3).exits(3), &[500, 800, 1101]), 1);
@@ -183,19 +182,27 @@ fn the_story_of_refusals_names_a_fault_that_was_in_force_since_the_last_grant() 
 
 /// Freed at 1, 2 and 3 s; `then` has process 0 take it again.
 fn thrice(s: Script, then: impl Fn(Script, i64) -> Script) -> Script {
+    let handoff = |s| takes(s, 4).gives_back(4, "p4", 1);
     [1000, 2000, 3000]
         .into_iter()
-        .fold(takes(s, 0), |s, at| then(freed(s, at), at))
+        .fold(takes(s, 0), |s, at| then(handoff(freed(s, at)), at))
 }
 
 /// Each time it is refused so long after its release.
 fn stretches(s: Script, ms: i64) -> Script {
-    thrice(s, |s, at| takes(refused(s, &[at + ms]), 0))
+    thrice(s, |s, at| takes(refused(s, &[at + 2, at + 1 + ms]), 0))
+}
+
+/// Each time, one acquire waits in vain for 300 ms.
+fn long_stretches(s: Script) -> Script {
+    thrice(s, |s, at| {
+        takes(s.waits(1, 300).t(at + 300).fail(1, "busy"), 0)
+    })
 }
 
 #[test]
 fn refusals_before_a_grant_count_beyond_a_moment_and_the_lock_delay() {
-    for (delay, ms, found) in [(0, 200, 0), (0, 201, 3), (100, 400, 0), (100, 401, 3)] {
+    for (delay, ms, found) in [(0, 200, 0), (0, 201, 1), (100, 400, 0), (100, 401, 1)] {
         let s = stretches(delayed(leaseless().bystanders(), delay), ms);
         assert_eq!(s.found(CHECK), found, "{delay} {ms}");
     }
@@ -203,26 +210,29 @@ fn refusals_before_a_grant_count_beyond_a_moment_and_the_lock_delay() {
 
 #[test]
 fn a_grant_explains_a_refusal_unless_its_try_has_a_later_stamp() {
-    for (back, found) in [(0, 3), (1, 0), (2, 0)] {
+    for (back, found) in [(0, 1), (1, 0), (2, 0)] {
         let next = thrice(leaseless(), |s, at| {
-            refused(s.acq(0), &[at + 300])
+            s.acq(0)
+                .waits(1, 300)
+                .t(at + 300)
+                .fail(1, "busy")
                 .phase("load")
                 .got_by_try(0, 1, back)
         });
         assert_eq!(next.found(CHECK), found, "{back}");
-        let heard_late = stretches(leaseless().acq(2), 300).got_by_try(2, 1, back + 1);
+        let heard_late = long_stretches(leaseless().acq(2)).got_by_try(2, 1, back + 1);
         assert_eq!(heard_late.found(CHECK), found, "{back}");
     }
 }
 
 #[test]
 fn who_is_refused_late_may_have_been_in_the_way_for_twice_as_long() {
-    // 100 ms of each stretch want explaining.
+    // Each streak exceeds the threshold by 100 ms.
     let told = |ms| {
-        stretches(leaseless().waits(2, 4000), 300)
+        long_stretches(leaseless().waits(2, 4000))
             .t(ms)
             .fail(2, "busy")
     };
-    assert_eq!(told(4049).found(CHECK), 3);
+    assert_eq!(told(4049).found(CHECK), 1);
     assert_eq!(told(4050).found(CHECK), 0);
 }

@@ -28,8 +28,8 @@ fn a_lease_given_up_while_it_was_held_is_found_and_is_no_matter_of_safety() {
     assert_eq!(
         found,
         [
-            "lost-early: worker 0 gives L0, fence 1 up 0.584 s before its promised end (deadline), though it was held still \
-             and nothing disturbed it"
+            "lost-early: worker 0 gave up lock \"L0\" 0.584 s before its earliest possible expiry (deadline), although it still held the lock \
+             and no fault affected it"
         ]
     );
 }

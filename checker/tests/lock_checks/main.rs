@@ -16,6 +16,7 @@ mod holders;
 mod instants;
 mod intervals;
 mod kleppmann;
+mod leaks;
 mod lease_overrun;
 mod linearizable;
 mod live;

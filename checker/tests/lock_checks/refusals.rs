@@ -11,14 +11,15 @@ fn stays(n: u64, ms: i64) -> Script {
     again(script(), n, ms)
 }
 
-/// Taken and given back by process 0, refused to process 1 for `ms`, and granted once its lease is
-/// over; `n` times.
+/// Taken and given back by two processes in turn, refused to process 1 for `ms`, and granted once
+/// its lease is over; `n` times.
 fn again(s: Script, n: u64, ms: i64) -> Script {
     (0..n).fold(s, |s, i| {
         let (at, owner) = (10 + 2000 * i as i64, format!("a{i}"));
-        let s = s.t(at).grant(0, &owner, i + 1).t(at + 50);
-        let s = s.rel(0, &owner, i + 1);
-        let s = s.done(0, EventType::Ok, r#"{"held":null}"#, None);
+        let p = 3 + i % 2;
+        let s = s.t(at).grant(p, &owner, i + 1).t(at + 50);
+        let s = s.rel(p, &owner, i + 1);
+        let s = s.done(p, EventType::Ok, r#"{"held":null}"#, None);
         s.t(at + 60).waits(1, ms).t(at + 60 + ms).fail(1, "busy")
     })
 }
@@ -27,14 +28,10 @@ fn again(s: Script, n: u64, ms: i64) -> Script {
 fn an_unlock_that_does_nothing_is_found_though_each_lease_ends() {
     let s = stays(4, 500).violates(FREED);
     let r = &s.judge()[FREED];
-    assert!(
-        r.reason.contains("after worker 0 gave it back"),
-        "{}",
-        r.reason
-    );
-    assert_eq!(r.count, 3, "the last was never granted again");
+    assert!(r.reason.contains("although nobody held it"), "{}", r.reason);
+    assert_eq!(r.count, 2);
     // Twice is an accident, and rivals are in each other's way for a moment.
-    stays(3, 500).clean();
+    stays(2, 500).clean();
     stays(9, 100).clean();
 }
 
@@ -61,9 +58,10 @@ fn who_gives_up_in_a_queue_has_its_place_until_it_is_told_so() {
     let late = |ms: i64| {
         (0..4).fold(script(), |s, i| {
             let (at, owner) = (10 + 2000 * i as i64, format!("a{i}"));
-            let s = s.t(at).grant(0, &owner, i + 1).t(at + 50);
-            let s = s.rel(0, &owner, i + 1);
-            let s = s.done(0, EventType::Ok, r#"{"held":null}"#, None);
+            let p = 3 + i % 2;
+            let s = s.t(at).grant(p, &owner, i + 1).t(at + 50);
+            let s = s.rel(p, &owner, i + 1);
+            let s = s.done(p, EventType::Ok, r#"{"held":null}"#, None);
             let s = s.t(at + 60).waits(1, 500).t(at + 560 + ms);
             s.fail(1, "busy")
         })
@@ -140,12 +138,12 @@ fn dead_reader(n: i64, beside: bool) -> Script {
 fn a_dead_reader_who_keeps_writers_out_is_found() {
     let s = dead_reader(8, false).violates(FREED);
     let reason = &s.judge()[FREED].reason;
-    assert!(reason.contains("only readers get it"), "{reason}");
-    // Allowed: 1 s × 2; and readers beside a writer may have kept it out.
-    dead_reader(4, false).clean().unknown(FREED);
+    assert!(reason.contains("although nobody held it"), "{reason}");
+    // Readers that overlap a writer may have kept it out.
+    dead_reader(1, false).clean().unknown(FREED);
     dead_reader(8, true).clean();
     // A writer is served in between: it was slow, and no more.
-    let served = dead_reader(4, false).t(5000).grant(2, "w", 99).t(5050);
+    let served = dead_reader(1, false).t(5000).grant(2, "w", 99).t(5050);
     served.rel(2, "w", 99).held(2, true).holds(FREED);
 }
 
@@ -158,6 +156,7 @@ fn waits_for_many_locks_that_run_out_in_one_stall_are_one_accident() {
     };
     let turn = |s, fence| {
         each(s, &|s, p| {
+            let p = p + 3 * (fence % 2);
             s.grant(p, "a", fence).rel(p, "a", fence).held(p, true)
         })
     };

@@ -377,7 +377,7 @@ proptest! {
         let events = history(seed, Bug::None, 60);
         for (name, r) in verdicts(&events) {
             // Not about liveness: clients here wait without any queue, and answers are slow without any fault.
-            if name == "available" || name == "freed-in-time" {
+            if name == "available" || name.starts_with("freed-in-time") {
                 continue;
             }
             prop_assert_ne!(r.verdict, Verdict::Violated, "{}: {} {:?}", name, r.reason, r.evidence);

@@ -89,7 +89,7 @@ fn each_acquire_of_an_exclusive_lock_may_wake_one() {
 #[test]
 fn a_herd_is_shown_by_a_few_wake_ups_of_the_first_of_its_worst_hand_overs() {
     for (s, most, cited, w) in [(wakes(2, 2), 2, 2, 1), (wakes(1, 6), 6, 4, 2)] {
-        s.answers("herd", Violated, &format!("up to {most} were woken"));
+        s.answers("herd", Violated, &format!("woke up to {most}"));
         let mut story = s.story("herd");
         assert!(
             story
@@ -97,7 +97,10 @@ fn a_herd_is_shown_by_a_few_wake_ups_of_the_first_of_its_worst_hand_overs() {
                 .unwrap()
                 .starts_with(&format!("worker {w} is granted"))
         );
-        assert_eq!(story, vec![format!("w{w} is woken for L0"); cited]);
+        assert_eq!(
+            story,
+            vec![format!("worker {w} is woken for lock \"L0\""); cited]
+        );
     }
 }
 
@@ -130,7 +133,7 @@ fn only_who_surely_keeps_the_next_out_is_part_of_a_circle() {
 fn a_circle_closes_only_before_a_wait_is_over_and_names_all_in_it() {
     gives_up(circle("exclusive", "exclusive", 320)).holds("deadlock");
     let s = gives_up(circle("exclusive", "exclusive", 319));
-    let words = "worker 0 holds L0 and waits for L1, worker 1 holds L1 and waits for L0";
+    let words = r#"worker 0 holds lock "L0" and waits for lock "L1", worker 1 holds lock "L1" and waits for lock "L0""#;
     s.answers("deadlock", Violated, words);
     s.is_told_at_once("deadlock");
 }

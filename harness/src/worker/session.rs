@@ -128,19 +128,30 @@ impl Session {
         self.closed = true;
     }
 
-    /// The oldest request that should have been answered by now. The time in which the worker
-    /// could not run, up to `resumed`, does not count.
-    pub(crate) fn overdue(&self, now: i64, resumed: i64) -> Option<(u64, Asked)> {
+    /// The oldest of the selected requests that should have been answered by now. The time in which
+    /// the worker could not run, up to `resumed`, does not count.
+    pub(crate) fn overdue(
+        &self,
+        now: i64,
+        resumed: i64,
+        select: fn(OpName) -> bool,
+    ) -> Option<(u64, Asked)> {
         let late = |a: &Asked| now.saturating_sub(a.stamp.time.max(resumed)) > a.budget;
         self.pending
             .iter()
-            .filter(|(_, a)| late(a))
+            .filter(|(_, a)| select(a.op) && late(a))
             .map(|(id, a)| (*id, *a))
             .min_by_key(|(id, _)| *id)
     }
 
     pub(crate) fn asked(&self, id: u64) -> Option<&Asked> {
         self.pending.get(&id)
+    }
+
+    /// Stops waiting for one request. A response that still arrives is ignored.
+    pub(crate) fn abandon_one(&mut self, id: u64) {
+        self.pending.remove(&id);
+        self.abandoned.insert(id);
     }
 
     /// Everything that was never answered, oldest first; nothing is pending afterwards.

@@ -117,6 +117,12 @@ impl Clients {
         self.idle.retain(|s| slots[*s].worker != worker);
     }
 
+    /// A client is stuck in a call, and gets no more work unless its worker is restarted.
+    pub(crate) fn park_one(&mut self, slot: usize) {
+        self.slots[slot].step = Step::Parked;
+        self.slots[slot].drop_all();
+    }
+
     /// The load begins: its clients wait for cycles. Returns those of the story.
     pub(crate) fn begin(&mut self) -> Vec<usize> {
         let ready = (0..self.slots.len()).filter(|s| self.slots[*s].step == Step::Idle);

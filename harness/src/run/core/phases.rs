@@ -29,6 +29,8 @@ const ROLLING: i64 = 10 * HEALING;
 /// Longest time for the last operations of a run that ends early, and for workers to exit.
 const HURRIED: i64 = 5_000_000_000;
 const CLOSING: i64 = 3_000_000_000;
+/// Time for one more ping after the last operation has become overdue, to show where it hangs.
+const PING_ROUND: i64 = 900_000_000;
 
 /// How a run stands, as far as a phase may end by it. Asked only where it matters.
 pub(crate) trait Standing {
@@ -140,9 +142,11 @@ impl Phases {
                 Turn::To(Phase::Drain),
             ),
             Phase::Drain => {
-                let limit = self
-                    .patience
-                    .min(if run.hurried() { HURRIED } else { i64::MAX });
+                let limit = (self.patience + PING_ROUND).min(if run.hurried() {
+                    HURRIED
+                } else {
+                    i64::MAX
+                });
                 let over = run.alone() || run.mute() || run.at_rest() || so_far > limit;
                 (over, Turn::To(Phase::Closing))
             }

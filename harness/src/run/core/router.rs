@@ -122,7 +122,7 @@ impl Router {
             (Some(slot), answer) => self.answered(slot, asked.op, &answer, after),
             (None, Answer::Hello(hello)) => self.greeted(worker, &hello),
             (None, Answer::Claims(claims)) => {
-                self.workers.pong(worker);
+                self.workers.claimed(worker, asked.stamp.time);
                 let name = self.workers.process(worker);
                 self.recording
                     .record(events::claims(name, &claims, asked.stamp));
@@ -150,6 +150,12 @@ impl Router {
     /// Looks for requests that a running worker has left unanswered for too long.
     pub(crate) fn watch(&mut self, now: i64) {
         for worker in 0..self.workers.len() {
+            while let Some((slot, op, why)) = self.workers.abandon_hung_call(worker) {
+                if let Some(completion) = self.load.give_up(slot, op, &why) {
+                    self.recording.record(completion);
+                }
+                self.load.clients.park_one(slot);
+            }
             match self.workers.silent(worker, now) {
                 Some(Silent::Closed) => {
                     self.exited(worker, "it closed its output and did not exit")

@@ -341,6 +341,23 @@ fn a_worker_that_hangs_is_named_and_a_paused_one_is_not() {
 }
 
 #[test]
+fn a_lock_call_that_hangs_in_a_responsive_worker_is_recorded_and_the_run_goes_on() {
+    let odd = |worker: usize, _: u64, op: &Op| match (worker, op) {
+        (0, Op::Acquire(_)) | (1, Op::Release(_)) => Some(String::new()),
+        _ => None,
+    };
+    let ran = run(settings(2), vec![], odd, |_, _| {});
+    assert_eq!(ran.ending.early.failure, None);
+    for f in ["acquire", "release"] {
+        let overdue = |line: &&serde_json::Value| {
+            let error = line["error"].as_str().unwrap_or_default();
+            line["f"] == f && error.starts_with(fencepost_history::names::OVERDUE)
+        };
+        assert_eq!(ran.lines.iter().filter(overdue).count(), 2, "{f}");
+    }
+}
+
+#[test]
 fn the_calm_part_lasts_until_a_service_that_grants_nothing_is_overdue() {
     for grants in [true, false] {
         let refuse = move |_: usize, id: u64, op: &Op| {

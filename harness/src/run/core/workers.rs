@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fencepost_history::Refusal;
 use fencepost_history::body::FaultStatus;
+use fencepost_history::names::OVERDUE;
 use fencepost_nemesis::{ProcId, Report};
 use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
 
@@ -33,6 +34,8 @@ struct Known {
     ready: bool,
     /// A ping is on its way.
     pinged: bool,
+    /// When the last ping that it answered was sent.
+    responsive_at: i64,
     /// Clients that the scenario wants of it.
     wanted: u32,
     /// Its output closed; its exit is not known yet.
@@ -50,6 +53,11 @@ pub(crate) enum Silent {
     Closed,
     /// It runs, and a request was left unanswered.
     Hangs(WorkerError),
+}
+
+/// Whether a request calls the lock under test, rather than the store or the worker itself.
+fn calls_lock(op: OpName) -> bool {
+    matches!(op, OpName::Acquire | OpName::Renew | OpName::Release)
 }
 
 pub(crate) struct Workers {
@@ -178,14 +186,14 @@ impl Workers {
         session.map(|s| s.ask(op, asked)).is_some()
     }
 
-    /// Asks for claims each twentieth of a TTL until the run is `closing`, one ping at a time: a
-    /// stopped worker's pipe must not fill with them.
+    /// Asks for claims each twentieth of a TTL, and at least twice a second, until the run is
+    /// `closing`. Only one ping is open at a time: a stopped worker's pipe must not fill with them.
     pub(crate) fn ping(&mut self, now: Stamp, closing: bool) {
         while let Some(worker) = self.pings.pop_due(now.time) {
             if closing || !self.known[worker].ready {
                 continue;
             }
-            let every = (self.cfg.ttl.as_nanos() as i64 / 20).max(5_000_000);
+            let every = (self.cfg.ttl.as_nanos() as i64 / 20).clamp(5_000_000, 500_000_000);
             self.pings.set(now.time + every, worker);
             if !self.known[worker].pinged {
                 self.known[worker].pinged = self.request(worker, None, Op::Ping, now);
@@ -199,6 +207,12 @@ impl Workers {
 
     pub(crate) fn pong(&mut self, worker: usize) {
         self.known[worker].pinged = false;
+    }
+
+    /// It has reported its claims in response to a ping that was sent at this time.
+    pub(crate) fn claimed(&mut self, worker: usize, sent: i64) {
+        self.pong(worker);
+        self.known[worker].responsive_at = sent;
     }
 
     /// Asks it to free what it holds and to exit; what it was asked before does not matter any
@@ -304,9 +318,30 @@ impl Workers {
         let session = self.sessions[worker]
             .as_ref()
             .filter(|_| known.pauses.is_empty())?;
-        let (id, asked) = session.overdue(now, known.resumed)?;
+        // A lock operation that is overdue is the worker's failure only if its pings stop too.
+        let since = known.responsive_at.max(known.resumed);
+        if now.saturating_sub(since) <= self.cfg.patience() {
+            session.overdue(now, known.resumed, |op| !calls_lock(op))?;
+        }
+        let (id, asked) = session.overdue(now, known.resumed, |_| true)?;
         let (op, ms) = (asked.op.name(), asked.budget.unsigned_abs() / 1_000_000);
         Some(Silent::Hangs(WorkerError::Hung { worker, id, op, ms }))
+    }
+
+    /// Stops waiting for a lock operation that was overdue when the worker last answered a ping.
+    /// Returns its client's slot, the operation and the error to record.
+    pub(crate) fn abandon_hung_call(&mut self, worker: usize) -> Option<(usize, OpName, String)> {
+        let known = &self.known[worker];
+        let session = self.sessions[worker]
+            .as_mut()
+            .filter(|_| known.pauses.is_empty())?;
+        let (id, asked) = session.overdue(known.responsive_at, known.resumed, calls_lock)?;
+        session.abandon_one(id);
+        let error = format!(
+            "{OVERDUE}no response within {} ms",
+            asked.budget / 1_000_000
+        );
+        Some((asked.slot?, asked.op, error))
     }
 
     /// Whether its last words may still be in the pipe.

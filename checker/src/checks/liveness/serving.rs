@@ -5,10 +5,11 @@
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile, Serves};
 
-use super::finding::{Findings, plural, seconds};
-use super::freed_in_time::{Patience, refused_after};
-use super::tally::{Tally, fails};
-use super::{Cx, Finding};
+use super::refusals::last_attempt;
+use super::vacancy::allowance;
+use crate::checks::finding::{Findings, plural, seconds};
+use crate::checks::tally::{Tally, fails};
+use crate::checks::{Cx, Finding};
 use crate::fold::{F, Fault, Fold, Op, Stamp};
 
 /// How much longer than it may wait for the lock an acquire may stay open before it counts as
@@ -124,7 +125,7 @@ impl Serving {
                 w.tally.count(op, now, fails(kind, error).then_some(error));
                 w.granted += u64::from(kind == EventType::Ok);
                 if error.is_some_and(|e| Refusal::Busy.is(e)) {
-                    w.busy = w.busy.max(refused_after(op, now));
+                    w.busy = w.busy.max(last_attempt(op, now));
                 }
             }
         }
@@ -144,7 +145,7 @@ impl Serving {
         fold: &Fold,
         findings: &mut Findings,
     ) -> Option<String> {
-        let lease = self.ttl.map(|ttl| Patience::new(run).for_lease(ttl));
+        let lease = self.ttl.map(|ttl| allowance(run, ttl));
         for w in self.windows.iter().filter(|w| w.fails(lease)) {
             findings.add(w.finding(&fold.faults.all[w.fault]));
         }

@@ -10,8 +10,8 @@ use fencepost_history::RunFile;
 use fencepost_history::body::{Body, FaultStatus, NodeExit, Told};
 use hashbrown::HashMap;
 
-use super::finding::{Findings, Otherwise, plural, seconds};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, Otherwise, plural, seconds};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Fold, Stamp};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -84,7 +84,7 @@ impl Check for Servers {
             (None, _) => Otherwise::Unknown("nobody watched the servers".into()),
             (Some(0), _) => Otherwise::Unknown("there are no servers".into()),
             (Some(n), []) => Otherwise::Holds(format!(
-                "none of {} ended but by a fault",
+                "no server crashed ({} watched)",
                 plural(n, "server")
             )),
             (Some(_), excused) => Otherwise::Holds(excused.join("; ")),

@@ -8,8 +8,8 @@
 use fencepost_history::{EventType, Refusal, RunFile};
 use hashbrown::HashMap;
 
-use super::finding::{Findings, Otherwise, not_applicable, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, GrantId, Mode, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -108,7 +108,8 @@ impl Deadlock {
         let part = |c: &mut Circle| c.links.iter().any(|l| l.waits.process == op.process);
         for circle in self.open.extract_if(.., part) {
             if waited && !cx.fold.faults.any_between(circle.closed.time, now.time) {
-                self.findings.add(story(&circle, op, now));
+                self.findings
+                    .add(story(&circle, op, now).at(now, &cx.fold.faults));
             }
         }
     }
@@ -117,20 +118,23 @@ impl Deadlock {
 fn story(circle: &Circle, op: &Op, now: Stamp) -> Finding {
     let words = |l: &Link| {
         format!(
-            "{} holds {} and waits for {}",
+            "{} holds lock {:?} and waits for lock {:?}",
             l.holds.who(),
             l.holds.name,
             l.waits.name
         )
     };
     let all: Vec<String> = circle.links.iter().map(words).collect();
-    let mut f = Finding::new(format!("{}: none gets on", all.join(", ")));
+    let mut f = Finding::new(format!("{}: none can proceed", all.join(", ")));
     for l in &circle.links {
         f = f.granted(&l.holds);
-        let asks = format!("{} asks for {}", l.waits.who, l.waits.name);
+        let asks = format!("{} requests lock {:?}", l.waits.who, l.waits.name);
         f = f.tell(l.waits.invoke, asks);
     }
-    f.tell(now, format!("the wait of {} for {} ends", op.who, op.name))
+    f.tell(
+        now,
+        format!("{} stops waiting for lock {:?}", op.who, op.name),
+    )
 }
 
 impl Check for Deadlock {
@@ -166,7 +170,8 @@ impl Check for Deadlock {
         if self.exercised == 0 {
             return not_applicable("nobody waited for a lock while it held another").into();
         }
-        let why = plural(self.exercised, "acquire") + " by who held another lock, none in a circle";
+        let why = plural(self.exercised, "acquire")
+            + " by a holder of another lock, and no cycle of waits";
         self.findings
             .conclude(self.exercised, Otherwise::Holds(why))
             .into()

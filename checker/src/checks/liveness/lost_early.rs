@@ -13,8 +13,8 @@ use fencepost_history::stamp::millis;
 use fencepost_history::{Refusal, RunFile};
 use hashbrown::HashMap;
 
-use super::finding::{Findings, holds_if, plural, seconds};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, holds_if, plural, seconds};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, GrantId, KeyId, Mode, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -88,21 +88,29 @@ impl LostEarly {
 }
 
 fn story(g: &Grant, loss: &Loss, release: Stamp, answer: Stamp) -> Finding {
-    let left = g
-        .earliest_expiry()
-        .map(|p| format!(" {} before its promised end", seconds(p - loss.told.time)));
+    let left = g.earliest_expiry().map(|p| {
+        format!(
+            " {} before its earliest possible expiry",
+            seconds(p - loss.told.time)
+        )
+    });
     Finding::new(format!(
-        "{} gives {}{} up{} ({}), though it was held still and nothing disturbed it",
+        "{} gave up lock {:?}{} ({}), although it still held the lock and no fault affected it",
         g.who(),
         g.name,
-        g.fence_words(),
         left.unwrap_or_default(),
         loss.why
     ))
     .granted(g)
-    .tell(loss.told, format!("{} says that it lost it", g.who()))
+    .tell(
+        loss.told,
+        format!("{} reports that it lost the lock", g.who()),
+    )
     .cite(release)
-    .tell(answer, "its release is answered: it was held".to_owned())
+    .tell(
+        answer,
+        "the release reports that the lock was still held".to_owned(),
+    )
 }
 
 impl Check for LostEarly {
@@ -130,7 +138,7 @@ impl Check for LostEarly {
                     && self.newest.get(&g.key).is_none_or(|id| *id == g.id) =>
             {
                 let found = story(g, &loss, op.invoke, cx.seen.now);
-                self.findings.add(found);
+                self.findings.add(found.at(cx.seen.now, &cx.fold.faults));
             }
             Some(_) => {}
             // Kept alive to its release.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use fencepost_history::RunFile;
 use hashbrown::HashMap;
 
-use super::finding::{Findings, Otherwise, plural, seconds};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, Otherwise, plural, seconds};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -83,16 +83,20 @@ impl Fair {
             return;
         }
         let f = Finding::new(format!(
-            "{} was queued for {} before {} asked, and is granted it after",
+            "{} was queued for lock {:?} before {} requested it, but was granted it later",
             b.who(),
             b.name,
             other.who()
         ))
         .cite(w.invoke)
-        .tell(w.queued, format!("{} is queued for {}", b.who(), b.name))
-        .tell(other.acquire, format!("{} asks for it", other.who()))
+        .tell(
+            w.queued,
+            format!("{} is queued for lock {:?}", b.who(), b.name),
+        )
+        .tell(other.acquire, format!("{} requests it", other.who()))
         .granted(other)
-        .granted(b);
+        .granted(b)
+        .at(b.ok, &fold.faults);
         self.findings.add(f);
     }
 
@@ -109,15 +113,16 @@ impl Fair {
             return;
         }
         let f = Finding::new(format!(
-            "{} was queued for {} and is granted it only {} after its release: the wake-up was lost",
+            "{} was queued for lock {:?} but was granted it only {} after its release: the wake-up was lost",
             b.who(),
             b.name,
             seconds(slept)
         ))
-        .tell(w.queued, format!("{} is queued for {}", b.who(), b.name))
+        .tell(w.queued, format!("{} is queued for lock {:?}", b.who(), b.name))
         .cite(asked)
         .tell(freed, "the lock is released")
-        .granted(b);
+        .granted(b)
+        .at(b.ok, &cx.fold.faults);
         self.findings.add(f);
     }
 
@@ -175,7 +180,9 @@ impl Check for Fair {
             (false, _) => {
                 Otherwise::Unknown("not applicable: no order of waiters is promised".into())
             }
-            (true, 0) => Otherwise::Unknown("nobody was granted with another queued behind".into()),
+            (true, 0) => Otherwise::Unknown(
+                "no waiter was granted a lock with another queued behind it".into(),
+            ),
             (true, n) => Otherwise::Holds(plural(n, "grant") + " with others behind, in order"),
         };
         self.findings.conclude(self.exercised, otherwise).into()

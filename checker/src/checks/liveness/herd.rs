@@ -10,13 +10,13 @@
 use fencepost_history::{EventType, RunFile};
 use hashbrown::HashMap;
 
-use super::finding::{Findings, Otherwise, plural};
-use super::{Answers, Check, Cx, Entry, Finding};
+use crate::checks::finding::{Findings, Otherwise, plural};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, KeyId, Mode, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "herd",
-    about: "a hand-over wakes more waiters than one",
+    about: "a handoff wakes more than one waiter",
     new: |_| Box::new(Herd::default()),
     live: None,
 };
@@ -100,14 +100,14 @@ impl Herd {
         for (key, lock) in over {
             let name = fold.key_name(*key);
             let mut f = Finding::new(format!(
-                "{} reached the waiters of {name}, which only {} left: up to {} were woken by one hand-over",
+                "the waiters for lock {name:?} received {} for only {}: one handoff woke up to {}",
                 plural(lock.woken, "wake-up"),
                 plural(lock.left, "acquire"),
                 lock.worst.count
             ));
             for (at, worker) in &lock.worst.first {
-                let who = worker.map_or("a waiter".to_owned(), |w| format!("w{w}"));
-                f = f.tell(*at, format!("{who} is woken for {name}"));
+                let who = worker.map_or("a waiter".to_owned(), |w| format!("worker {w}"));
+                f = f.tell(*at, format!("{who} is woken for lock {name:?}"));
             }
             if let Some(g) = &lock.worst.granted {
                 f = f.granted(g);
@@ -139,7 +139,7 @@ impl Check for Herd {
         let otherwise = if self.shared {
             Otherwise::Unknown("not applicable: a lock that is shared may wake several".into())
         } else if woken == 0 {
-            Otherwise::Unknown("no client tells what woke it".into())
+            Otherwise::Unknown("no client reports its wake-ups".into())
         } else if self.exercised == 0 {
             Otherwise::Unknown("nobody was granted with another waiting".into())
         } else {

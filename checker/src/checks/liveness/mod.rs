@@ -1,0 +1,13 @@
+//! Liveness checks: the lock can be acquired when it should be, and operations return.
+
+pub(super) mod deadlock;
+pub(super) mod fair;
+mod fault_free;
+pub(super) mod freed_in_time;
+pub(super) mod herd;
+pub(super) mod lost_early;
+mod refusals;
+pub(super) mod returns_in_time;
+pub(super) mod servers;
+pub(super) mod serving;
+mod vacancy;
