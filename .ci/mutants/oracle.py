@@ -17,6 +17,7 @@ def pairs(events):
             calls.append(call)
         elif e["process"] in open_calls:
             call = open_calls.pop(e["process"])
+            call["ended"] = (e["index"], e["time"])
             if e["type"] != "info":
                 call["done"] = (e["index"], e["time"])
                 call["ok"], call["value"], call["error"] = e["type"] == "ok", e["value"] or {}, e.get("error") or ""
@@ -52,6 +53,22 @@ def of(call, grants):
     return (own or fit or [None])[-1]
 
 
+def left(call, events):
+    """The first moment at which a request can have left its worker. A paused worker sends nothing."""
+    worker, paused = f"worker:{call['said'].get('worker')}", False
+    for e in events:
+        at = (e["index"], e["time"])
+        if at > call["at"] and not paused:
+            break
+        if at > call["at"] and at == call.get("ended"):
+            return at
+        if e["f"] == "fault" and e["value"].get("kind") == "pause" and worker in e["value"].get("affects", []):
+            if at > call["at"] and e["value"]["action"] == "heal":
+                return at
+            paused = e["value"]["status"] == "installed" or (paused and e["value"]["action"] != "heal")
+    return (END, END) if paused else call["at"]
+
+
 def granted(h, calls):
     ttl = (h["run"].get("lease") or {}).get("ttl_ms") or 0
     clients = sum(h["run"].get("slots") or []) or END
@@ -72,10 +89,12 @@ def granted(h, calls):
     for g in grants:
         g["ordered"] = ordered = ordered and not any(a["ok"][0] < g["asked"][0] and above(a, g) for a in grants)
         later = [e for e in h["events"] if e["index"] > g["ok"][0]]
-        over = [c["at"] for c in calls if c["f"] == "release" and of(c, grants) is g]
+        over = [left(c, h["events"]) for c in calls if c["f"] == "release" and of(c, grants) is g]
         for e in later:
             if e["f"] == "lost" and after(e) and told_of(e, grants) is g:
-                over.append((after(e)[0] + 1, after(e)[1]))
+                empty = e["value"].get("output_empty", {"index": 0, "time": 0})
+                index, time = max(after(e), (empty["index"], empty["time"]))
+                over.append((index + 1, time))
             phase = e["f"] == "phase" and e["value"].get("phase") in ("final", "end", "interrupted")
             if phase or (e["f"] == "close" and e["process"] == f"w{g['worker']}"):
                 over.append((e["index"], e["time"]))

@@ -120,27 +120,28 @@ pub struct FaultRecord {
     pub name: String,
     pub kind: Option<FaultKind>,
     pub workers: Vec<u32>,
-    /// Whether it affected a server or the store.
+    /// Whether it affected the servers or the store, and no worker in particular.
     pub servers: bool,
     pub start: Stamp,
-    /// Whether it may have taken effect after the first grant was made. Only such a fault can have
-    /// made a server forget that grant.
+    /// Whether it took effect after the first grant was requested, and lasted until it was
+    /// returned. Only such a fault can have made a server forget that grant.
     pub after_grant: bool,
     /// Whether it may have kept the first holder from noticing that its lease expired.
     pub hid_expiry: bool,
 }
 
 impl FaultRecord {
-    /// `since` is the invocation of the first grant's acquire.
-    pub(crate) fn new(fault: &Fault, since: Stamp) -> FaultRecord {
+    pub(crate) fn new(fault: &Fault, first: Option<&GrantRecord>) -> FaultRecord {
+        let after = |event: Option<Stamp>, s: Stamp| event.is_none_or(|e| e.index > s.index);
         FaultRecord {
             id: fault.id.to_string(),
             name: fault.fault.to_string(),
             kind: fault.kind,
             workers: fault.workers.clone(),
-            servers: fault.nodes,
+            servers: fault.is_on_servers(),
             start: fault.start,
-            after_grant: fault.sure.is_none_or(|sure| sure.index > since.index),
+            after_grant: first
+                .is_some_and(|g| after(fault.sure, g.acquire) && after(fault.heal, g.granted)),
             hid_expiry: false,
         }
     }

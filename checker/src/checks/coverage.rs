@@ -3,8 +3,8 @@
 
 use fencepost_history::RunFile;
 
-use super::double_holder::turnover;
 use super::finding::{plural, result};
+use super::safety::double_holder::turnover;
 use super::{Answers, Check, Cx, Entry};
 use crate::fold::{Faults, Fold, What};
 use crate::verdict::Verdict;

@@ -71,20 +71,18 @@ impl Finding {
         let Details {
             grants, operation, ..
         } = &self.details;
-        let involved = grants.iter().map(|g| (g.who, g.acquire));
-        let involved: Vec<_> = involved
-            .chain(operation.map(|op| (op.who, op.invoke)))
+        let involved = || {
+            let holders = grants.iter().map(|g| (g.who, g.acquire));
+            holders.chain(operation.map(|op| (op.who, op.invoke)))
+        };
+        let since = involved().next().map_or(at, |(_, since)| since);
+        let hits = |w: &u32| involved().any(|(who, _)| who.worker == Some(*w));
+        self.details.faults = faults
+            .affecting(Scope::Any, since.time, at.time)
+            .filter(|f| f.start.index < at.index)
+            .filter(|f| f.is_on_servers() || f.workers.iter().any(hits))
+            .map(|f| FaultRecord::new(f, grants.first()))
             .collect();
-        let since = involved.first().map_or(at, |(_, since)| *since);
-        let mut active = Vec::new();
-        for (who, _) in involved {
-            let scope = who.worker.map_or(Scope::Any, Scope::WorkerOrServers);
-            active.extend(faults.affecting(scope, since.time, at.time));
-        }
-        active.retain(|fault| fault.start.index < at.index);
-        active.sort_by_key(|fault| fault.start.index);
-        active.dedup_by_key(|fault| fault.start.index);
-        self.details.faults = active.iter().map(|f| FaultRecord::new(f, since)).collect();
         self.details.at = Some(at);
         self
     }
@@ -106,17 +104,13 @@ impl Finding {
             Some(ttl) => format!(" for {}", seconds(ttl)),
             None => String::new(),
         };
-        let words = format!(
-            "{} is granted {}{lease}{}",
-            g.who(),
-            g.name,
-            g.fence_words()
-        );
+        let token = with_token(g.fence);
+        let words = format!("{} acquires lock {:?}{lease}{token}", g.who, g.name);
         let told = self.involving(g).cite(g.acquire).tell(g.ok, words);
         match (g.renewed, g.earliest_expiry()) {
             (Some((_, answer)), Some(p)) => told.tell(
                 answer,
-                format!("its lease is renewed, until {} at least", seconds(p)),
+                format!("{} renews its lease until at least {}", g.who, seconds(p)),
             ),
             _ => told,
         }
@@ -132,19 +126,19 @@ impl Finding {
         if let Some(fault) = faults.hid_expiry(g).filter(|f| before(&f.start)) {
             let hit = g.who.whole();
             let begin = fault.sure.filter(before).unwrap_or(fault.start);
-            self = self.tell(begin, format!("{} of {hit} begins", fault.fault));
+            self = self.tell(begin, format!("fault {:?} begins on {hit}", fault.fault));
             if let Some(heal) = fault.heal.filter(before) {
-                self = self.tell(heal, format!("{} of {hit} ends", fault.fault));
+                self = self.tell(heal, format!("fault {:?} ends on {hit}", fault.fault));
             }
         }
         let in_time = |r: &Stamp| g.latest_expiry().is_none_or(|end| r.time <= end);
         if let Some(release) = g.release.filter(before).filter(in_time) {
-            return self.tell(release, format!("{} releases {}", g.who(), g.name));
+            return self.tell(release, format!("{} releases lock {:?}", g.who(), g.name));
         }
         if let Some(reported) = g.given_up().filter(before) {
             return self.tell(
                 reported,
-                format!("{} reports that it lost {}", g.who(), g.name),
+                format!("{} reports that it lost lock {:?}", g.who(), g.name),
             );
         }
         if g.earliest_expiry().is_some_and(|end| end <= at.time) {
@@ -183,6 +177,11 @@ fn step(at: Stamp, text: impl Into<String>) -> Step {
         time: at.time,
         text: text.into(),
     }
+}
+
+/// ` with token 33`, or nothing if there is no fencing token.
+pub(crate) fn with_token(fence: Option<u64>) -> String {
+    fence.map_or_else(String::new, |f| format!(" with token {f}"))
 }
 
 /// `1.250 s`, from nanoseconds.

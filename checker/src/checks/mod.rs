@@ -1,8 +1,8 @@
-//! Lock-safety checks: one file each, and one line in [`CHECKS`] (`registry.rs`).
+//! The checks of a lock's history. Each is one file, and one line in [`CHECKS`] (`registry.rs`).
 //!
-//! All of them stream: [`Lineup`] takes a run's events one by one; [`crate::judge::Live`] does so
-//! during the run. What each check means is in its file; the words are those of
-//! docs/reference/outcomes.md and the design.
+//! `safety/` looks for what must never happen, and `liveness/` for what must eventually happen.
+//! [`Lineup`] feeds a run's events to all of them, and [`crate::judge::Live`] does so during the
+//! run. docs/reference/checks.md states the rule of each.
 
 mod available;
 mod check;
@@ -24,7 +24,3 @@ pub use self::lineup::{Lineup, Results};
 pub use self::priority::told;
 pub use self::registry::*;
 pub use self::safety::linearizable::{is_modelled, pictured};
-use self::safety::{
-    double_holder, fence_monotonic, lease_overrun, linearizable, lost_update, owner_only,
-    reentrant, stale_fence, unheld_write,
-};

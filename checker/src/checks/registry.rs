@@ -1,8 +1,8 @@
 //! The checks by name.
 
 use super::check::Entry;
-use super::double_holder;
 use super::liveness::freed_in_time;
+use super::safety::double_holder;
 
 /// Every name that `expect` may use: the checks, and the classes of those that have some.
 pub fn result_names() -> impl Iterator<Item = &'static str> {
@@ -30,19 +30,19 @@ macro_rules! checks {
 }
 
 checks! {
-    DOUBLE_HOLDER => double_holder,
-    LEASE_OVERRUN => lease_overrun,
-    STALE_FENCE_ACCEPTED => stale_fence,
-    FENCE_MONOTONIC => fence_monotonic,
-    LOST_UPDATE => lost_update,
-    UNHELD_WRITE => unheld_write,
-    OWNER_ONLY => owner_only,
-    LINEARIZABLE => linearizable,
+    DOUBLE_HOLDER => safety::double_holder,
+    LEASE_OVERRUN => safety::lease_overrun,
+    STALE_FENCE_ACCEPTED => safety::stale_fence,
+    FENCE_MONOTONIC => safety::fence_monotonic,
+    LOST_UPDATE => safety::lost_update,
+    UNHELD_WRITE => safety::unheld_write,
+    OWNER_ONLY => safety::owner_only,
+    LINEARIZABLE => safety::linearizable,
     FREED_IN_TIME => liveness::freed_in_time,
     RETURNS_IN_TIME => liveness::returns_in_time,
     FAIR => liveness::fair,
     HERD => liveness::herd,
-    REENTRANT => reentrant,
+    REENTRANT => safety::reentrant,
     DEADLOCK => liveness::deadlock,
     AVAILABLE => available,
     LOST_EARLY => liveness::lost_early,

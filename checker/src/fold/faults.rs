@@ -45,6 +45,12 @@ impl Fault {
         self.kind.is_some_and(of)
     }
 
+    /// Whether it affects the servers or the store, and no worker in particular. A partition that
+    /// isolates one worker also names the servers, but it does not disturb them.
+    pub fn is_on_servers(&self) -> bool {
+        self.nodes && self.workers.is_empty()
+    }
+
     /// From when to when it was in force: from its receipt, or where that does not say so surely,
     /// from its start; until its healing began. `None`: it surely never was. An end of `None`:
     /// its healing is not known to have worked.

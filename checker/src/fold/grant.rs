@@ -60,8 +60,9 @@ pub struct Grant {
     pub renewed: Option<(Stamp, Stamp)>,
     /// Times that one owner holds it (re-entrant), less the releases asked for.
     pub depth: u32,
-    /// First moment at which it is no longer certain, for another reason than its lease: its
-    /// release was asked for, its loss was noticed, its connection may have ended.
+    /// The first moment at which something other than its lease may have ended it: its worker
+    /// could send a release, or could free it after reporting its loss, or its connection may
+    /// have closed.
     pub until: Option<Stamp>,
     /// Invocation of the release that ended it.
     pub release: Option<Stamp>,
@@ -249,12 +250,5 @@ impl Grant {
             (false, Some(_)) => self.given_up().map(|_| "had reported its loss"),
             (false, None) => Some("had lost its connection"),
         }
-    }
-
-    /// `, fence 33` where there is one.
-    pub(crate) fn fence_words(&self) -> String {
-        self.fence
-            .map(|f| format!(", fence {f}"))
-            .unwrap_or_default()
     }
 }

@@ -260,7 +260,7 @@ fn a_free_lock_that_is_refused_again_and_again_was_not_freed() {
     let r = &stuck.judge()["freed-in-time"];
     assert!(r.reason.contains("although nobody held it"), "{}", r.reason);
     assert!(
-        r.story[0].text.contains("worker 0 is granted L0"),
+        r.story[0].text.contains("worker 0 acquires lock \"L0\""),
         "{:?}",
         r.story
     );

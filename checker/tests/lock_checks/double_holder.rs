@@ -31,11 +31,17 @@ fn permit(s: Script, p: u64, owner: &str) -> Script {
 #[test]
 fn a_use_past_the_lease_rests_on_both_grants_and_the_whole_operation() {
     let s = first().t(1100).grant(1, "b", 2);
-    assert_eq!(answer(&s, SERVICE).reason, "1 hand-over, never two at once");
+    assert_eq!(
+        answer(&s, SERVICE).reason,
+        "1 handoff, and never two holders at once"
+    );
     let s = s.wr(0, "a", 1, "v", "null").ok(0).acq(2);
     let r = answer(&s, CLIENT);
     assert_eq!(r.evidence, [0, 1, 2, 3, 4, 5]);
-    assert!(r.reason.ends_with("though nothing held it up"), "{r:?}");
+    assert!(
+        r.reason.ends_with("no fault kept it from noticing"),
+        "{r:?}"
+    );
     assert_eq!(told_live(&s, CLIENT).unwrap().evidence, r.evidence);
 }
 
@@ -46,7 +52,7 @@ fn a_session_that_was_silent_for_too_long_is_named_as_the_cause() {
     let s = granted(s, 0, r#"{"owner":"a","fence":1}"#).t(1100);
     let s = granted(s, 1, r#"{"owner":"b","fence":2}"#).t(1210);
     let r = answer(&s.claims(0, "a", 1, 1200), "double-holder.limit");
-    assert!(r.reason.contains("sessions that are silent"), "{r:?}");
+    assert!(r.reason.contains("a session that is idle"), "{r:?}");
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn a_fence_is_compared_with_the_first_grant_of_the_highest_before_it() {
         (in_turn(&[(writer, 5), (reader, 5)]), 0),
     ] {
         let reason = answer(&s, CHECK).reason;
-        let words = format!("is not above fence 5, granted to worker {worker}");
+        let words = format!("is not higher than token 5 of worker {worker}");
         assert!(reason.ends_with(&words), "{reason}");
     }
 }

@@ -44,15 +44,15 @@ fn a_story_says_how_the_first_hold_ended() {
     let passes = "earliest possible expiry of the lease of worker 0";
     for (s, words) in [
         (at(500), passes),
-        (released(986), "worker 0 releases L0"),
+        (released(986), "worker 0 releases lock \"L0\""),
         (released(987), passes),
         (
             at(500).lost(0, "a", 1, 400),
-            "worker 0 reports that it lost L0",
+            "worker 0 reports that it lost lock \"L0\"",
         ),
         (
             at(510).renewed(0, "a", 1, "true", 500),
-            "renewed, until 1.484 s at least",
+            "renews its lease until at least 1.484 s",
         ),
     ] {
         let s = s.t(2000).grant(1, "b", 2).wr(0, "a", 1, "v", "null").ok(0);

@@ -308,7 +308,7 @@ fn a_use_after_a_reported_loss_is_told_as_one() {
         "{client:?}"
     );
     let told = |text: &str| client.story.iter().any(|s| s.text.contains(text));
-    assert!(told("reports that it lost") && !told("promised end"));
+    assert!(told("reports that it lost") && !told("earliest possible expiry"));
 }
 
 #[test]
@@ -427,7 +427,7 @@ fn what_could_not_conflict_shows_nothing() {
         .grant(2, "c", 3)
         .holds("double-holder.service");
     assert!(
-        text(&mixed).contains("between modes that conflict"),
+        text(&mixed).contains("between conflicting modes"),
         "{}",
         text(&mixed)
     );

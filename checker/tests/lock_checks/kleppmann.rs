@@ -40,7 +40,7 @@ fn unfenced_store_everything_that_a_fence_prevents_is_shown() {
         .holds("unheld-write");
     let story = s.judge()["stale-fence-accepted"].story.clone();
     let texts: Vec<&str> = story.iter().map(|s| s.text.as_str()).collect();
-    assert!(texts[0].contains("fence 33"), "{texts:?}");
+    assert!(texts[0].contains("token 33"), "{texts:?}");
     assert!(
         texts.last().unwrap().contains("33 is accepted after it"),
         "{texts:?}"
@@ -133,5 +133,9 @@ fn a_late_write_with_no_other_grant_is_late_not_violated() {
         .ok(0);
     let r = &s.judge()["lease-overrun"];
     assert_eq!(r.verdict, Verdict::Unknown);
-    assert!(r.reason.contains("1 write late"), "{}", r.reason);
+    assert!(
+        r.reason.contains("1 write came beyond a lease"),
+        "{}",
+        r.reason
+    );
 }

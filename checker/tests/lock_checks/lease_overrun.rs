@@ -62,7 +62,7 @@ fn a_takeover_exercises_it_and_an_overrun_is_told_during_the_run() {
 #[test]
 fn only_who_was_held_at_a_point_is_said_to_be_let_go() {
     let late = || writes(first("exclusive").t(1100).grant(1, "b", 2), 1200);
-    let let_go = |s: Script| tells(&answer(&s.ok(0), CHECK), "worker 0 is let go");
+    let let_go = |s: Script| tells(&answer(&s.ok(0), CHECK), "worker 0 is resumed");
     assert!(let_go(late().point(0, "reached").point(0, "go")));
     assert!(!let_go(late()));
 }

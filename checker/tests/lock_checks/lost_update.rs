@@ -25,7 +25,7 @@ fn updated() -> Script {
 #[test]
 fn two_updates_from_one_value_are_told_with_their_fences() {
     let r = answer(&forked(script()), CHECK);
-    assert!(tells(&r, "worker 0, fence 7 writes, having read null too"));
+    assert!(tells(&r, "worker 0 has read null and writes with token 7"));
     assert_eq!((r.count, r.evidence), (1, vec![2, 3, 10, 11]));
 }
 

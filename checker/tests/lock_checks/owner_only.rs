@@ -25,8 +25,8 @@ fn stranger(s: Script, held: bool) -> Script {
 #[test]
 fn what_was_released_is_neither_released_nor_renewed_again() {
     for (f, words) in [
-        ("release", "worker 0 releases L0"),
-        ("renew", "worker 0 renews L0"),
+        ("release", "worker 0 releases lock \"L0\""),
+        ("renew", "worker 0 renews lock \"L0\""),
     ] {
         asks(released(), f).fail(0, "not-held").holds(OWNER);
         let r = answer(&asks(released(), f).ok(0).violates(OWNER), OWNER);

@@ -267,6 +267,16 @@ impl Script {
         self.named(&format!("w{w}"), "lost", lost)
     }
 
+    /// The controller found the output empty at this time, before it read the last event.
+    pub fn output_empty(mut self, ms: i64) -> Self {
+        let at = self.after(ms).expect("a stamp");
+        self.events
+            .last_mut()
+            .expect("an event")
+            .set_output_empty(at);
+        self
+    }
+
     pub fn point(self, p: u64, state: &str) -> Self {
         let point = Body::Point {
             name: Some("before-store-write".into()),

@@ -18,9 +18,9 @@ fn names(s: &Script, count: u64, low: usize, high: usize) {
     let words = |seq: usize| {
         let line = &s.store[seq - 1];
         format!(
-            " {} with fence {} (seq {seq})",
-            line.f.name(),
-            line.fence.unwrap()
+            "token {} ({}, log entry {seq})",
+            line.fence.unwrap(),
+            line.f.name()
         )
     };
     let r = answer(s, CHECK);

@@ -95,7 +95,7 @@ fn a_herd_is_shown_by_a_few_wake_ups_of_the_first_of_its_worst_hand_overs() {
             story
                 .pop()
                 .unwrap()
-                .starts_with(&format!("worker {w} is granted"))
+                .starts_with(&format!("worker {w} acquires"))
         );
         assert_eq!(
             story,

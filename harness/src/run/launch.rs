@@ -9,7 +9,7 @@ use fencepost_workloads::protocol::Init;
 use parking_lot::Mutex;
 
 use super::core::{Command, CoreHandle};
-use crate::host::{Host, Process, ProcessSpec, Unit, UnitId};
+use crate::host::{Host, HostKind, Process, ProcessSpec, Unit, UnitId};
 use crate::worker::Link;
 
 /// What a worker's process is made from.
@@ -70,7 +70,8 @@ impl Launcher {
             .and_then(|i| Ok((i, stdout.into_owned_fd()?)));
         let link = pipes
             .and_then(|(i, o)| Link::new(i, o))
-            .map_err(|e| format!("worker:{worker}: {e}"))?;
+            .map_err(|e| format!("worker:{worker}: {e}"))?
+            .relayed(self.host.site().kind == HostKind::Swarm);
         if let Some(place) = self.units.lock().get_mut(worker) {
             *place = Some(unit);
         }

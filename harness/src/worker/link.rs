@@ -22,6 +22,7 @@ pub(crate) struct Link {
     /// Start and end of the line handed out last.
     last: (usize, usize),
     outbox: Vec<u8>,
+    relayed: bool,
 }
 
 /// What a read came to.
@@ -51,7 +52,19 @@ impl Link {
             from: 0,
             last: (0, 0),
             outbox: Vec::new(),
+            relayed: false,
         })
+    }
+
+    /// Declares whether another program forwards the worker's output. If one does, an empty pipe
+    /// does not prove that the worker has written nothing.
+    pub(crate) fn relayed(self, relayed: bool) -> Self {
+        Link { relayed, ..self }
+    }
+
+    /// Whether an empty pipe proves that every byte that the worker wrote has been handed out.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        !self.relayed && self.unfinished().is_empty()
     }
 
     pub(crate) fn output(&self) -> BorrowedFd<'_> {

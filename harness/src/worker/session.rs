@@ -57,6 +57,7 @@ pub(crate) struct Session {
     stamps: VecDeque<Stamp>,
     lines: u64,
     closed: bool,
+    output_empty: Option<Stamp>,
 }
 
 impl Session {
@@ -76,6 +77,7 @@ impl Session {
             stamps: VecDeque::new(),
             lines: 0,
             closed: false,
+            output_empty: None,
         }
     }
 
@@ -126,6 +128,18 @@ impl Session {
     /// Notes that the worker has closed its output; nothing is read any more.
     pub(crate) fn close_output(&mut self) {
         self.closed = true;
+    }
+
+    /// Notes that there was nothing to read from the worker at some moment after `at`.
+    pub(crate) fn found_empty(&mut self, at: Stamp) {
+        if !self.closed && self.link.is_caught_up() {
+            self.output_empty = Some(at);
+        }
+    }
+
+    /// The worker wrote every line that has been read since then after this moment.
+    pub(crate) fn output_empty(&self) -> Option<Stamp> {
+        self.output_empty
     }
 
     /// The oldest of the selected requests that should have been answered by now. The time in which

@@ -207,3 +207,19 @@ fn a_dead_worker_reads_as_closed() {
     drop(answers);
     assert_eq!(session.read(|_| {}).unwrap(), Reading::Closed);
 }
+
+#[test]
+fn an_empty_pipe_proves_nothing_within_a_line_or_behind_a_relay() {
+    let at = |index| Stamp { index, time: 0 };
+    let mut f = fake();
+    f.session.found_empty(at(1));
+    f.hears("{\"event\":\"lo");
+    f.session.found_empty(at(2));
+    assert_eq!(f.session.output_empty(), Some(at(1)));
+
+    let (output, input) = std::io::pipe().unwrap();
+    let link = Link::new(input.into(), output.into()).unwrap();
+    let mut relayed = Session::new(0, link.relayed(true));
+    relayed.found_empty(at(1));
+    assert_eq!(relayed.output_empty(), None);
+}

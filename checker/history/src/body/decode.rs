@@ -188,9 +188,12 @@ fn ttl(v: &Value) -> Option<f64> {
 }
 
 fn after(v: &Value) -> Option<Stamp> {
-    let after = v.get("after")?;
+    stamp(v.get("after")?)
+}
+
+pub(super) fn stamp(v: &Value) -> Option<Stamp> {
     Some(Stamp {
-        index: after.get("index").and_then(Value::as_u64)?,
-        time: within(after.get("time").and_then(Value::as_i64)?),
+        index: v.get("index").and_then(Value::as_u64)?,
+        time: within(v.get("time").and_then(Value::as_i64)?),
     })
 }

@@ -79,13 +79,14 @@ fn named(grant: Claim) -> Members {
 }
 
 fn stamped(after: Option<Stamp>) -> Option<(Arc<str>, Value)> {
-    let w = &*NAMES;
-    let at = after?;
-    let members = vec![
-        (w.index.clone(), Value::Int(at.index.into())),
-        (w.time.clone(), Value::Int(at.time.into())),
-    ];
-    Some((w.after.clone(), Value::Map(members)))
+    Some((NAMES.after.clone(), stamp_value(after?)))
+}
+
+pub(super) fn stamp_value(at: Stamp) -> Value {
+    Value::Map(vec![
+        (NAMES.index.clone(), Value::Int(at.index.into())),
+        (NAMES.time.clone(), Value::Int(at.time.into())),
+    ])
 }
 
 fn encode_call(call: Call) -> Value {

@@ -6,6 +6,7 @@
 
 mod decode;
 mod encode;
+mod output_empty;
 #[cfg(test)]
 mod tests;
 mod types;

@@ -1,18 +1,16 @@
-//! More clients hold, claim or act under conflicting grants at once than the mode allows
-//! (exclusive 1, semaphore N, shared with shared never; one owner's re-entrant grants are one).
+//! More clients hold, claim or use a lock at once than its mode allows.
 //!
-//! - `service`: both within their promised ends. The service is broken.
-//! - `client`: one is past its promised end, yet its worker claims or uses it, though nothing
-//!   paused it, bent its clock or hid the loss.
-//! - `limit`: the same, but a fault held its worker across the promised end, or a limit on silent
-//!   sessions ended what has no lease. No lease can prevent it.
+//! - `service`: the service granted the lock before the earlier grant could have expired.
+//! - `client`: a client claimed or used a grant that had ended, and no fault hid that from it.
+//! - `limit`: the same, but a fault hid the expiry, or the server ended an idle session. No lease
+//!   can prevent this.
 
 use fencepost_history::RunFile;
 use hashbrown::HashSet;
 
 use super::overlapping_grants::{OverlappingGrants, overlaps};
 use super::store_order::StoreOrder;
-use crate::checks::finding::{Findings, Otherwise, holds_if, plural};
+use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Stamp, What};
 use crate::store::StoreOp;
@@ -162,7 +160,7 @@ impl Met {
 
     /// How often it was put to the test, and what is said where nothing was wrong.
     fn conclude(&self, handovers: u64, permits: u64) -> (u64, Otherwise) {
-        let handed = plural(handovers, "hand-over");
+        let handed = plural(handovers, "handoff");
         if self.most > 0 {
             let why = format!(
                 "full {}, never more than {permits} at once",
@@ -180,11 +178,11 @@ impl Met {
                 "every grant was shared: nothing could conflict",
             ),
             (_, 0) => (
-                format!("{handed}, never two at once"),
+                format!("{handed}, and never two holders at once"),
                 "the lock never went from one client to another",
             ),
             _ => (
-                format!("{handed} between modes that conflict, never two of them at once"),
+                format!("{handed} between conflicting modes, and never two such holders at once"),
                 "no two grants met that could conflict",
             ),
         };
@@ -238,29 +236,29 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
 
 fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> Finding {
     let why = match fault {
-        Some(f) => format!("{} held it across its promised end", f.fault),
-        None if a.ends_idle() => "the server ends sessions that are silent for so long".to_owned(),
-        None => "though nothing held it up".to_owned(),
+        Some(f) => format!("fault {:?} kept it from noticing", f.fault),
+        None if a.ends_idle() => "the server may end a session that is idle for so long".to_owned(),
+        None => "no fault kept it from noticing".to_owned(),
     };
     let after = match a.ended_otherwise() {
-        Some(ended) => format!("it {ended},"),
-        None => "its promised end".to_owned(),
+        Some(ended) => format!("after it {ended}"),
+        None => "beyond its lease".to_owned(),
     };
-    let verb = match proof.how {
-        How::Claimed => "claims",
-        How::Acted => "acts under",
-        How::Noticed => "believes in",
+    let (did, does) = match proof.how {
+        How::Claimed => ("claimed", "claims"),
+        How::Acted => ("used", "uses"),
+        How::Noticed => ("believed that it held", "believes that it holds"),
     };
     let holders = others
         .iter()
         .map(|b| b.who())
         .collect::<Vec<_>>()
-        .join(", ");
+        .join(" and ");
     let mut f = Finding::new(format!(
-        "{} {verb} {}{} after {after} while {holders} holds it; {why}",
+        "{} {did} lock {:?}{} {after}, while {holders} held it; {why}",
         a.who(),
         a.name,
-        a.fence_words()
+        with_token(a.fence)
     ))
     .granted(a);
     for b in others {
@@ -270,7 +268,10 @@ fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> 
         f = f.cite(from);
     }
     f.details.operation = proof.write;
-    f.tell(proof.act, format!("{} {verb} {} still", a.who(), a.name))
+    f.tell(
+        proof.act,
+        format!("{} still {does} lock {:?}", a.who(), a.name),
+    )
 }
 
 impl Check for DoubleHolder {
@@ -327,8 +328,9 @@ impl Check for DoubleHolder {
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         let (exercised, otherwise) = self.met.conclude(self.handovers, self.permits);
         let service = self.service.finish().conclude(exercised, otherwise);
-        let why = plural(self.takeovers, "lease") + " ran out under a holder, none was used beyond";
-        let none = "no lease ran out under its holder before another was granted";
+        let why =
+            plural(self.takeovers, "lease") + " expired while held, and none was used afterwards";
+        let none = "no lock was taken over from a holder whose lease had expired";
         let rest =
             |f: Findings| f.conclude(self.takeovers, holds_if(self.takeovers, why.clone(), none));
         let (client, limit) = (rest(self.client), rest(self.limit));

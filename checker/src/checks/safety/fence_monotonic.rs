@@ -57,7 +57,8 @@ impl FenceMonotonic {
             let together = a.mode == Mode::Shared && b.mode == Mode::Shared;
             let again = fence == low && (together || a.same_owner(&b));
             if fence <= low && !again {
-                self.findings.add(story(fold, &a, &b, "is not above"));
+                self.findings
+                    .add(story(fold, &a, &b, "which is not higher than"));
             }
         }
         let slot = (b.key, fence);
@@ -66,7 +67,7 @@ impl FenceMonotonic {
             && !a.same_owner(&b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            self.findings.add(story(fold, a, &b, "is again"));
+            self.findings.add(story(fold, a, &b, "which repeats"));
         }
         if self.young.len() >= RECENT {
             self.old = std::mem::take(&mut self.young);
@@ -95,13 +96,13 @@ fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
 fn story(fold: &Fold, a: &Grant, b: &Grant, how: &str) -> Finding {
     let (x, y) = (a.fence.unwrap_or(0), b.fence.unwrap_or(0));
     Finding::new(format!(
-        "fence {y} of {}, granted to {}, {how} fence {x}, granted to {}",
-        b.name,
+        "{} was granted lock {:?} with token {y}, {how} token {x} of {}",
         b.who(),
+        b.name,
         a.who()
     ))
     .granted(a)
-    .tell(b.acquire, format!("{} asks for {}", b.who(), b.name))
+    .tell(b.acquire, format!("{} requests lock {:?}", b.who(), b.name))
     .granted(b)
     .at(b.ok, &fold.faults)
 }

@@ -1,12 +1,11 @@
-//! A write, accepted or not, was invoked by a worker, or reached the store from it, after its
-//! promised end *and* after another owner's later conflicting grant was ok: the damage that only a
-//! fence prevents. Without such a grant it is late, not violated.
+//! A write reached the store after its lease had expired and another client had been granted the
+//! lock. Whether the store accepted it does not matter. Only a fencing token can make it harmless.
 
 use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::double_holder::turnover;
 use super::store_order::StoreOrder;
-use crate::checks::finding::{Findings, holds_if, plural};
+use crate::checks::finding::{Findings, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Op, Stamp, What};
 use crate::store::StoreOp;
@@ -49,7 +48,7 @@ impl LeaseOverrun {
         }
         match a.late_write(op.act, cx.fold.grants_of(a.key)) {
             Some(b) => {
-                let came = if accepted { "accepted" } else { "refused" };
+                let came = if accepted { "accepted" } else { "rejected" };
                 let (now, write) = (cx.seen.now, Role::LateWrite);
                 let f = story(a, b, Culprit::new(write, op, Some(now)), op.act, came);
                 self.findings.add(f.outlived(a, now, &cx.fold.faults));
@@ -62,22 +61,22 @@ impl LeaseOverrun {
 fn story(a: &Grant, b: &Grant, write: Culprit, act: Stamp, came: &str) -> Finding {
     let op = write.invoke;
     let mut f = Finding::new(format!(
-        "a write of {} under {}{} came after its promised end and after {} was granted it{}",
+        "{} wrote under lock {:?}{} beyond its lease, after {} had been granted the lock{}",
         a.who(),
         a.name,
-        a.fence_words(),
+        with_token(a.fence),
         b.who(),
-        b.fence_words()
+        with_token(b.fence)
     ))
     .caused_by(write)
     .granted(a)
     .granted(b)
     .tell(op, format!("{} is asked to write", a.who()));
     if act != op {
-        f = f.tell(act, format!("{} is let go, and writes", a.who()));
+        f = f.tell(act, format!("{} is resumed and writes", a.who()));
     }
     match write.completion {
-        Some(at) => f.tell(at, format!("the write of {} is {came}", a.who())),
+        Some(at) => f.tell(at, format!("the write by {} is {came}", a.who())),
         None => f,
     }
 }
@@ -103,7 +102,7 @@ impl Check for LeaseOverrun {
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {
         let late = self.store_order.as_mut().and_then(|c| c.store(fold, line));
         if let Some(late) = late.filter(|late| !late.a.ends_idle()) {
-            let f = story(&late.a, &late.b, late.culprit(), late.op, "answered");
+            let f = story(&late.a, &late.b, late.culprit(), late.op, "completed");
             self.findings
                 .add(f.outlived(&late.a, late.at(), &fold.faults));
         }
@@ -116,15 +115,18 @@ impl Check for LeaseOverrun {
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         let late = match self.late {
             0 => String::new(),
-            n => format!("; {} late, with no other grant by then", plural(n, "write")),
+            n => format!(
+                "; {} came beyond a lease, but before the next grant",
+                plural(n, "write")
+            ),
         };
         let unmet = if self.leases {
-            format!("no lease ran out under its holder before another was granted{late}")
+            format!("no lock was taken over from a holder whose lease had expired{late}")
         } else {
             "the locks have no lease".to_owned()
         };
         let why = format!(
-            "{} ran out under a holder, no write came after{late}",
+            "{} expired while held, and no write came after a takeover{late}",
             plural(self.takeovers, "lease")
         );
         let otherwise = holds_if(self.takeovers, why, &unmet);

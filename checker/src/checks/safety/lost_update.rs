@@ -11,7 +11,7 @@ use fencepost_history::run::StoreFacts;
 use fencepost_history::{EventType, RunFile, Value};
 use hashbrown::HashMap;
 
-use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
+use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, GrantId, Mode, Op, Seen, Stamp, What, Who, value_hash};
 use crate::verdict::{Culprit, Role};
@@ -160,7 +160,7 @@ impl LostUpdate {
             let set: hashbrown::HashSet<u64> = set.iter().copied().collect();
             for (_, invoke, done) in added.iter().filter(|(e, ..)| !set.contains(e)) {
                 let f = Finding::new(format!(
-                    "an acknowledged element of {name} is missing at the end"
+                    "an acknowledged element under lock {name:?} is missing from the final set"
                 ))
                 .cite(*invoke)
                 .tell(*done, "an add is acknowledged")
@@ -204,28 +204,25 @@ fn undemanded(run: &RunFile) -> Option<&'static str> {
     }
 }
 
-fn words(u: &Update) -> String {
-    u.fence.map(|f| format!(", fence {f}")).unwrap_or_default()
-}
-
 fn shared(op: &Op, a: &Update, b: &Update) -> Finding {
     let mut prev = Vec::new();
     fencepost_history::json::write_value(&mut prev, &op.prev);
     let prev = String::from_utf8_lossy(&prev).into_owned();
+    let writes = |u: &Update| {
+        format!(
+            "{} has read {prev} and writes{}",
+            u.who,
+            with_token(u.fence)
+        )
+    };
     Finding::new(format!(
-        "two acknowledged updates of {} were both made from {prev}: one is lost",
-        op.name
+        "{} and {} both read {prev} under lock {:?} and wrote over it, so one acknowledged update was lost",
+        a.who, b.who, op.name
     ))
-    .tell(
-        a.invoke,
-        format!("{}{} writes, having read {prev}", a.who, words(a)),
-    )
-    .tell(a.done, "it is acknowledged")
-    .tell(
-        b.invoke,
-        format!("{}{} writes, having read {prev} too", b.who, words(b)),
-    )
-    .tell(b.done, "it is acknowledged, and undoes the other")
+    .tell(a.invoke, writes(a))
+    .tell(a.done, "the first write is acknowledged")
+    .tell(b.invoke, writes(b))
+    .tell(b.done, "the second write is acknowledged too")
 }
 
 /// Adds the grants of two conflicting updates to a finding. The second update is `op`.
@@ -247,11 +244,11 @@ fn with_grants(mut f: Finding, fold: &Fold, first: &Update, op: &Op, done: Stamp
 
 fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
     Finding::new(format!(
-        "an acknowledged update of {name} is missing from the final chain"
+        "an acknowledged update under lock {name:?} is missing from the final value"
     ))
-    .tell(u.invoke, format!("{}{} writes", u.who, words(u)))
-    .tell(u.done, "it is acknowledged")
-    .tell(at, "the final value does not rest on it")
+    .tell(u.invoke, format!("{} writes{}", u.who, with_token(u.fence)))
+    .tell(u.done, "the write is acknowledged")
+    .tell(at, "the final value does not derive from that write")
 }
 
 impl Check for LostUpdate {

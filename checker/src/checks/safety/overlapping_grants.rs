@@ -1,23 +1,22 @@
-//! Two grants that one lock surely gave at once: what the service answers for.
+//! Detects grants that the service provably made at the same time.
 //!
-//! A grant was made at some instant between its asking and its answer, nobody knows at which. From
-//! there its lease is in force until asking + TTL at least, unless it is given back or lost;
-//! renewals answered ok prolong it. Let B be answered last. The two leases overlap whichever
-//! instant it was if
+//! A grant is made at an unknown instant between its request and its response. Its lease then lasts
+//! until its earliest expiry, unless it is released or lost. Let B be the grant that is returned
+//! last. The leases of A and B overlap, whatever the instants were, if both of these are true:
 //!
-//! - B was answered before A's sure end: A was in force at B's instant, if that came after A's own
-//!   answer; and
-//! - A was answered before B's sure end: B, if made earlier, was in force still when A's answer
-//!   came.
+//! - B was returned while A was provably held.
+//! - A was returned before the earliest expiry of B.
 //!
-//! That is certain although there may be no single instant at which both are: B, who waited for
-//! longer than its TTL, is certain at none. The grants beside B need no comparing with each other,
-//! since all were answered before B and end after it: permits are counted by the same rule.
+//! There need not be an instant at which both are provably held: a B that waited for longer than
+//! its TTL has no such instant. Permits of a semaphore are counted by the same rule.
+
+use fencepost_history::{EventType, Refusal};
+use hashbrown::HashMap;
 
 use super::stale_operations::StaleOperations;
-use crate::checks::finding::Findings;
+use crate::checks::finding::{Findings, with_token};
 use crate::checks::{Cx, Finding};
-use crate::fold::{Belief, Fold, Grant, GrantId, Mode, Scope, Stamp, What};
+use crate::fold::{Belief, Fault, Fold, Grant, GrantId, KeyId, Mode, Scope, Stamp, What};
 use crate::verdict::{Culprit, Role};
 
 /// Certain unless a loss that was noticed earlier is reported later.
@@ -38,6 +37,8 @@ pub(super) struct OverlappingGrants {
     pending: Vec<Pending>,
     sure: Findings,
     stale: StaleOperations,
+    /// The index of the last acquire of each lock that was refused as busy.
+    refused: HashMap<KeyId, u64, foldhash::fast::FixedState>,
 }
 
 /// Whether the lease of `b`, which began at some instant up to this answer, overlaps the hold of
@@ -60,6 +61,7 @@ impl OverlappingGrants {
             pending: Vec::new(),
             sure: Findings::default(),
             stale: StaleOperations::default(),
+            refused: HashMap::default(),
         }
     }
 
@@ -72,6 +74,11 @@ impl OverlappingGrants {
             self.begins(cx, b);
         }
         self.stale.event(cx);
+        if let What::Done(op, EventType::Fail) = &cx.seen.what
+            && cx.event.says(Refusal::Busy)
+        {
+            self.refused.insert(op.key, cx.seen.now.index);
+        }
         for belief in &cx.seen.beliefs {
             self.confirm(*belief);
         }
@@ -97,7 +104,7 @@ impl OverlappingGrants {
                 .collect();
             if holders.len() as u64 >= self.permits {
                 let text = format!(
-                    "{} is held {} times at once, {} allowed",
+                    "semaphore {:?} had {} holders at once, but allows {}",
                     b.name,
                     holders.len() + 1,
                     self.permits
@@ -107,17 +114,13 @@ impl OverlappingGrants {
             return;
         }
         for a in beside.into_iter().filter(|a| a.conflicts(b)) {
-            let how = match b.certain_at(now) {
-                true => "both within their promised ends",
-                false => "and whenever it was granted, both leases stood at once",
-            };
             let text = format!(
-                "{} holds {}{} and {} is granted it too{}, {how}",
-                a.who(),
-                a.name,
-                a.fence_words(),
-                b.who(),
-                b.fence_words()
+                "{} was granted lock {:?}{} while {} still held it{}",
+                b.who,
+                b.name,
+                with_token(b.fence),
+                a.who,
+                with_token(a.fence)
             );
             self.suspect(cx, b, &[a], text);
         }
@@ -136,7 +139,12 @@ impl OverlappingGrants {
                 .fold
                 .faults
                 .affecting(Scope::Any, a.acquire.time, now.time);
-            let ignored = a.lease()?.needs_renewal_at(now.time) && !faults.any(|f| f.nodes);
+            // The renewal is suspect if the overlap depends on it, or the lock excluded others
+            // before.
+            let excluded = b.acquire.index <= sent.index
+                || self.refused.get(&a.key).is_some_and(|at| *at > a.ok.index);
+            let ignored = (excluded || a.lease()?.needs_renewal_at(now.time))
+                && !faults.any(Fault::is_on_servers);
             ignored.then(|| Culprit::under(Role::IgnoredRenewal, a, sent, Some(answered)))
         })
     }

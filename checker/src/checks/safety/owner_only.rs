@@ -5,7 +5,7 @@
 use fencepost_history::{EventType, RunFile};
 
 use super::unreturned_grants::UnreturnedGrants;
-use crate::checks::finding::{Findings, holds_if, not_applicable, plural};
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Mode, Op, What};
 use crate::verdict::{Culprit, Role};
@@ -45,9 +45,12 @@ impl OwnerOnly {
             self.exercised += 1;
             if success {
                 let f = reused(a, verb)
-                    .tell(freed, "its release is answered: it was held")
-                    .tell(op.invoke, format!("{} {verb} {} again", a.who(), a.name))
-                    .tell(cx.seen.now, "and succeeds")
+                    .tell(freed, "its release succeeds")
+                    .tell(
+                        op.invoke,
+                        format!("{} {verb} lock {:?} again", a.who(), a.name),
+                    )
+                    .tell(cx.seen.now, "the operation succeeds")
                     .caused_by(operation)
                     .at(cx.seen.now, &cx.fold.faults);
                 self.findings.add(f);
@@ -69,20 +72,25 @@ impl OwnerOnly {
             return;
         }
         let f = Finding::new(format!(
-            "{} {verb} {}{} and succeeds, though {} had been granted it by then{}",
+            "{} {verb} lock {:?}{} successfully, although it has been granted to {}{}",
             a.who(),
             a.name,
-            a.fence_words(),
+            with_token(a.fence),
             b.who(),
-            b.fence_words()
+            with_token(b.fence)
         ))
         .granted(a)
         .granted(b)
         .tell(
             sent,
-            format!("{} {verb} {}{}", a.who(), a.name, a.fence_words()),
+            format!(
+                "{} {verb} lock {:?}{}",
+                a.who(),
+                a.name,
+                with_token(a.fence)
+            ),
         )
-        .tell(cx.seen.now, "and succeeds")
+        .tell(cx.seen.now, "the operation succeeds")
         .caused_by(operation)
         .at(cx.seen.now, &cx.fold.faults);
         if b.asked.index >= a.ok.index {
@@ -103,20 +111,20 @@ impl OwnerOnly {
             self.exercised += u64::from(!cx.fold.may_have_returned(op.key));
             return;
         }
-        let finding = Finding::new(format!(
-            "{} succeeds with a {} of {}{}, which no acquire returned",
+        let operation = culprit(cx, op);
+        let does = format!(
+            "{} {} lock {:?}{}",
             op.who,
-            if op.f == F::Renew {
-                "renewal"
-            } else {
-                "release"
-            },
+            verb(operation),
             op.name,
-            op.fence.map(|f| format!(", fence {f}")).unwrap_or_default(),
+            with_token(op.fence)
+        );
+        let finding = Finding::new(format!(
+            "{does} successfully, although no acquire returned that grant"
         ))
-        .tell(op.invoke, format!("{} names a grant never made", op.who))
-        .tell(cx.seen.now, "and succeeds")
-        .caused_by(culprit(cx, op))
+        .tell(op.invoke, does)
+        .tell(cx.seen.now, "the operation succeeds")
+        .caused_by(operation)
         .at(cx.seen.now, &cx.fold.faults);
         let certain = self.pending.add(cx.fold, op, finding);
         self.certain(certain);
@@ -147,10 +155,10 @@ fn verb(operation: Culprit) -> &'static str {
 
 fn reused(a: &Grant, verb: &str) -> Finding {
     Finding::new(format!(
-        "{} {verb} {}{} and succeeds, though it had been released",
+        "{} {verb} lock {:?}{} successfully, although that grant has been released",
         a.who(),
         a.name,
-        a.fence_words()
+        with_token(a.fence)
     ))
     .granted(a)
 }

@@ -58,13 +58,16 @@ impl Reentrant {
 
 fn story(op: &Op, held: &Grant, now: Stamp) -> Finding {
     Finding::new(format!(
-        "{} holds {} and asks for it once more: refused as busy",
+        "{} was refused the re-entrant lock {:?} while it held that lock itself",
         held.who(),
         op.name
     ))
     .granted(held)
-    .tell(op.invoke, format!("{} asks for {} again", op.who, op.name))
-    .tell(now, "it is told that the lock is busy")
+    .tell(
+        op.invoke,
+        format!("{} requests lock {:?} again", op.who, op.name),
+    )
+    .tell(now, "the request is refused as busy")
 }
 
 impl Check for Reentrant {

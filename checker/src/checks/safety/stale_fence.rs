@@ -157,13 +157,13 @@ fn granted(fold: &Fold, pair: &Pair, line: &Line) -> Option<Grant> {
 fn story(pair: &Pair, fold: &Fold) -> Finding {
     let (high, low) = (&pair.high, &pair.low);
     let mut f = Finding::new(format!(
-        "the store of {} accepted a {} with fence {} (seq {}) after a {} with fence {} (seq {})",
+        "for lock {:?}, the store accepted token {} ({}, log entry {}) after token {} ({}, log entry {})",
         pair.key,
-        verb(low.f),
         low.fence,
+        verb(low.f),
         low.seq,
-        verb(high.f),
         high.fence,
+        verb(high.f),
         high.seq
     ));
     let grant = |line: &Line| line.grant.clone().or_else(|| granted(fold, pair, line));
@@ -193,7 +193,7 @@ fn story(pair: &Pair, fold: &Fold) -> Finding {
         if let Some(done) = line.done {
             f = f.tell(
                 done,
-                format!("the {} with fence {} {words}", verb(line.f), line.fence),
+                format!("the {} with token {} {words}", verb(line.f), line.fence),
             );
         }
     }

@@ -5,7 +5,7 @@ use std::hash::BuildHasher;
 use fencepost_history::{EventType, Refusal, RunFile, Value};
 
 use super::unreturned_grants::UnreturnedGrants;
-use crate::checks::finding::{Findings, holds_if, plural};
+use crate::checks::finding::{Findings, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What, value_hash};
 use crate::store::StoreOp;
@@ -54,14 +54,14 @@ impl UnheldWrite {
 }
 
 fn story(op: &Op, done: Stamp) -> Finding {
-    let fence = op.fence.map(|f| format!(", fence {f}")).unwrap_or_default();
+    let token = with_token(op.fence);
     Finding::new(format!(
-        "{} writes to {}{fence}, under a grant that no acquire returned",
+        "{} wrote under lock {:?}{token}, but no acquire returned that grant",
         op.who, op.name
     ))
     .caused_by(Culprit::new(Role::UnheldWrite, op, Some(done)))
-    .tell(op.invoke, format!("{} writes{fence}", op.who))
-    .tell(done, "the write reached the store")
+    .tell(op.invoke, format!("{} writes{token}", op.who))
+    .tell(done, "the write reaches the store")
 }
 
 impl Check for UnheldWrite {
@@ -104,7 +104,7 @@ impl Check for UnheldWrite {
         };
         if never && !nameless && self.findings.is_empty() {
             self.findings.add(Finding::new(format!(
-                "the store's log, seq {}, has a write to {} under a grant that no acquire returned",
+                "entry {} of the store's log is a write under lock {:?}, but no acquire returned its grant",
                 line.seq, line.key
             )));
         }

@@ -22,7 +22,7 @@ impl Fold {
                 Err(why) => seen.odd = Some(why),
             },
             (Process::Named(name), said) => {
-                self.named(worker_named(name), &said, &mut seen);
+                self.named(worker_named(name), e, &said, &mut seen);
                 seen.said = said;
             }
         }

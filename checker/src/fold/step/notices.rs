@@ -1,13 +1,13 @@
 //! How the events of workers, the nemesis and the controller change the fold.
 
-use fencepost_history::FaultKind;
 use fencepost_history::body::{Body, Claim, Phase, PointState, Told};
+use fencepost_history::{Event, F, FaultKind};
 
 use crate::fold::faults::First;
 use crate::fold::{By, End, Fold, GrantId, How, Seen, Stamp, What};
 
 impl Fold {
-    pub(super) fn named(&mut self, worker: Option<u32>, said: &Body, seen: &mut Seen) {
+    pub(super) fn named(&mut self, worker: Option<u32>, e: &Event, said: &Body, seen: &mut Seen) {
         match said {
             Body::Claims { grants, after } => self.claims(worker, grants, *after, seen),
             // Without a stamp it cannot be said when the renewal was sent.
@@ -23,7 +23,9 @@ impl Fold {
                 }
                 None => seen.renewed_unknown = Some(*sent),
             },
-            Body::Lost { grant, after, .. } => self.lost(worker, grant, *after, seen),
+            Body::Lost { grant, after, .. } => {
+                self.lost(worker, grant, *after, e.output_empty(), seen)
+            }
             Body::Point {
                 process: Some(p),
                 state: Some(state),
@@ -90,6 +92,7 @@ impl Fold {
         worker: Option<u32>,
         grant: &Claim,
         noticed: Option<Stamp>,
+        output_empty: Option<Stamp>,
         seen: &mut Seen,
     ) {
         let Some(id) = self.claimed(worker, grant) else {
@@ -102,10 +105,17 @@ impl Fold {
         let at = noticed.unwrap_or(g.ok);
         g.lost.get_or_insert(at);
         g.end.get_or_insert((End::Lost, seen.now));
-        g.end_at(Stamp {
-            index: at.index.saturating_add(u64::from(noticed.is_some())),
-            time: at.time,
-        });
+        // The service's promise stands until the worker could have freed the lock, which is after
+        // it wrote this event. A lock that ends with its connection needs no worker to free it.
+        let not_freed = output_empty.filter(|_| !self.ends_with_connection);
+        let last_certain = noticed
+            .into_iter()
+            .chain(not_freed)
+            .max_by_key(|s| (s.index, s.time));
+        g.end_at(last_certain.map_or(g.ok, |s| Stamp {
+            index: s.index.saturating_add(1),
+            time: s.time,
+        }));
         if noticed.is_some() {
             self.believed(id, at, How::Noticed, seen);
         }
@@ -162,6 +172,12 @@ impl Fold {
                     if op.frozen && op.worker.is_some_and(|w| fault.workers.contains(&w)) {
                         op.frozen = false;
                         op.act = seen.now;
+                        if op.f == F::Release
+                            && let Some(g) = op.grant.and_then(|id| self.grants.get_mut(&id))
+                            && g.depth == 0
+                        {
+                            g.end_at(seen.now);
+                        }
                     }
                 }
             }

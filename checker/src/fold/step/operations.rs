@@ -33,7 +33,7 @@ impl Fold {
         if !matches!(op.f, F::Acquire | F::Other) {
             op.grant = self.resolve(key, &op.owner, op.fence, By::Client(process));
         }
-        let (f, grant) = (op.f, op.grant);
+        let (f, grant, frozen) = (op.f, op.grant, op.frozen);
         self.pairs.invoke(process, &e.f, e.index, op)?;
         if let (F::Release, Some(id)) = (f, grant)
             && let Some(g) = self.grants.get_mut(&id)
@@ -42,7 +42,10 @@ impl Fold {
             if g.depth == 0 {
                 g.release.get_or_insert(seen.now);
                 g.end.get_or_insert((End::Released, seen.now));
-                g.end_at(seen.now);
+                // A paused worker cannot send the release before it is resumed.
+                if !frozen {
+                    g.end_at(seen.now);
+                }
             }
         }
         seen.what = What::Invoked(process);
@@ -247,6 +250,7 @@ impl Fold {
         if g.depth > 0 {
             return;
         }
+        g.end_at(seen.now);
         if op.held == Some(true) {
             g.freed.get_or_insert(seen.now);
         }

@@ -138,8 +138,9 @@ impl Core {
             self.router.tick(now);
             self.turn(now);
             self.router.flush();
-            let limit = self.until_next(self.router.recording.now());
-            for worker in self.router.workers.wait(&mut self.wakes, limit) {
+            let stamp = self.router.recording.stamp();
+            let limit = self.until_next(stamp.time);
+            for worker in self.router.workers.wait(&mut self.wakes, stamp, limit) {
                 self.router.hear(worker);
             }
         }

@@ -73,8 +73,11 @@ impl Wakes {
             }
         }
         let limit = TimeSpec::from_duration(limit);
-        if ppoll(&mut fds, Some(limit), None).unwrap_or(0) == 0 {
-            return Vec::new();
+        match ppoll(&mut fds, Some(limit), None) {
+            Ok(0) => return Vec::new(),
+            Ok(_) => {}
+            // An interrupted wait does not show that any pipe is empty.
+            Err(_) => return places.into_iter().flatten().collect(),
         }
         let happened = |fd: &PollFd| fd.any().unwrap_or(true);
         let woken = happened(&fds[0]);

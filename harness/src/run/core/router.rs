@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_history::Stamp;
 use fencepost_history::body::FaultStatus;
+use fencepost_history::{F, Stamp};
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
 use fencepost_workloads::protocol::{Answer, Hello, Op, OpName};
@@ -106,7 +106,12 @@ impl Router {
                 }
                 Heard::Of { event, slot } => self.load.client_event(name, slot, event),
             };
-            if let Some((event, cue)) = told {
+            if let Some((mut event, cue)) = told {
+                if let Some(at) = self.workers.output_empty(worker)
+                    && F::Lost.is(&event.f)
+                {
+                    event.set_output_empty(at);
+                }
                 self.recording.record(event);
                 self.cue(cue);
             }

@@ -479,3 +479,19 @@ fn a_point_waits_for_its_fault_and_then_goes_on() {
     );
     assert!(ran.schedule >= 4, "plans, install, go, heal");
 }
+
+#[test]
+fn a_lost_event_records_when_the_output_was_last_empty() {
+    let odd = |_: usize, id: u64, op: &Op| {
+        let lost = r#"{"event":"lost","key":"L0","owner":"o","reason":"deadline","after":1}"#;
+        matches!(op, Op::Write(_)).then(|| format!("{lost}\n{{\"id\":{id},\"type\":\"ok\"}}\n"))
+    };
+    let ran = run(settings(1), vec![], odd, |_, _| {});
+    let lost = ran.lines.iter().rfind(|l| l["f"] == "lost").unwrap();
+    let index = |field: &str| lost["value"][field]["index"].as_u64().unwrap();
+    assert!(index("after") < index("output_empty"), "{lost}");
+    assert!(
+        Some(index("output_empty")) < lost["index"].as_u64(),
+        "{lost}"
+    );
+}

@@ -242,9 +242,21 @@ impl Workers {
         }
     }
 
-    /// Waits until a worker has said something, and at most so long.
-    pub(crate) fn wait(&self, wakes: &mut Wakes, limit: Duration) -> Vec<usize> {
-        wakes.wait(&self.sessions, limit)
+    /// Waits, from `now` on and for `limit` at most, until a worker has written something. Returns
+    /// those that have, and notes that the output of the others was empty.
+    pub(crate) fn wait(&mut self, wakes: &mut Wakes, now: Stamp, limit: Duration) -> Vec<usize> {
+        let readable = wakes.wait(&self.sessions, limit);
+        for (worker, session) in self.sessions.iter_mut().enumerate() {
+            if let Some(session) = session.as_mut().filter(|_| !readable.contains(&worker)) {
+                session.found_empty(now);
+            }
+        }
+        readable
+    }
+
+    /// The last moment at which its output was found empty.
+    pub(crate) fn output_empty(&self, worker: usize) -> Option<Stamp> {
+        self.sessions[worker].as_ref()?.output_empty()
     }
 
     /// Everything that it has said, and the first thing that was wrong.
