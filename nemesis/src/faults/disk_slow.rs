@@ -19,7 +19,7 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "make reads, writes or fsyncs of a node's disk slow";
 
-/// So many that their median says something of a distribution with a long tail.
+/// Each probe is delayed by the median latency. Several are taken, because the disk itself varies.
 const PROBES: usize = 9;
 
 /// The disk may be slow for a moment by itself.

@@ -1,7 +1,8 @@
 //! Delay, loss, duplicates, reordering, a rate limit, or replies dropped after the request was
 //! applied: an NFQUEUE of ours in each target's namespace, fed by iptables rules.
 //!
-//! Proof: our own packets over one link of each target, before, during and after.
+//! Proof: our own packets over one link of each target, before, during and after. The queue gives
+//! them fixed fates, so the proof does not depend on chance.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -182,12 +183,17 @@ async fn bend(
     bent.probe = Probe::open(&probed).await?;
     // The link was whole: few packets tell, and an event that set this off does not wait.
     let before = bent.measure(FEW).await?;
+    let mut probes = Vec::new();
+    for site in &bent.sites {
+        let (near, far) = bent.probe.both(site.link)?;
+        probes.extend([near.udp, far.udp]);
+    }
     order.its_time().await;
     for (i, site) in bent.sites.iter_mut().enumerate() {
         site.before = before.get(i).copied();
         let mut rng = order.rng();
         rng.set_stream(i as u64 + 1);
-        let shaper = Shaper::new(fault.shape.clone(), rng);
+        let shaper = Shaper::new(fault.shape.clone(), rng).with_probes(probes.clone());
         site.queue = Some(Running::start(&site.divert.ns, site.divert.number, shaper)?);
         if with_rules {
             site.divert.add(fault.hooks(), &site.addrs).await?;

@@ -15,12 +15,13 @@ fn shaped(shape: serde_json::Value) -> Packets {
     serde_json::from_value(json!({ "shape": shape })).unwrap()
 }
 
-fn every_shape() -> [serde_json::Value; 6] {
+fn every_shape() -> [serde_json::Value; 7] {
     [
         json!({"delay_ms": 40, "jitter_ms": 10}),
         json!({"loss": 0.3}),
         json!({"duplicate": 0.3}),
         json!({"reorder": 0.2, "reorder_by_ms": 10}),
+        json!({"loss": 1e-9, "duplicate": 1e-9, "reorder": 1e-9, "reorder_by_ms": 0.1}),
         json!({"rate": 50_000}),
         json!({"drop_replies": true}),
     ]
@@ -59,7 +60,9 @@ fn either_direction_shows_and_heals() {
     let before = rig.ns(1).run(nft::rules).unwrap();
     block_on(async {
         for direction in ["in", "out", "both"] {
-            let params = json!({"direction": direction, "shape": {"delay_ms": 40}});
+            let shape =
+                json!({"delay_ms": 40, "reorder": 0.1, "reorder_by_ms": 10, "rate": 100_000});
+            let params = json!({"direction": direction, "shape": shape});
             let fault: Packets = serde_json::from_value(params.clone()).unwrap();
             let (o, targets) = (order("packets", "worker:0", params), [rig.procs[1].clone()]);
             let mut done = fault.install(&env, &o, &targets).await;

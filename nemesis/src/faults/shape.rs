@@ -1,12 +1,13 @@
 //! What happens to each packet: a pure, seeded function of its time and length.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::net::packet::Segment;
+use crate::net::packet::{Packet, Segment};
 use crate::net::queue::{Fate, Policy};
 
 /// How packets are bent. All zero: nothing happens.
@@ -70,10 +71,48 @@ impl Shape {
     }
 }
 
+/// How much longer a reordered probe is held, so that the next one overtakes it on a busy machine.
+const OVERTAKE: Duration = Duration::from_millis(50);
+
+/// Which of the random effects of a [`Shape`] apply to one packet.
+struct Draw {
+    lost: bool,
+    /// From -1 to 1, in units of `jitter_ms`.
+    jitter: f64,
+    reordered: bool,
+    doubled: bool,
+}
+
+impl Draw {
+    /// Every packet draws the same number of times, so that the fate of the nth depends on the seed
+    /// and n alone.
+    fn random(shape: &Shape, rng: &mut impl Rng) -> Draw {
+        Draw {
+            lost: unit(rng) < shape.loss,
+            jitter: 2.0 * unit(rng) - 1.0,
+            reordered: unit(rng) < shape.reorder,
+            doubled: unit(rng) < shape.duplicate,
+        }
+    }
+
+    /// Probes take turns, so that any four in a row show every effect of the shape, however rare.
+    fn for_probe(shape: &Shape, number: u32) -> Draw {
+        let turn = number % 4;
+        Draw {
+            lost: shape.loss >= 1.0 || (turn == 3 && shape.loss > 0.0),
+            jitter: 0.0,
+            reordered: turn == 1 && shape.reorder > 0.0,
+            doubled: turn == 0 && shape.duplicate > 0.0,
+        }
+    }
+}
+
 /// The state behind a [`Shape`].
 pub(crate) struct Shaper {
     shape: Shape,
     rng: ChaCha8Rng,
+    /// The sockets that send the probes which prove the fault.
+    probes: Vec<SocketAddr>,
     /// When the last packet that keeps its order leaves.
     last: Duration,
     /// When the link is free again.
@@ -85,29 +124,48 @@ impl Shaper {
         Shaper {
             shape,
             rng,
+            probes: Vec::new(),
             last: Duration::ZERO,
             free: Duration::ZERO,
         }
     }
+
+    /// Datagrams from these sockets get a fixed fate instead of a random one.
+    pub(crate) fn with_probes(self, probes: Vec<SocketAddr>) -> Self {
+        Shaper { probes, ..self }
+    }
+
+    fn probe_number(&self, packet: &[u8]) -> Option<u32> {
+        let (from, payload) = Packet::parse(packet)?.udp()?;
+        let number = u32::from_be_bytes(*payload.first_chunk()?);
+        self.probes.contains(&from).then_some(number)
+    }
 }
 
 impl Policy for Shaper {
-    /// Decides on a packet that came at `now`. Every packet draws the same number of times, so that
-    /// the fate of the nth depends on the seed and n alone.
+    /// Decides on a packet that came at `now`.
     fn fate(&mut self, now: Duration, packet: &[u8]) -> Fate {
-        let draws: [f64; 4] = std::array::from_fn(|_| unit(&mut self.rng));
+        let probe = self.probe_number(packet);
         let s = &self.shape;
-        if (s.drop_replies && tcp_payload(packet) > 0) || draws[0] < s.loss {
+        let draw = match probe {
+            Some(number) => Draw::for_probe(s, number),
+            None => Draw::random(s, &mut self.rng),
+        };
+        if (s.drop_replies && tcp_payload(packet) > 0) || draw.lost {
             return Fate::Drop;
         }
-        let delay = s.delay_ms + s.jitter_ms * (2.0 * draws[1] - 1.0);
+        let delay = s.delay_ms + s.jitter_ms * draw.jitter;
         let mut at = now + Duration::from_secs_f64(delay.max(0.0) / 1e3);
+        let mut transmission = Duration::ZERO;
         if s.rate > 0 {
-            self.free =
-                self.free.max(at) + Duration::from_secs_f64(packet.len() as f64 / s.rate as f64);
+            transmission = Duration::from_secs_f64(packet.len() as f64 / s.rate as f64);
+            self.free = self.free.max(at) + transmission;
             at = self.free;
         }
-        if draws[2] < s.reorder {
+        if draw.reordered {
+            if probe.is_some() {
+                at = at.max(self.last) + transmission + OVERTAKE;
+            }
             at += Duration::from_secs_f64(s.reorder_by_ms / 1e3);
         } else {
             at = at.max(self.last);
@@ -115,7 +173,7 @@ impl Policy for Shaper {
         }
         Fate::Pass {
             at,
-            twice: draws[3] < s.duplicate,
+            twice: draw.doubled,
         }
     }
 }
@@ -206,6 +264,44 @@ mod tests {
             100,
         ));
         assert_eq!(at[99].as_millis(), 1000);
+    }
+
+    /// A UDP datagram from 10.0.0.1 that begins with `number`.
+    fn datagram(port: u16, number: u32) -> Vec<u8> {
+        let mut p = vec![0u8; 32];
+        (p[0], p[3], p[9]) = (0x45, 32, 17);
+        p[12..16].copy_from_slice(&[10, 0, 0, 1]);
+        p[20..22].copy_from_slice(&port.to_be_bytes());
+        p[28..].copy_from_slice(&number.to_be_bytes());
+        p
+    }
+
+    #[test]
+    fn four_probes_show_every_rare_effect_and_other_packets_do_not() {
+        let rare = Shape {
+            loss: 1e-9,
+            duplicate: 1e-9,
+            reorder: 1e-9,
+            reorder_by_ms: 1.0,
+            ..Shape::default()
+        };
+        let fates = |port| -> Vec<Fate> {
+            let mut shaper = Shaper::new(rare.clone(), ChaCha8Rng::seed_from_u64(3))
+                .with_probes(vec!["10.0.0.1:7".parse().unwrap()]);
+            let fate = |n: u32| shaper.fate(Duration::from_millis(2) * n, &datagram(port, n));
+            (0..4).map(fate).collect()
+        };
+        let effects = |fates: &[Fate]| {
+            let twice = |f: &Fate| matches!(f, Fate::Pass { twice: true, .. });
+            let reordered = !times(fates).is_sorted();
+            [
+                fates.contains(&Fate::Drop),
+                fates.iter().any(twice),
+                reordered,
+            ]
+        };
+        assert_eq!(effects(&fates(7)), [true; 3]);
+        assert_eq!(effects(&fates(8)), [false; 3]);
     }
 
     #[test]

@@ -10,6 +10,9 @@ const SIZE: usize = 1000;
 /// How long a packet may take on a busy machine without being bent.
 const PATIENCE: Duration = Duration::from_millis(400);
 
+/// Probes per link. Their fates are fixed, so a rare effect needs no more of them.
+const PROBES: f64 = 20.0;
+
 /// What one link showed.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
 pub(crate) struct Shown {
@@ -22,17 +25,12 @@ pub(crate) struct Shown {
 
 /// What to send so that the effect of a shape shows.
 pub(crate) fn load(s: &Shape) -> Load {
-    // Enough packets that one in ten thousand runs sees no effect of a rare share.
-    let shares = [s.loss, s.duplicate, s.reorder]
-        .into_iter()
-        .filter(|p| *p > 0.0);
-    let wanted = (9.0 / shares.fold(1.0, f64::min)).ceil().clamp(20.0, 900.0);
-    let mut packets = wanted;
+    let mut packets = PROBES;
     let mut tail = PATIENCE;
     tail += Duration::from_secs_f64(2.5 * (s.delay_ms + s.jitter_ms + s.reorder_by_ms) / 1e3);
     if s.rate > 0 {
         let half_a_second = s.rate as f64 / 2.0 / SIZE as f64;
-        packets = half_a_second.clamp(4.0, wanted.max(40.0));
+        packets = half_a_second.clamp(4.0, 2.0 * PROBES);
         tail += Duration::from_secs_f64(2.5 * packets * SIZE as f64 / s.rate as f64);
     }
     let gap = Duration::from_micros(if s.rate > 0 { 0 } else { 1000 });
@@ -55,7 +53,10 @@ impl Shown {
                 (true, true) => Some("replies still arrive"),
             };
         }
-        if shape.delay_ms > 0.0 && shape.loss < 1.0 && !self.is_late(before, shape) {
+        if shape.loss >= 1.0 && self.udp.back == 0 && before.udp.back > 0 {
+            return None;
+        }
+        if shape.delay_ms > 0.0 && !self.is_late(before, shape) {
             return Some("round trips take no longer");
         }
         if shape.loss > 0.0 && self.udp.loss() <= before.udp.loss() {
@@ -148,15 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn rarer_shares_need_more_packets() {
-        let n = |loss| {
-            load(&Shape {
-                loss,
-                ..Shape::default()
-            })
-            .packets
-        };
-        assert_eq!((n(1.0), n(0.1), n(0.001)), (20, 90, 900));
+    fn a_low_rate_gets_few_probes() {
         let slow = load(&Shape {
             rate: 10_000,
             ..Shape::default()

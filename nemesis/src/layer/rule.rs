@@ -33,6 +33,10 @@ impl Latency {
     /// Standard deviations from the median to the 99th percentile.
     const P99: f64 = 2.326;
 
+    pub(crate) fn median(&self) -> Duration {
+        Duration::from_secs_f64(self.median_ms.min(Self::MOST_MS) / 1e3)
+    }
+
     pub fn draw(&self, rng: &mut impl Rng) -> Duration {
         let spread = (self.p99_ms / self.median_ms).ln() / Self::P99;
         let ms = self.median_ms * (spread * normal(rng)).exp();

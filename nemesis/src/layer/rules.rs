@@ -43,6 +43,8 @@ impl Live {
 
     fn bend(&mut self, op: Op, probe: bool, fate: &mut Fate) {
         match self.rule.effect {
+            // Probes prove the fault, so their delay must not depend on chance.
+            Effect::Slow(latency) if probe => fate.wait += latency.median(),
             Effect::Slow(latency) => fate.wait += latency.draw(&mut self.rng),
             Effect::Fail { once: true } if probe || self.met.sum() > 0 => return,
             Effect::Fail { .. } => fate.fails = true,
@@ -129,6 +131,19 @@ mod tests {
         assert_eq!((rules.met("a").sum(), rules.met("b").sum()), (2, 1));
         assert_eq!(rules.take("a").read, 1);
         assert_eq!(rules.meet(Op::Fsync, false).wait, Duration::from_millis(7));
+    }
+
+    #[test]
+    fn a_probe_waits_for_the_median_however_long_the_tail() {
+        let rules = Rules::default();
+        let latency = Latency {
+            median_ms: 2.0,
+            p99_ms: 4_000.0,
+        };
+        rules.put("a".into(), rule(&[Op::Fsync], Effect::Slow(latency)));
+        let median = Duration::from_millis(2);
+        assert!((0..20).all(|_| rules.meet(Op::Fsync, true).wait == median));
+        assert_ne!(rules.meet(Op::Fsync, false).wait, median);
     }
 
     #[test]

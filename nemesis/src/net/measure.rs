@@ -31,13 +31,13 @@ pub(crate) struct Behaviour {
     pub back: u32,
     /// Second copies, at either end.
     pub copies: u32,
-    /// Packets that arrived there after one sent later.
+    /// Packets that came back after one that was sent later.
     pub overtaken: u32,
     /// Median round trip, milliseconds.
     pub rtt_ms: f64,
     /// Shortest round trip, milliseconds: a busy machine makes this one least longer.
     pub min_ms: f64,
-    /// From the first to the last arrival there, milliseconds.
+    /// From the first to the last packet that came back, milliseconds.
     pub spread_ms: f64,
 }
 
@@ -81,13 +81,7 @@ impl Probe {
                 if datagram.peer != near.udp {
                     continue;
                 }
-                let id = datagram.number;
-                let now = Instant::now();
-                arrivals = Some((arrivals.map_or(now, |(first, _)| first), now));
-                if there.last().is_some_and(|last| *last > id) && !there.contains(&id) {
-                    seen.overtaken += 1;
-                }
-                seen.copies += u32::from(!there.insert(id));
+                seen.copies += u32::from(!there.insert(datagram.number));
                 far.send(datagram).await?;
             }
             while let Some(datagram) = near.receive() {
@@ -96,7 +90,11 @@ impl Probe {
                     && back.insert(id)
                     && let Some(at) = sent_at.get(id as usize)
                 {
-                    trips.push(at.elapsed());
+                    // Measured on the way back, so that an effect in either direction shows.
+                    let now = Instant::now();
+                    arrivals = Some((arrivals.map_or(now, |(first, _)| first), now));
+                    seen.overtaken += u32::from(back.last() != Some(&id));
+                    trips.push(now - *at);
                 }
             }
             let all = back.len() == load.packets as usize;

@@ -8,6 +8,7 @@ pub(crate) const RST: u8 = 0x04;
 pub(crate) const ACK: u8 = 0x10;
 
 const TCP: u8 = 6;
+const UDP: u8 = 17;
 const HOPS: u8 = 64;
 
 fn bytes<const N: usize>(packet: &[u8], at: usize) -> Option<[u8; N]> {
@@ -45,6 +46,12 @@ impl<'a> Packet<'a> {
             }),
             _ => None,
         }
+    }
+
+    /// The sender and the payload, if this is a UDP datagram (RFC 768).
+    pub(crate) fn udp(&self) -> Option<(SocketAddr, &'a [u8])> {
+        let from = (self.from, short(self.body, 0)?).into();
+        (self.protocol == UDP).then_some((from, self.body.get(8..)?))
     }
 }
 

@@ -38,7 +38,7 @@ impl Probe {
         Ok(Probe { ends })
     }
 
-    pub(super) fn both(&self, (a, b): Link) -> Result<(&End, &End), Reason> {
+    pub(crate) fn both(&self, (a, b): Link) -> Result<(&End, &End), Reason> {
         let end = |id: ProcId| {
             self.ends
                 .get(&id)
