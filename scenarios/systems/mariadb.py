@@ -59,33 +59,35 @@ class MariaDb(Lock):
         self.wire = None
         self.setup.lose(reason)
 
-    def query(self, sql):
-        if self.wire is None:
-            self.connect()
+    def query(self, wire, sql):
         body = b"\3" + sql.encode()
-        said = self.wire.ask(len(body).to_bytes(3, "little") + b"\0" + body)
-        if isinstance(said, bytes) and said[0] == 0xFF:
-            raise RuntimeError(said[9:].decode(errors="replace"))
+        try:
+            said = wire.ask(len(body).to_bytes(3, "little") + b"\0" + body)
+            if isinstance(said, bytes) and said[0] == 0xFF:
+                raise RuntimeError(said[9:].decode(errors="replace"))
+        except Exception:
+            wire.close()  # The session may hold a lock that nobody would release.
+            raise
         return said
 
     def acquire(self, ask):
         wait = min(ask.wait, self.setup.timeout / 2)
         wire = self.wire or self.connect()
-        if self.query(f"SELECT GET_LOCK('{ask.key}', {wait:.3f})") != "1":
+        granted = self.query(wire, f"SELECT GET_LOCK('{ask.key}', {wait:.3f})")
+        if granted == "0":
             return None
-        try:
-            counted = self.query(f"INSERT INTO fencepost.fence VALUES ('{ask.key}', LAST_INSERT_ID(1)) "
-                                 "ON DUPLICATE KEY UPDATE n = LAST_INSERT_ID(n + 1)")
-        except Exception:
-            wire.close()  # and with it goes the lock
-            raise
+        if granted != "1":
+            wire.close()
+            raise RuntimeError("GET_LOCK returned NULL, which is an error and not a timeout")
+        counted = self.query(wire, f"INSERT INTO fencepost.fence VALUES ('{ask.key}', LAST_INSERT_ID(1)) "
+                                   "ON DUPLICATE KEY UPDATE n = LAST_INSERT_ID(n + 1)")
         fence = last_id(counted)
         return Held(f"{ask.key}-{fence}", fence, handle=wire)
 
     def release(self, held):
         if held.handle is not self.wire:
             return False  # it ended with its connection
-        return self.query(f"SELECT RELEASE_LOCK('{held.key}')") == "1"
+        return self.query(held.handle, f"SELECT RELEASE_LOCK('{held.key}')") == "1"
 
 
 if __name__ == "__main__":

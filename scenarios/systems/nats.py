@@ -1,6 +1,7 @@
 """A lock in a JetStream key-value bucket (https://docs.nats.io/nats-concepts/jetstream/key-value-store): created where there
 is none, updated by its revision to renew it, removed by its revision. The bucket's TTL is the lease, the revision the fence."""
 
+import base64
 import json
 import secrets
 
@@ -61,8 +62,20 @@ class Nats(Lock):
     def last(self, key):
         """Revision and owner, which is empty where the lock was released."""
         said = self.ask(f"$JS.API.STREAM.MSG.GET.KV_{self.bucket}", json.dumps({"last_by_subj": f"$KV.{self.bucket}.{key}"}))
+        if "error" in said and said["error"].get("err_code") != 10037:  # no message found
+            raise RuntimeError(said["error"]["description"])
         found = said.get("message")
-        return (found["seq"], found.get("data", "")) if found else (0, "")
+        return (found["seq"], base64.b64decode(found.get("data", "")).decode()) if found else (0, "")
+
+    def update(self, held, value, **headers):
+        """Whether the grant was still held. A renewal whose response was lost may have changed its revision."""
+        while (revision := self.put(held.key, value, held.handle, **headers)) is None:
+            current, holder = self.last(held.key)
+            if holder != held.owner:
+                return False
+            held.handle = current
+        held.handle = revision
+        return True
 
     def acquire(self, ask):
         owner = secrets.token_hex(12)
@@ -73,12 +86,10 @@ class Nats(Lock):
         return Held(owner, revision, ask.ttl, handle=revision) if revision else None
 
     def renew(self, held):
-        revision = self.put(held.key, held.owner, held.handle)
-        held.handle = revision or held.handle
-        return revision is not None
+        return self.update(held, held.owner)
 
     def release(self, held):
-        return self.put(held.key, "", held.handle, KV_Operation="DEL") is not None
+        return self.update(held, "", KV_Operation="DEL")
 
 
 if __name__ == "__main__":

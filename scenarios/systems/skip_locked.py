@@ -78,7 +78,11 @@ class Job(Lock):
         if not held.handle or held.handle[0].ended:
             return False  # it was released before, or ended with its connection
         wire = held.handle.pop()
-        query(wire, MARK.format(False, held.key) if self.flag else "COMMIT")
+        try:
+            query(wire, MARK.format(False, held.key) if self.flag else "COMMIT")
+        except Exception:
+            wire.close()
+            raise
         self.spare.append(wire)
         return True
 

@@ -14,7 +14,7 @@ class Wire:
     def __init__(self, setup, read, closed):
         self.timeout, self.answers = setup.timeout, queue.SimpleQueue()
         self.turn = Lock()  # the watchdog asks on a thread of its own
-        self.ended = False
+        self.ended, self.ending, self.closed = False, Lock(), closed
         try:
             self.sock = socket.create_connection(setup.address(), setup.timeout)
         except OSError as e:
@@ -22,16 +22,15 @@ class Wire:
         self.sock.settimeout(None)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.sock.makefile("rb")
-        Thread(target=self.listen, args=(read, closed), daemon=True).start()
+        Thread(target=self.listen, args=(read,), daemon=True).start()
 
-    def listen(self, read, closed):
+    def listen(self, read):
         try:
             while True:
                 self.answers.put(read(self))
         except Exception as e:
+            self.close()
             self.answers.put(e if isinstance(e, OSError) else ConnectionError(repr(e)))
-            self.ended = True
-            closed("connection")
 
     def exactly(self, size):
         data = self.file.read(size)
@@ -40,6 +39,11 @@ class Wire:
         return data
 
     def close(self):
+        """Reports the loss once, before the server frees any lock and before the caller can connect again."""
+        with self.ending:
+            if not self.ended:
+                self.ended = True
+                self.closed("connection")
         with suppress(OSError):  # it is closed already
             self.sock.shutdown(socket.SHUT_RDWR)
 

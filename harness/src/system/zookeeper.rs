@@ -60,11 +60,23 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
-    let (made, client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
+    let (made, mut client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
+    client
+        .entry("leader_ping_ms")
+        .or_insert(made.leader_ping_ms().into());
     Ok(Box::new(ZooKeeper { client, ..made }))
 }
 
 impl ZooKeeper {
+    /// The leader pings its followers twice per tick (`Leader.lead`). A single server has none.
+    fn leader_ping_ms(&self) -> u64 {
+        if self.nodes > 1 {
+            self.tick_ms.div_ceil(2)
+        } else {
+            0
+        }
+    }
+
     /// The line of the configuration for the member `id` at a node.
     fn server(&self, site: &Site, index: usize, id: u64) -> String {
         let ip = site.node_addr(index);
@@ -111,9 +123,11 @@ impl ZooKeeper {
 
 #[async_trait]
 impl System for ZooKeeper {
-    /// A session ends at the first tick after its timeout: late by up to a tick, never early.
+    /// A session ends at the first tick after its timeout. It can also end early, because a
+    /// follower reports a client's requests only when the leader pings it.
     fn facts(&self) -> Facts {
         Facts {
+            granularity_ms: self.leader_ping_ms().max(1),
             fence: true,
             fifo: true,
             shared: true,
@@ -315,6 +329,20 @@ impl LeaderHint for Control {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_session_on_a_follower_may_end_half_a_tick_early() {
+        let granularity = |nodes: u64| {
+            let params = [
+                ("nodes".into(), nodes.into()),
+                ("tick_ms".into(), 500.into()),
+            ];
+            make(Params::from_iter(params))
+                .ok()
+                .map(|s| s.facts().granularity_ms)
+        };
+        assert_eq!((granularity(3), granularity(1)), (Some(250), Some(1)));
+    }
 
     #[test]
     fn srvr_is_read() {

@@ -19,8 +19,10 @@ class Consul(Lock):
         if not self.call("PUT", f"kv/{ask.key}?acquire={session}", {}):
             self.call("PUT", f"session/destroy/{session}")
             return None
-        fence = self.call("GET", f"kv/{ask.key}?consistent")[0]["LockIndex"]
-        return Held(session, fence, ask.ttl)
+        entry = self.call("GET", f"kv/{ask.key}?consistent")[0]
+        if entry.get("Session") != session:
+            raise RuntimeError("the session ended before its fencing token was read")
+        return Held(session, entry["LockIndex"], ask.ttl)
 
     def renew(self, held):
         return bool(self.call("PUT", f"session/renew/{held.owner}"))

@@ -58,6 +58,12 @@ impl CallError {
         CallError::Unknown(why.as_ref().into())
     }
 
+    /// The same error for an operation of which an earlier step may have had an effect.
+    pub(crate) fn into_unknown(self) -> Self {
+        let (CallError::Definite(why) | CallError::Unknown(why)) = self;
+        CallError::Unknown(why)
+    }
+
     /// The lock is held by another.
     pub fn busy() -> Self {
         Self::definite(Refusal::Busy.name())

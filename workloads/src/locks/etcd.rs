@@ -1,14 +1,17 @@
 //! Lock of etcd: a lease, and a key in the lock's queue under it, by etcd's own
 //! lock service. The fence is the key's create revision.
 //!
-//! One lease per client, kept alive by the grants that need it, and given up
-//! after any answer that was lost: what it may still hold ends with it.
+//! A lease serves one acquire and its grant at a time, and is reused only after a successful
+//! release. After any other outcome nothing keeps it alive, so a key that it may still have expires
+//! with it. Revoking the lease of a waiter cannot affect another lock of the same client.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use tokio::sync::Mutex;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use super::client::{
     BoxedLock, CallError, ConfError, Grant, LockClient, LockContext, LockKind, Signals, Want,
@@ -34,7 +37,10 @@ type Lease = Session<i64>;
 
 struct Etcd {
     link: Arc<EtcdLink>,
-    lease: Mutex<Option<Lease>>,
+    /// A lease without a key, for the next acquire.
+    spare: Mutex<Option<Lease>>,
+    /// The lease of each grant that has not been released, by owner.
+    held: Mutex<HashMap<Arc<str>, Lease>>,
     timeout: Duration,
     signals: Signals,
     mistake: Option<&'static str>,
@@ -50,7 +56,8 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     let link = EtcdLink::new(&addrs, (cx.worker + cx.client) as usize, cx.timeout)?;
     Ok(Box::new(Etcd {
         link: Arc::new(link),
-        lease: Mutex::new(None),
+        spare: Mutex::default(),
+        held: Mutex::default(),
         timeout: cx.timeout,
         signals: cx.signals,
         mistake: cx.mistake,
@@ -67,11 +74,6 @@ fn parts(owner: &str) -> Result<(&str, i64), CallError> {
         .rsplit_once('#')
         .and_then(|(key, rev)| Some((key, rev.parse().ok()?)))
         .ok_or_else(|| CallError::definite(format!("not an owner of etcd: {owner}")))
-}
-
-/// The lease under which a key of the lock's queue was made: it ends the name.
-fn lease_of(key: &str) -> Option<i64> {
-    i64::from_str_radix(key.rsplit('/').next()?, 16).ok()
 }
 
 impl Etcd {
@@ -91,22 +93,18 @@ impl Etcd {
         })
     }
 
-    /// The client's lease, with at least half of its TTL left.
+    /// A lease without a key and with at least half of its TTL left.
     async fn lease(&self, ttl: Duration) -> Result<Lease, CallError> {
-        let mut slot = self.lease.lock().await;
-        if let Some(known) = &*slot {
-            if known.is_fresh() {
-                return Ok(known.clone());
+        let spare = self.spare.lock().take();
+        if let Some(spare) = spare {
+            if spare.is_fresh() {
+                return Ok(spare);
             }
-            if let Ok(fresh) = self.keepalive(known.id).await {
-                *slot = Some(fresh.clone());
+            if let Ok(fresh) = self.keepalive(spare.id).await {
                 return Ok(fresh);
             }
         }
-        *slot = None;
-        let lease = self.open(ttl).await?;
-        *slot = Some(lease.clone());
-        Ok(lease)
+        self.open(ttl).await
     }
 
     async fn keepalive(&self, id: i64) -> Result<Lease, CallError> {
@@ -121,22 +119,18 @@ impl Etcd {
         }
     }
 
-    /// No later acquire uses this lease.
-    async fn give_up(&self, id: i64) {
-        self.lease.lock().await.take_if(|l| l.id == id);
-    }
-
-    async fn remember(&self, fresh: &Lease) {
-        if let Some(known) = self
-            .lease
-            .lock()
-            .await
-            .as_mut()
-            .filter(|l| l.id == fresh.id)
-            && known.sent < fresh.sent
-        {
-            *known = fresh.clone();
-        }
+    /// Whether the first key in the queue of lock `name` is another than `own`.
+    async fn is_held_by_another(&self, name: &str, own: &str) -> Result<bool, CallError> {
+        let request = pb::RangeRequest {
+            key: format!("{name}/").into(),
+            range_end: format!("{name}0").into(),
+            limit: 1,
+            sort_order: pb::range_request::SortOrder::Ascend as i32,
+            sort_target: pb::range_request::SortTarget::Create as i32,
+            ..Default::default()
+        };
+        let first = self.link.range(request).await?.kvs;
+        Ok(first.iter().any(|kv| kv.key != own.as_bytes()))
     }
 
     /// The key's create revision; `None` when it is gone.
@@ -161,7 +155,8 @@ impl Etcd {
             .link
             .lock(&name, lease.id, want.wait.max(TRY) + self.timeout);
         tokio::pin!(lock);
-        let until = Instant::now() + want.wait.max(TRY);
+        let own = format!("{name}/{:x}", lease.id);
+        let mut until = Instant::now() + want.wait.max(TRY);
         let (mut next, mut look) = (lease.due(), Some(Instant::now() + LOOK));
         let mut waits = false;
         loop {
@@ -179,14 +174,18 @@ impl Etcd {
             }
             let now = Instant::now();
             if now >= until {
-                return Ok(None);
-            }
-            if look.take_if(|l| *l <= now).is_some() {
-                let own = format!("{name}/{:x}", lease.id);
-                if let Ok(Some(_)) = self.created(&own).await {
-                    self.signals.queued(want.request);
-                    waits = true;
+                // A slow response does not prove that the lock is busy.
+                let busy = self.is_held_by_another(&name, &own).await;
+                if busy.map_err(CallError::into_unknown)? {
+                    return Ok(None);
                 }
+                until = Instant::now() + TRY;
+            }
+            if look.take_if(|l| *l <= now).is_some()
+                && let Ok(Some(_)) = self.created(&own).await
+            {
+                self.signals.queued(want.request);
+                waits = true;
             }
             if now >= next {
                 match self.keepalive(lease.id).await {
@@ -252,37 +251,28 @@ impl LockClient for Etcd {
             .ok_or_else(|| CallError::definite("etcd needs a ttl_ms"))?;
         let began = Instant::now();
         let mut lease = self.lease(ttl).await?;
-        let key = match self.queue(want, &mut lease).await {
-            Ok(Some(key)) => key,
-            Ok(None) => {
-                self.give_up(lease.id).await;
-                return Err(self.leave(&lease).await);
-            }
-            Err(e) => {
-                self.give_up(lease.id).await;
-                return Err(e);
-            }
+        let Some(key) = self.queue(want, &mut lease).await? else {
+            return Err(self.leave(&lease).await);
         };
-        self.remember(&lease).await;
         let revision = match self.created(&key).await {
             Ok(Some(revision)) => revision,
             Ok(None) if self.mistake != Some("no-second-look") => {
-                self.give_up(lease.id).await;
                 return Err(CallError::definite("the lease ended in the queue"));
             }
             Ok(None) => 0,
             Err(e) => {
-                self.give_up(lease.id).await;
                 return Err(CallError::unknown(format!(
                     "locked, but its fence is unknown: {e}"
                 )));
             }
         };
         let (ttl, sent) = lease.lease(began);
+        let owner: Arc<str> = format!("{key}#{revision}").into();
+        self.held.lock().insert(owner.clone(), lease);
         Ok(Grant {
             key: want.key.clone(),
             mode: want.mode,
-            owner: Arc::from(format!("{key}#{revision}")),
+            owner,
             fence: (revision > 0).then_some(Fence(revision.unsigned_abs())),
             ttl: Some(ttl),
             sent,
@@ -290,43 +280,45 @@ impl LockClient for Etcd {
     }
 
     async fn renew(&self, grant: &Grant, _ttl: Duration) -> Result<Duration, CallError> {
-        let (key, _) = parts(&grant.owner)?;
-        let id = lease_of(key).ok_or_else(|| CallError::definite("no lease in the owner"))?;
-        match self.keepalive(id).await {
-            Ok(fresh) => {
-                self.remember(&fresh).await;
-                Ok(fresh.ttl)
-            }
-            Err(e) => {
-                if e == CallError::not_held() {
-                    self.give_up(id).await;
-                }
-                Err(e)
-            }
+        let (key, revision) = parts(&grant.owner)?;
+        let held = self.held.lock().get(&grant.owner).map(|lease| lease.id);
+        let Some(id) = held else {
+            // Its lease may be alive for another grant, so a keepalive would prove nothing.
+            return Err(match self.created(key).await {
+                Ok(created) if created != Some(revision) => CallError::not_held(),
+                _ => CallError::definite("the grant was abandoned"),
+            });
+        };
+        let fresh = self.keepalive(id).await?;
+        let ttl = fresh.ttl;
+        if let Some(known) = self.held.lock().get_mut(&grant.owner) {
+            *known = fresh;
         }
+        Ok(ttl)
     }
 
     async fn release(&self, grant: &Grant) -> Result<bool, CallError> {
         let (key, revision) = parts(&grant.owner)?;
-        if self.mistake == Some("repeated-unlock") {
-            return self.release_by_name(key).await;
+        let lease = self.held.lock().remove(&grant.owner);
+        let by_name = self.mistake == Some("repeated-unlock");
+        let released = if by_name {
+            self.release_by_name(key).await
+        } else {
+            let delete = delete_if(key, created_at(key, revision));
+            self.link.txn(delete).await.map(|a| a.succeeded)
+        };
+        if lease.is_some() && (released == Ok(true) || by_name) {
+            *self.spare.lock() = lease;
         }
-        let answer = self
-            .link
-            .txn(delete_if(key, created_at(key, revision)))
-            .await;
-        if let (Err(_), Some(id)) = (&answer, lease_of(key)) {
-            // Kept alive by later grants, the lease would hold this lock for ever.
-            self.give_up(id).await;
-        }
-        answer.map(|a| a.succeeded)
+        released
     }
 
     async fn close(&self) {
-        if let Some(lease) = self.lease.lock().await.take() {
-            // What cannot be revoked ends by itself.
-            let _ = self.link.revoke(lease.id).await;
-        }
+        let held = std::mem::take(&mut *self.held.lock());
+        let spare = self.spare.lock().take();
+        let leases = held.into_values().chain(spare);
+        // A lease that cannot be revoked expires.
+        join_all(leases.map(|lease| self.link.revoke(lease.id))).await;
     }
 }
 

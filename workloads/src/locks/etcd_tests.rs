@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
+use crate::testing::proxy::Proxy;
 use crate::testing::{etcd, lock, lock_context, want};
 
 #[tokio::test]
@@ -60,4 +61,36 @@ async fn a_waiter_is_queued_and_follows_a_holder_whose_lease_ended() {
         b.release(&next).await.unwrap(),
         "its own lease was kept alive while it waited"
     );
+}
+
+#[tokio::test]
+async fn a_wait_that_times_out_leaves_the_clients_other_lock_held() {
+    let Some(server) = etcd() else { return };
+    let [a, b] = [0, 1].map(|client| lock("etcd", &[&server.addr], client));
+    let held = a.acquire(&want("L0", 60_000, 0)).await.unwrap();
+    b.acquire(&want("L1", 60_000, 0)).await.unwrap();
+    let refused = a.acquire(&want("L1", 60_000, 0)).await;
+    assert_eq!(refused.unwrap_err(), CallError::busy());
+    assert!(a.release(&held).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_released_grant_is_not_renewed_although_its_lease_is_alive() {
+    let Some(server) = etcd() else { return };
+    let a = lock("etcd", &[&server.addr], 0);
+    let held = a.acquire(&want("L0", 60_000, 0)).await.unwrap();
+    assert!(a.release(&held).await.unwrap());
+    let renewed = a.renew(&held, Duration::ZERO).await;
+    assert_eq!(renewed, Err(CallError::not_held()));
+}
+
+#[tokio::test]
+async fn a_delayed_request_for_a_free_lock_is_not_busy() {
+    let Some(server) = etcd() else { return };
+    let proxy = Proxy::to(&server.addr).await;
+    let a = lock("etcd", &[&proxy.addr], 0);
+    let first = a.acquire(&want("L0", 60_000, 0)).await.unwrap();
+    assert!(a.release(&first).await.unwrap());
+    proxy.delay_next_request();
+    a.acquire(&want("L0", 60_000, 0)).await.unwrap();
 }

@@ -16,6 +16,7 @@ pub mod seeded;
 mod session;
 mod waiting;
 mod zookeeper;
+mod zookeeper_session;
 
 use self::client::{BoxedLock, ConfError, LockContext, LockKind};
 

@@ -97,14 +97,18 @@ impl Postgres {
     async fn take(&self, conn: &PgConn, want: &Want) -> Result<Fence, CallError> {
         // Zero would mean to wait for ever.
         let wait = want.wait.max(Duration::from_millis(1));
-        let begin = if self.in_transaction() { "BEGIN;" } else { "" };
+        let set = if self.in_transaction() {
+            "BEGIN; SET LOCAL"
+        } else {
+            "SET"
+        };
         if self.variant == Variant::Row {
             // Before the transaction: a row that it made others could not see, nor share.
             let insert = "INSERT INTO fencepost_lock VALUES ($1) ON CONFLICT DO NOTHING";
             let key: &str = &want.key;
             conn.many(insert, &[(&key, Type::TEXT)]).await?;
         }
-        conn.run(&format!("{begin} SET lock_timeout = {}", wait.as_millis()))
+        conn.run(&format!("{set} lock_timeout = {}", wait.as_millis()))
             .await?;
         let shared = want.mode == Mode::Shared;
         let name = number(&want.key);
@@ -127,8 +131,20 @@ impl Postgres {
             .one("SELECT nextval('fencepost_fence')", &[], Duration::ZERO)
             .await;
         // Whatever went wrong, the lock may be held as long as the connection lasts.
-        let row = row.map_err(|e| CallError::unknown(e.to_string()))?;
+        let row = row.map_err(CallError::into_unknown)?;
         Ok(Fence(row.get::<_, i64>(0).unsigned_abs()))
+    }
+
+    /// Releases whatever a refused acquire may have left on `conn`.
+    ///
+    /// `lock_timeout` can fire just after the lock was granted, and a session-level lock survives
+    /// the error (<https://github.com/madelson/DistributedLock/issues/147>).
+    async fn undo(&self, conn: &PgConn) -> Result<(), CallError> {
+        if self.in_transaction() {
+            conn.run("ROLLBACK").await
+        } else {
+            conn.run("SELECT pg_advisory_unlock_all()").await
+        }
     }
 
     /// Keeps a connection that holds a lock, and reports the loss when it ends.
@@ -172,13 +188,17 @@ impl LockClient for Postgres {
                 self.hold(&owner, conn);
                 Ok(self.grant(want, owner, Some(fence), sent))
             }
-            Err(e) => {
-                let undone = !self.in_transaction() || conn.run("ROLLBACK").await.is_ok();
-                if undone && matches!(e, CallError::Definite(_)) {
+            // Dropping the connection ends its session and any lock that it has.
+            Err(e @ CallError::Unknown(_)) => Err(e),
+            Err(refusal) => match self.undo(&conn).await {
+                Ok(()) => {
                     self.idle.lock().push(conn);
+                    Err(refusal)
                 }
-                Err(e)
-            }
+                Err(e) => Err(CallError::unknown(format!(
+                    "{refusal}, but the lock may be held: {e}"
+                ))),
+            },
         }
     }
 
@@ -208,10 +228,10 @@ impl LockClient for Postgres {
                 row.map(|row| row.get(0))
             }
         };
-        if held.is_ok() {
-            self.idle.lock().push(conn);
-        }
-        held
+        // After any error the connection is dropped, which releases the lock as well.
+        let held = held.map_err(CallError::into_unknown)?;
+        self.idle.lock().push(conn);
+        Ok(held)
     }
 
     async fn close(&self) {
@@ -224,6 +244,7 @@ impl LockClient for Postgres {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::testing::proxy::Proxy;
     use crate::testing::{lock_context, postgres, want};
 
     fn client(addr: &str, variant: &str, client: u32) -> BoxedLock {
@@ -292,5 +313,53 @@ mod tests {
         }
         assert!(lost.lock()[0].contains("connection lost"));
         assert!(!a.release(&held).await.unwrap());
+    }
+
+    /// Replaces a built-in function of one `bigint` for the sessions that begin afterwards.
+    async fn replace_function(server: &str, name: &str, body: &str) {
+        let params = crate::protocol::Params::new();
+        let addr = PgAddr::new(server, &params, Duration::from_secs(10)).unwrap();
+        let sql = format!(
+            "ALTER DATABASE postgres SET search_path = public, pg_catalog;
+             CREATE FUNCTION public.{name}(k bigint) RETURNS bool AS $$ BEGIN {body} END $$
+             LANGUAGE plpgsql"
+        );
+        addr.connect(&sql).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_lock_granted_just_before_the_timeout_is_released() {
+        let Some(server) = postgres() else { return };
+        let race = "PERFORM pg_catalog.pg_advisory_lock(k); RAISE lock_not_available;";
+        replace_function(&server.addr, "pg_advisory_lock", race).await;
+        let a = client(&server.addr, "session", 0);
+        let refused = a.acquire(&want("L0", 0, 10)).await;
+        assert_eq!(refused.unwrap_err(), CallError::busy());
+        let b = client(&server.addr, "transaction", 1);
+        b.acquire(&want("L0", 0, 0)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_refused_release_is_unknown_because_it_ends_the_session() {
+        let Some(server) = postgres() else { return };
+        let refuse = "RAISE insufficient_privilege;";
+        replace_function(&server.addr, "pg_advisory_unlock", refuse).await;
+        let a = client(&server.addr, "session", 0);
+        let held = a.acquire(&want("L0", 0, 0)).await.unwrap();
+        assert!(matches!(a.release(&held).await, Err(CallError::Unknown(_))));
+        let b = client(&server.addr, "session", 1);
+        b.acquire(&want("L0", 0, 5_000)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_release_without_a_response_closes_the_connection() {
+        let Some(server) = postgres() else { return };
+        let proxy = Proxy::to(&server.addr).await;
+        let a = client(&proxy.addr, "session", 0);
+        let held = a.acquire(&want("L0", 0, 0)).await.unwrap();
+        proxy.discard_requests();
+        assert_eq!(a.release(&held).await, Err(CallError::unknown("timeout")));
+        let b = client(&server.addr, "session", 1);
+        b.acquire(&want("L0", 0, 5_000)).await.unwrap();
     }
 }

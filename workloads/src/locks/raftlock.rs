@@ -6,10 +6,13 @@
 //! left of the session's TTL when the acquire begins, since the service counts
 //! from the last keepalive and not from the grant.
 //!
-//! A session that may hold what nobody releases any more is left to expire: kept alive, it would
-//! hold that for good.
+//! After an acquire or release with an uncertain outcome, the session may hold a lock that nobody
+//! will release. The client abandons such a session: no grant renews it, so it expires.
+//!
+//! An error is definite only if nothing was sent or the server declares `"effect": "none"`
+//! (`WireError::outcome` in `raftlock/client/src/error.rs`).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -38,6 +41,8 @@ type Session = super::session::Session<Arc<str>>;
 /// A session's namespace and group: its locks are of both.
 type Place = (Arc<str>, u32);
 
+type KeyAndOwner = (Arc<str>, Arc<str>);
+
 #[derive(Default)]
 struct Sessions {
     by_place: HashMap<Place, Session>,
@@ -49,6 +54,8 @@ struct Raftlock {
     label: String,
     timeout: Duration,
     sessions: Mutex<Sessions>,
+    /// The grants that may keep their session alive.
+    renewable: parking_lot::Mutex<HashSet<KeyAndOwner>>,
     requests: AtomicU64,
     signals: Signals,
 }
@@ -65,6 +72,7 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
         label: format!("w{}c{}", cx.worker, cx.client),
         timeout: cx.timeout,
         sessions: Mutex::default(),
+        renewable: parking_lot::Mutex::default(),
         requests: AtomicU64::new(1),
         signals: cx.signals,
     }))
@@ -161,7 +169,11 @@ impl Raftlock {
         })
     }
 
+    /// Abandons a session, together with all of its grants.
     async fn forget(&self, id: &str) {
+        let of_another =
+            |(_, owner): &KeyAndOwner| parts(owner).is_ok_and(|(session, _)| session != id);
+        self.renewable.lock().retain(of_another);
         self.sessions
             .lock()
             .await
@@ -258,10 +270,14 @@ impl LockClient for Raftlock {
         }
         let got = failed(outcome)?;
         let (ttl, sent) = session.lease(began);
+        let owner: Arc<str> = format!("{}#{}", session.id, got.token).into();
+        self.renewable
+            .lock()
+            .insert((want.key.clone(), owner.clone()));
         Ok(Grant {
             key: want.key.clone(),
             mode: want.mode,
-            owner: format!("{}#{}", session.id, got.token).into(),
+            owner,
             fence: Some(Fence(got.token)),
             ttl: Some(ttl),
             sent,
@@ -269,7 +285,18 @@ impl LockClient for Raftlock {
     }
 
     async fn renew(&self, grant: &Grant, _ttl: Duration) -> Result<Duration, CallError> {
-        let (id, _) = parts(&grant.owner)?;
+        let (id, token) = parts(&grant.owner)?;
+        if !self
+            .renewable
+            .lock()
+            .contains(&(grant.key.clone(), grant.owner.clone()))
+        {
+            // Its session may be alive for another grant, so a keepalive would prove nothing.
+            return Err(match self.api.check(&grant.key, token).await {
+                Outcome::Ok(false) => CallError::not_held(),
+                _ => CallError::definite("the grant was abandoned"),
+            });
+        }
         let session = Session {
             id: id.into(),
             ttl: grant.ttl.unwrap_or_default(),
@@ -303,6 +330,12 @@ impl LockClient for Raftlock {
             self.forget(id).await;
             return Ok(false);
         }
+        // A re-entrant grant stays until it is released as often as it was acquired.
+        if !matches!(outcome, Outcome::Ok(1..)) {
+            self.renewable
+                .lock()
+                .remove(&(grant.key.clone(), grant.owner.clone()));
+        }
         match outcome {
             Outcome::DefiniteFail(e) if e.code == "not_held" => Ok(false),
             Outcome::Ok(_) => Ok(true),
@@ -328,3 +361,7 @@ impl LockClient for Raftlock {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "raftlock_tests.rs"]
+mod tests;

@@ -155,12 +155,11 @@ impl Failover {
         if enough {
             return Ok(Some(grant));
         }
-        match self.release(&grant).await {
-            Ok(_) => Err(CallError::definite("not replicated")),
-            Err(e) => Err(CallError::unknown(format!(
-                "not replicated, and not released: {e}"
-            ))),
-        }
+        // A replica may have the grant but not the release. If it is promoted, the lock is taken.
+        Err(match self.release(&grant).await {
+            Ok(_) => CallError::unknown("not replicated"),
+            Err(e) => CallError::unknown(format!("not replicated, and not released: {e}")),
+        })
     }
 }
 
@@ -181,7 +180,8 @@ impl LockClient for Failover {
         match self.replicated(&cmd).await? {
             (Value::Int(1), true) => Ok(ttl),
             (Value::Int(1), false) => Err(CallError::unknown("renewed, but not replicated")),
-            _ => Err(CallError::not_held()),
+            (Value::Int(0), _) => Err(CallError::not_held()),
+            (other, _) => Err(CallError::unknown(format!("unexpected response {other:?}"))),
         }
     }
 
@@ -269,13 +269,10 @@ mod tests {
         drop(primary);
         let held = eventually("a release", async || lock.release(&first).await.ok()).await;
         assert!(held, "WAIT had the grant on the replica");
-        let second = eventually("a refusal", async || {
-            lock.acquire(&want("L1", 1_000, 0)).await.err()
-        })
-        .await;
+        let second = lock.acquire(&want("L1", 1_000, 0)).await.unwrap_err();
         assert_eq!(
             second,
-            CallError::definite("not replicated"),
+            CallError::unknown("not replicated"),
             "no replica is left"
         );
     }

@@ -8,6 +8,7 @@
 //! agree on its order. `node_timeout_ms` (50), `drift_percent` (1.0),
 //! `drift_ms` (2), `retry_ms`.
 
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -64,38 +65,73 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     }))
 }
 
-/// What the masters said.
+/// The responses of the masters to one request.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Count {
     yes: usize,
     no: usize,
+    /// The request had no effect, and nothing is known about the key: for example, the connection
+    /// was refused. A master that is down may still have the key when it comes back.
+    failed: usize,
     unknown: usize,
 }
 
 impl Count {
-    fn of(answers: &[Result<bool, CallError>]) -> Count {
+    fn of(responses: &[Result<bool, CallError>]) -> Count {
         let mut count = Count::default();
-        for answer in answers {
-            match answer {
+        for response in responses {
+            match response {
                 Ok(true) => count.yes += 1,
-                Ok(false) | Err(CallError::Definite(_)) => count.no += 1,
+                Ok(false) => count.no += 1,
+                Err(CallError::Definite(_)) => count.failed += 1,
                 Err(CallError::Unknown(_)) => count.unknown += 1,
             }
         }
         count
     }
 
-    /// Whether a majority said yes; unknown where the silent ones decide it.
+    fn total(&self) -> usize {
+        self.yes + self.no + self.failed + self.unknown
+    }
+
+    /// Whether the other masters are too few to form a majority.
+    fn blocks_majority(&self, masters: usize) -> bool {
+        self.total() - masters <= self.total() / 2
+    }
+
+    /// Whether a majority responded with yes.
+    ///
+    /// # Errors
+    /// The masters without a response decide it. This is definite only if nothing can have changed.
     fn majority(&self) -> Result<bool, CallError> {
-        let quorum = (self.yes + self.no + self.unknown) / 2 + 1;
-        if self.yes >= quorum {
+        if self.yes > self.total() / 2 {
             Ok(true)
-        } else if self.yes + self.unknown < quorum {
+        } else if self.blocks_majority(self.no) {
             Ok(false)
+        } else if self.yes + self.unknown == 0 {
+            Err(CallError::definite(self.to_string()))
         } else {
-            Err(CallError::unknown(format!("{self:?}")))
+            Err(CallError::unknown(self.to_string()))
         }
     }
+}
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "no majority: {} agreed, {} refused, {} failed, {} did not respond",
+            self.yes, self.no, self.failed, self.unknown
+        )
+    }
+}
+
+/// An attempt to acquire that was not granted.
+struct Miss {
+    /// What the acquire reports if this attempt is its last.
+    error: CallError,
+    /// Whether the attempt may have left its key on so many masters that the lock is taken.
+    may_block: bool,
 }
 
 impl Redlock {
@@ -110,16 +146,21 @@ impl Redlock {
         ttl.saturating_sub(elapsed + drift)
     }
 
-    async fn on_all(&self, script: &str, grant: &Grant, extra: &[&str]) -> Count {
+    async fn on_all(
+        &self,
+        script: &str,
+        grant: &Grant,
+        extra: &[&str],
+    ) -> Vec<Result<bool, CallError>> {
         let lock = keys(&grant.key).lock;
         let mut args = vec![&*grant.owner];
         args.extend(extra);
         let cmd = eval(script, &[&lock], &args);
-        Count::of(&join_all(self.nodes.iter().map(|n| n.call::<bool>(&cmd))).await)
+        join_all(self.nodes.iter().map(|n| n.call::<bool>(&cmd))).await
     }
 
-    async fn try_once(&self, want: &Want) -> Result<Option<Grant>, CallError> {
-        let ask = Ask::new(want, exclusive_ttl(want)?, random_owner());
+    async fn try_once(&self, want: &Want, ttl: Duration) -> Result<Grant, Miss> {
+        let ask = Ask::new(want, ttl, random_owner());
         let cmd = ask.script(ACQUIRE, &[]);
         let sent = Instant::now();
         let answers = join_all(self.nodes.iter().map(|n| n.call::<Option<u64>>(&cmd))).await;
@@ -132,30 +173,56 @@ impl Redlock {
         let fence = highest.filter(|_| self.counter);
         let grant = ask.grant(fence, sent);
         let valid = !self.validity(ask.ttl, sent.elapsed()).is_zero();
-        if count.majority() == Ok(true) && valid {
-            return Ok(Some(grant));
+        let majority = count.majority();
+        if majority == Ok(true) && valid {
+            return Ok(grant);
         }
-        self.on_all(RELEASE, &grant, &[]).await;
-        // Whatever the silent ones still do, a minority of them grants nothing.
-        if count.unknown > self.nodes.len() / 2 {
-            return Err(CallError::unknown(
-                "a majority of the masters did not answer",
-            ));
-        }
-        Ok(None)
+        let released = self.on_all(RELEASE, &grant, &[]).await;
+        // A request without a response may still be applied after the release.
+        let may_remain = |(granted, released): &(_, &Result<bool, _>)| match granted {
+            &&Ok(granted) => granted && released.is_err(),
+            Err(e) => matches!(e, CallError::Unknown(_)),
+        };
+        let remaining = granted.iter().zip(&released).filter(may_remain).count();
+        let reason = match majority {
+            Ok(true) => "the acquire took longer than its lease".to_owned(),
+            _ => count.to_string(),
+        };
+        let error = match majority {
+            Ok(false) => CallError::busy(),
+            _ if remaining == 0 => CallError::definite(reason),
+            _ => CallError::unknown(reason),
+        };
+        let may_block = count.blocks_majority(remaining);
+        Err(Miss { error, may_block })
     }
 }
 
 #[async_trait]
 impl LockClient for Redlock {
     async fn acquire(&self, want: &Want) -> Result<Grant, CallError> {
-        let once = || self.try_once(want);
-        self.retry.until_granted(want.wait, once).await
+        let ttl = exclusive_ttl(want)?;
+        let waiting = self.retry.within(want.wait);
+        let mut uncertain = false;
+        loop {
+            let Miss { error, may_block } = match self.try_once(want, ttl).await {
+                Ok(grant) => return Ok(grant),
+                Err(miss) => miss,
+            };
+            uncertain |= may_block || matches!(error, CallError::Unknown(_));
+            if may_block || !waiting.again().await {
+                return Err(if uncertain {
+                    error.into_unknown()
+                } else {
+                    error
+                });
+            }
+        }
     }
 
     async fn renew(&self, grant: &Grant, ttl: Duration) -> Result<Duration, CallError> {
         let sent = Instant::now();
-        match self.on_all(RENEW, grant, &[&ms(ttl)]).await.majority()? {
+        match Count::of(&self.on_all(RENEW, grant, &[&ms(ttl)]).await).majority()? {
             true if self.validity(ttl, sent.elapsed()).is_zero() => Err(CallError::unknown(
                 "the renewal took longer than it prolongs",
             )),
@@ -165,7 +232,7 @@ impl LockClient for Redlock {
     }
 
     async fn release(&self, grant: &Grant) -> Result<bool, CallError> {
-        self.on_all(RELEASE, grant, &[]).await.majority()
+        Count::of(&self.on_all(RELEASE, grant, &[]).await).majority()
     }
 }
 
@@ -176,7 +243,13 @@ mod tests {
     use crate::testing::{lock_context, redis, want};
 
     fn count(yes: usize, no: usize, unknown: usize) -> Result<bool, CallError> {
-        Count { yes, no, unknown }.majority()
+        Count {
+            yes,
+            no,
+            unknown,
+            failed: 0,
+        }
+        .majority()
     }
 
     #[test]
@@ -212,13 +285,28 @@ mod tests {
         let second = b.acquire(&want("L0", 5_000, 0)).await.unwrap();
         assert!(second.fence > first.fence);
         servers.pop();
+        let minority = b.acquire(&want("L1", 5_000, 0)).await.unwrap_err();
+        assert_ne!(minority, CallError::busy(), "nobody holds this lock");
+        // The masters that are down may have the key when they come back.
+        let renewed = b.renew(&second, Duration::from_secs(5)).await;
+        assert!(matches!(renewed, Err(CallError::Unknown(_))), "{renewed:?}");
+        let released = b.release(&second).await;
         assert!(
-            b.acquire(&want("L1", 5_000, 0)).await.is_err(),
-            "a minority grants nothing"
+            matches!(released, Err(CallError::Unknown(_))),
+            "{released:?}"
         );
-        assert!(
-            !b.release(&second).await.unwrap(),
-            "one of three is no majority"
-        );
+    }
+
+    #[tokio::test]
+    async fn unreachable_masters_mean_neither_busy_nor_not_held() {
+        let down = fencepost_testkit::servers::free_addr(0).to_string();
+        let lock = crate::testing::lock("redlock", &[&down, &down, &down], 0);
+        let (wanted, ttl) = (want("L0", 5_000, 0), Duration::from_secs(5));
+        let grant = Ask::new(&wanted, ttl, random_owner()).grant(None, Instant::now());
+        let error =
+            CallError::definite("no majority: 0 agreed, 0 refused, 3 failed, 0 did not respond");
+        assert_eq!(lock.acquire(&wanted).await.unwrap_err(), error);
+        assert_eq!(lock.renew(&grant, ttl).await.unwrap_err(), error);
+        assert_eq!(lock.release(&grant).await.unwrap_err(), error);
     }
 }

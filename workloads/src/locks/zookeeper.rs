@@ -4,44 +4,39 @@
 //! lost; only the predecessor is watched. The fence is the node's czxid. Shared
 //! locks by the same recipe.
 //!
-//! One session per client. The library prolongs it by pings of its own, which
-//! tell nobody; what counts here as a renewal is `sync` and a look at the own
-//! node, which the leader has answered.
+//! Each client has one session. The library's own pings prove nothing, so a renewal extends the
+//! session explicitly (see `zookeeper_session.rs`) and then checks that the node still exists.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use tokio::time::timeout;
-use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher, SessionState};
+use tokio::time::{timeout, timeout_at};
+use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher};
 
 use super::client::{
     BoxedLock, CallError, ConfError, Grant, LockClient, LockContext, LockKind, Signals, Want,
 };
 use super::redis::random_owner;
+use super::zookeeper_session::{Session, classify, has_ended, watch};
 use crate::protocol::{Fence, Mode};
 
 pub(crate) const KIND: LockKind = LockKind {
     name: "zookeeper",
     about: "ZooKeeper: ephemeral sequential nodes, fence = czxid; exclusive and shared",
-    params: &[],
+    params: &["leader_ping_ms"],
     new,
 };
 
 /// How long an acquire that is not to wait stays in the queue at most.
 const TRY: Duration = Duration::from_millis(100);
 
-/// A session and the grants that end with it.
-struct Session {
-    client: Client,
-    asked: Duration,
-    owners: parking_lot::Mutex<Vec<Arc<str>>>,
-}
-
 struct ZooKeeper {
     cluster: String,
     session: tokio::sync::Mutex<Option<Arc<Session>>>,
     timeout: Duration,
+    leader_ping: Option<Duration>,
     signals: Signals,
     mistake: Option<&'static str>,
     /// What a client with the mistake `any-sessions-node` calls its nodes.
@@ -64,6 +59,9 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
         cluster: addrs.join(","),
         session: tokio::sync::Mutex::new(None),
         timeout: cx.timeout,
+        leader_ping: cx
+            .param::<Option<u32>>("leader_ping_ms", None)?
+            .map(|ms| Duration::from_millis(ms.into())),
         mistake: cx.mistake,
         name: format!("{}-{}", cx.worker, cx.client),
         signals: cx.signals,
@@ -108,24 +106,6 @@ fn predecessor(children: &[String], own: &str) -> Result<Option<String>, ()> {
         .map(|n| n.name.clone()))
 }
 
-fn failed(e: &Error) -> CallError {
-    match e {
-        Error::NoNode
-        | Error::NoAuth
-        | Error::NodeExists
-        | Error::BadArguments(_)
-        | Error::InvalidAcl
-        | Error::AuthFailed
-        | Error::SessionMoved
-        | Error::NotReadOnly
-        | Error::QuotaExceeded
-        | Error::Throttled
-        | Error::SessionExpired
-        | Error::Unimplemented => CallError::definite(e.to_string()),
-        _ => CallError::unknown(e.to_string()),
-    }
-}
-
 impl ZooKeeper {
     async fn bounded<T>(
         &self,
@@ -133,7 +113,7 @@ impl ZooKeeper {
     ) -> Result<T, CallError> {
         match timeout(self.timeout, call).await {
             Ok(Ok(v)) => Ok(v),
-            Ok(Err(e)) => Err(failed(&e)),
+            Ok(Err(e)) => Err(classify(&e)),
             Err(_) => Err(CallError::unknown("timeout")),
         }
     }
@@ -144,18 +124,13 @@ impl ZooKeeper {
     /// Definite: a session alone holds nothing.
     async fn session(&self, ttl: Option<Duration>) -> Result<Arc<Session>, CallError> {
         let mut slot = self.session.lock().await;
-        let alive = |s: &Arc<Session>| {
-            !matches!(
-                s.client.state(),
-                SessionState::Expired | SessionState::Closed | SessionState::AuthFailed
-            )
-        };
-        if let Some(known) = slot.as_ref().filter(|s| alive(s))
+        if let Some(known) = slot.as_ref().filter(|s| !has_ended(s.client.state()))
             && ttl.is_none_or(|t| t == known.asked)
         {
             return Ok(known.clone());
         }
         let asked = ttl.unwrap_or(Duration::from_secs(6));
+        let sent = Instant::now();
         let connect = Client::connector()
             .with_session_timeout(asked)
             .with_connection_timeout(self.timeout)
@@ -165,11 +140,13 @@ impl ZooKeeper {
             .bounded(connect)
             .await
             .map_err(|e| CallError::definite(format!("no session: {e}")))?;
-        let session = Arc::new(Session {
+        let session = Arc::new(Session::new(
             client,
             asked,
-            owners: parking_lot::Mutex::default(),
-        });
+            sent,
+            self.leader_ping,
+            self.timeout,
+        ));
         tokio::spawn(watch(
             Arc::downgrade(&session),
             session.client.state_watcher(),
@@ -212,21 +189,22 @@ impl ZooKeeper {
         let path = format!("{dir}/{prefix}");
         let options = CreateMode::EphemeralSequential.with_acls(everyone);
         let create = || async {
-            let (_, sequence) = session.client.create(&path, b"", &options).await?;
+            let request = || session.client.create(&path, b"", &options);
+            let (_, sequence) = session.via_leader(request).await?;
             Ok(format!("{prefix}{sequence}"))
         };
-        match timeout(self.timeout, create()).await {
-            Ok(Ok(name)) => Ok(name),
-            Ok(Err(Error::NoNode)) => {
+        match create().await {
+            Ok(name) => Ok(name),
+            Err(Error::NoNode) => {
                 let persistent = CreateMode::Persistent.with_acls(everyone);
                 self.bounded(session.client.mkdir(dir, &persistent)).await?;
                 self.bounded(create()).await
             }
-            Ok(Err(Error::ConnectionLoss)) if self.mistake == Some("no-guid") => {
+            Err(Error::ConnectionLoss) if self.mistake == Some("no-guid") => {
                 self.bounded(create()).await
             }
             // The answer was lost, the session was not: the node is known by its GUID.
-            Ok(Err(Error::ConnectionLoss)) => {
+            Err(Error::ConnectionLoss) => {
                 let names = self.bounded(session.client.list_children(dir)).await;
                 names
                     .unwrap_or_default()
@@ -234,8 +212,7 @@ impl ZooKeeper {
                     .find(|n| n.starts_with(&prefix))
                     .ok_or_else(|| CallError::unknown("connection lost while the node was created"))
             }
-            Ok(Err(e)) => Err(failed(&e)),
-            Err(_) => Err(CallError::unknown("timeout")),
+            Err(e) => Err(classify(&e)),
         }
     }
 
@@ -263,20 +240,29 @@ impl ZooKeeper {
             let Some(watcher) = self.watch(session, dir, &before).await? else {
                 continue;
             };
-            let event = tokio::time::timeout_at(until.into(), watcher.changed()).await;
-            match event {
-                Err(_) => return Ok(false),
-                Ok(e)
-                    if matches!(
-                        e.session_state,
-                        SessionState::Expired | SessionState::Closed
-                    ) =>
-                {
-                    return Err(CallError::definite("the session ended in the queue"));
+            let mut changed = pin!(watcher.changed());
+            let event = loop {
+                let keepalive = Instant::now() + session.client.session_timeout() / 6;
+                match timeout_at(until.min(keepalive).into(), &mut changed).await {
+                    Ok(event) => break event,
+                    Err(_) if until <= keepalive => return Ok(false),
+                    // This keeps the lease fresh for the grant. A lost session ends the watch.
+                    Err(_) => drop(session.sync().await),
                 }
-                Ok(_) => self.signals.woken(want.request),
+            };
+            if has_ended(event.session_state) {
+                return Err(classify(&Error::SessionExpired));
             }
+            self.signals.woken(want.request);
         }
+    }
+
+    /// The fencing token of the node that is first in the queue, with a fresh lease.
+    async fn claim(&self, session: &Session, path: &str) -> Result<Fence, CallError> {
+        session.refresh().await?;
+        let stat = self.bounded(session.client.check_stat(path)).await?;
+        let stat = stat.ok_or_else(|| CallError::definite("the session ended in the queue"))?;
+        Ok(Fence(stat.czxid.unsigned_abs()))
     }
 
     /// Watches the node ahead; `None` when it is gone.
@@ -298,44 +284,22 @@ impl ZooKeeper {
         Ok(stat.map(|_| watcher))
     }
 
-    /// Takes the own node out of the queue.
-    async fn leave(&self, session: &Arc<Session>, path: &str) -> CallError {
-        match self.bounded(session.client.delete(path, None)).await {
-            Ok(()) => CallError::busy(),
+    /// Takes the own node out of the queue after `error`. The error stays definite only if the node
+    /// is provably gone. Otherwise the session is closed, because it would keep the node for ever.
+    async fn leave(&self, session: &Arc<Session>, path: &str, error: CallError) -> CallError {
+        if matches!(error, CallError::Unknown(_)) {
+            self.give_up(session).await;
+            return error;
+        }
+        match session
+            .via_leader(|| session.client.delete(path, None))
+            .await
+        {
+            Ok(()) | Err(Error::NoNode) => error,
             Err(e) => {
                 self.give_up(session).await;
                 CallError::unknown(format!("still in the queue: {e}"))
             }
-        }
-    }
-}
-
-impl Session {
-    /// Reports all that was held under it as lost.
-    fn end(&self, signals: &Signals, reason: &str) {
-        let owners = std::mem::take(&mut *self.owners.lock());
-        for owner in owners {
-            signals.lost(&owner, reason);
-        }
-    }
-}
-
-async fn watch(
-    session: std::sync::Weak<Session>,
-    mut states: zookeeper_client::StateWatcher,
-    signals: Signals,
-) {
-    loop {
-        let state = states.changed().await;
-        let Some(session) = session.upgrade() else {
-            return;
-        };
-        if matches!(
-            state,
-            SessionState::Expired | SessionState::Closed | SessionState::AuthFailed
-        ) {
-            session.end(&signals, "session expired");
-            return;
         }
     }
 }
@@ -352,8 +316,10 @@ impl LockClient for ZooKeeper {
         let until = Instant::now() + want.wait.max(TRY);
         let session = self.session(Some(ttl)).await?;
         let dir = dir_of(&want.key);
-        // The creation is the last thing that surely prolonged the session.
-        let sent = Instant::now();
+        // An idle session is refreshed first, so that nobody waits for that behind the node.
+        if let Err(e) = session.refresh().await {
+            return Err(CallError::definite(format!("no session: {e}")));
+        }
         let own = match self.enqueue(&session, &dir, want.mode).await {
             Ok(own) => own,
             Err(e) => {
@@ -364,24 +330,14 @@ impl LockClient for ZooKeeper {
             }
         };
         let path = format!("{dir}/{own}");
-        match self.wait(&session, &dir, &own, want, until).await {
-            Ok(true) => {}
-            Ok(false) => return Err(self.leave(&session, &path).await),
-            Err(e @ CallError::Definite(_)) => return Err(e),
-            Err(e) => {
-                self.give_up(&session).await;
-                return Err(e);
-            }
-        }
-        let stat = match self.bounded(session.client.check_stat(&path)).await {
-            Ok(Some(stat)) => stat,
-            Ok(None) => return Err(CallError::definite("the session ended in the queue")),
-            Err(e) => {
-                self.give_up(&session).await;
-                return Err(CallError::unknown(format!(
-                    "locked, but its fence is unknown: {e}"
-                )));
-            }
+        let claimed = match self.wait(&session, &dir, &own, want, until).await {
+            Ok(true) => self.claim(&session, &path).await,
+            Ok(false) => Err(CallError::busy()),
+            Err(e) => Err(e),
+        };
+        let fence = match claimed {
+            Ok(fence) => fence,
+            Err(e) => return Err(self.leave(&session, &path, e).await),
         };
         let owner: Arc<str> = path.into();
         session.owners.lock().push(owner.clone());
@@ -389,19 +345,18 @@ impl LockClient for ZooKeeper {
             key: want.key.clone(),
             mode: want.mode,
             owner,
-            fence: Some(Fence(stat.czxid.unsigned_abs())),
+            fence: Some(fence),
             ttl: Some(session.client.session_timeout()),
-            sent,
+            sent: session.confirmed(),
         })
     }
 
     async fn renew(&self, grant: &Grant, _ttl: Duration) -> Result<Duration, CallError> {
         let session = self.session(None).await?;
-        self.bounded(session.client.sync(&grant.owner)).await?;
-        match self
-            .bounded(session.client.check_stat(&grant.owner))
-            .await?
-        {
+        // Even a request that is refused extends the session.
+        session.extend().await.map_err(CallError::into_unknown)?;
+        let stat = self.bounded(session.client.check_stat(&grant.owner)).await;
+        match stat.map_err(CallError::into_unknown)? {
             Some(stat)
                 if self.mistake == Some("any-sessions-node")
                     || stat.ephemeral_owner == session.client.session_id().0 =>
@@ -415,16 +370,17 @@ impl LockClient for ZooKeeper {
     async fn release(&self, grant: &Grant) -> Result<bool, CallError> {
         let session = self.session(None).await?;
         session.owners.lock().retain(|o| *o != grant.owner);
-        match timeout(self.timeout, session.client.delete(&grant.owner, None)).await {
-            Ok(Ok(())) => Ok(true),
-            Ok(Err(Error::NoNode)) => Ok(false),
-            other => {
-                // Kept alive, the session would hold this lock for ever.
+        match session
+            .via_leader(|| session.client.delete(&grant.owner, None))
+            .await
+        {
+            Ok(()) => Ok(true),
+            Err(Error::NoNode) => Ok(false),
+            Err(e) => {
+                // Kept alive, the session would hold this lock for ever. Closing it releases the
+                // lock, so even a refused delete has an effect.
                 self.give_up(&session).await;
-                Err(match other {
-                    Ok(Err(e)) => failed(&e),
-                    _ => CallError::unknown("timeout"),
-                })
+                Err(CallError::unknown(e.to_string()))
             }
         }
     }

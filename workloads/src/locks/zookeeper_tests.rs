@@ -100,3 +100,28 @@ async fn a_waiter_is_queued_and_follows_a_closed_session() {
     next.unwrap();
     assert_eq!(*signals.lock().unwrap(), ["Queued(1)", "Woken(1)"]);
 }
+
+#[tokio::test]
+async fn a_lease_counts_from_a_request_that_the_leader_has_seen() {
+    let Some(server) = zookeeper() else { return };
+    let params = serde_json::json!({"leader_ping_ms": 60_000});
+    let a = new(lock_context("zookeeper", &[&server.addr], params, 0)).unwrap();
+    let first = a.acquire(&want("L0", 4_000, 0)).await.unwrap();
+    let second = a.acquire(&want("L1", 4_000, 0)).await.unwrap();
+    assert_eq!(second.sent, first.sent, "only the creation of the session");
+    let renewal = timeout(Duration::from_millis(300), a.renew(&first, Duration::ZERO));
+    assert!(renewal.await.is_err(), "a renewal waits for the ping");
+}
+
+#[tokio::test]
+async fn a_wait_longer_than_the_session_timeout_ends_with_a_fresh_lease() {
+    let Some(server) = zookeeper() else { return };
+    let [a, b] = [0, 1].map(|client| lock("zookeeper", &[&server.addr], client));
+    let held = a.acquire(&want("L0", 4_000, 0)).await.unwrap();
+    let (began, wanted) = (Instant::now(), want("L0", 2_000, 20_000));
+    let (next, ()) = tokio::join!(b.acquire(&wanted), async {
+        tokio::time::sleep(Duration::from_millis(2_500)).await;
+        assert!(a.release(&held).await.unwrap());
+    });
+    assert!(next.unwrap().sent > began + Duration::from_secs(1));
+}

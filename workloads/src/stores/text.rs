@@ -12,14 +12,15 @@ pub(crate) fn text<T: serde::Serialize>(v: &T) -> String {
 /// What a store holds, if anything.
 ///
 /// # Errors
-/// Definite: it is no JSON of this kind.
+/// The contents are not JSON of this type. This is unknown, because the read was applied and may
+/// have raised the highest fencing token.
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(
     contents: Option<impl AsRef<[u8]>>,
 ) -> Result<Option<T>, CallError> {
     contents
         .map(|c| serde_json::from_slice(c.as_ref()))
         .transpose()
-        .map_err(|e| CallError::definite(format!("the store holds rubbish: {e}")))
+        .map_err(|e| CallError::unknown(format!("the store holds an invalid value: {e}")))
 }
 
 /// The beginning of an operation's line in the log; the server knows how it ends, and closes it.

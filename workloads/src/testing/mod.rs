@@ -2,8 +2,10 @@
 //! test is skipped with the reason printed.
 #![allow(clippy::unwrap_used)]
 
+pub(crate) mod mock;
 pub(crate) mod proxy;
 pub(crate) mod record;
+mod system_workers;
 pub(crate) mod trial;
 
 use std::process::{Child, Command, Stdio};
@@ -103,6 +105,11 @@ pub(crate) fn lock_context(
     json: serde_json::Value,
     client: u32,
 ) -> LockContext {
+    let mut params = params(json);
+    if name == "zookeeper" {
+        // The server of `zookeeper()` has no followers.
+        params.entry("leader_ping_ms").or_insert(0.into());
+    }
     LockContext {
         system: SystemConf {
             name: name.into(),
@@ -114,7 +121,7 @@ pub(crate) fn lock_context(
                     addr: (*a).into(),
                 })
                 .collect(),
-            params: params(json),
+            params,
         },
         worker: 0,
         client,

@@ -12,6 +12,12 @@ const PASS: u8 = 0;
 const LOSE: u8 = 1;
 /// Nothing passes any more, and nothing is closed.
 const CUT: u8 = 2;
+/// Requests are discarded, so no response comes. Closing a connection still reaches the server.
+const DISCARD: u8 = 3;
+/// The next bytes from the client are delayed by [`DELAY`].
+const DELAY_NEXT: u8 = 4;
+
+const DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct Proxy {
@@ -38,6 +44,14 @@ impl Proxy {
         self.mode.store(LOSE, Ordering::SeqCst);
     }
 
+    pub(crate) fn discard_requests(&self) {
+        self.mode.store(DISCARD, Ordering::SeqCst);
+    }
+
+    pub(crate) fn delay_next_request(&self) {
+        self.mode.store(DELAY_NEXT, Ordering::SeqCst);
+    }
+
     pub(crate) fn cut(&self) {
         self.mode.store(CUT, Ordering::SeqCst);
     }
@@ -55,6 +69,14 @@ async fn carry(client: TcpStream, server: String, mode: Arc<AtomicU8>) {
             n = from_client.read(&mut up) => {
                 let Ok(n @ 1..) = n else { return };
                 stand_still_if_cut(&mode).await;
+                if mode.load(Ordering::SeqCst) == DISCARD {
+                    continue;
+                }
+                let delayed =
+                    mode.compare_exchange(DELAY_NEXT, PASS, Ordering::SeqCst, Ordering::SeqCst);
+                if delayed.is_ok() {
+                    tokio::time::sleep(DELAY).await;
+                }
                 if to_server.write_all(&up[..n]).await.is_err() {
                     return;
                 }

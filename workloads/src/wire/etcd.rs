@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
+use tonic::{ConnectError, Response, Status};
 
 use crate::locks::client::{CallError, ConfError};
 
@@ -144,12 +144,17 @@ impl EtcdLink {
         Ok((got.id, u64::try_from(got.ttl).unwrap_or(0)))
     }
 
+    /// Ends a lease and deletes its keys. It succeeds if the lease has already ended.
     pub(crate) async fn revoke(&self, id: i64) -> Result<(), CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let request = pb::LeaseRevokeRequest { id };
-        self.bounded(self.timeout, lease.lease_revoke(request))
+        match self
+            .bounded(self.timeout, lease.lease_revoke(request))
             .await
-            .map(|_| ())
+        {
+            Err(e) if e != lease_not_found() => Err(e),
+            _ => Ok(()),
+        }
     }
 
     /// Prolongs a lease once; its TTL in seconds, 0 when it is gone.
@@ -179,24 +184,47 @@ impl EtcdLink {
             name: name.into(),
             lease,
         };
-        Ok(self.bounded(within, lock.lock(request)).await?.key)
+        match self.bounded(within, lock.lock(request)).await {
+            Ok(response) => Ok(response.key),
+            Err(e) if e == not_there() || e == lease_not_found() => Err(e),
+            // The server puts the key, waits, and reads the key again (`Mutex.Lock` in
+            // `client/v3/concurrency/mutex.go`). A later step may be the one that was rejected.
+            Err(e) => Err(e.into_unknown()),
+        }
     }
 }
 
+const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
+
+/// Errors with which etcd rejects a request without applying it (`api/v3rpc/rpctypes/error.go`).
+///
+/// The gRPC code is not enough. "database space exceeded" has the same code as "too many requests",
+/// but `quotaApplierV3.Txn` returns it after it has applied the transaction.
+const REJECTIONS: &[&str] = &[
+    LEASE_NOT_FOUND,
+    "etcdserver: duplicate key given in txn request",
+    "etcdserver: invalid auth token",
+    "etcdserver: key is not provided",
+    "etcdserver: permission denied",
+    "etcdserver: request is too large",
+    "etcdserver: too large lease TTL",
+    "etcdserver: too many operations in txn request",
+    "etcdserver: too many requests",
+    "etcdserver: user name is empty",
+];
+
 fn classify(status: &Status) -> CallError {
-    match status.code() {
-        Code::InvalidArgument
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::FailedPrecondition
-        | Code::OutOfRange
-        | Code::PermissionDenied
-        | Code::ResourceExhausted
-        | Code::Unauthenticated
-        | Code::Unimplemented => CallError::definite(status.message()),
-        _ if refused(status) => not_there(),
-        _ => CallError::unknown(format!("{}: {}", status.code(), status.message())),
+    if REJECTIONS.contains(&status.message()) {
+        CallError::definite(status.message())
+    } else if refused(status) {
+        not_there()
+    } else {
+        CallError::unknown(format!("{}: {}", status.code(), status.message()))
     }
+}
+
+fn lease_not_found() -> CallError {
+    CallError::definite(LEASE_NOT_FOUND)
 }
 
 /// Nothing listens at the server's address: nothing was sent.
@@ -207,9 +235,11 @@ fn not_there() -> CallError {
 /// Whether the channel had to connect anew for this call and could not.
 fn refused(status: &Status) -> bool {
     let mut next = std::error::Error::source(status);
+    let mut connecting = false;
     while let Some(e) = next {
+        connecting |= e.is::<ConnectError>();
         if let Some(io) = e.downcast_ref::<std::io::Error>() {
-            return io.kind() == std::io::ErrorKind::ConnectionRefused;
+            return connecting && io.kind() == std::io::ErrorKind::ConnectionRefused;
         }
         next = e.source();
     }
@@ -291,5 +321,17 @@ mod tests {
             "the next call goes elsewhere"
         );
         assert!(link.channel.lock().is_none());
+    }
+
+    #[test]
+    fn only_known_rejections_are_definite() {
+        for (message, definite) in [
+            ("etcdserver: too many requests", true),
+            ("etcdserver: mvcc: database space exceeded", false),
+            ("h2 protocol error", false),
+        ] {
+            let error = classify(&Status::resource_exhausted(message));
+            assert_eq!(matches!(error, CallError::Definite(_)), definite, "{error}");
+        }
     }
 }

@@ -3,15 +3,22 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use tokio_postgres::error::Severity;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, Error, NoTls, Row};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::locks::client::{CallError, ConfError, param};
 use crate::protocol::Params;
 
 /// SQLSTATE of a wait that `lock_timeout` ended.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// SQLSTATE prefixes that mean a rollback if their severity is ERROR: data exceptions, constraint
+/// violations, invalid transaction state, serialization failure, deadlock, syntax or access rule
+/// violations, and insufficient resources (`src/backend/utils/errcodes.txt`). Connection exceptions
+/// (class 08) and `40003` are left out, because they report that the outcome is unknown.
+const ROLLED_BACK: &[&str] = &["22", "23", "25", "40001", "40P01", "42", "53"];
 
 /// Where and as whom to connect. Params: `user` and `dbname` (default
 /// `postgres`), `password`.
@@ -66,14 +73,16 @@ impl PgAddr {
             Err(_) => return Err(definite("timeout".into())),
         };
         let closed = CancellationToken::new();
-        let done = closed.clone().drop_guard();
+        let dropped = closed.clone();
         tokio::spawn(async move {
-            // However it ends, whoever holds the token learns of it.
-            let _ = connection.await;
-            drop(done);
+            // The driver alone keeps the socket open until every request has its response. A
+            // server that never responds would keep the session, and its locks, for ever.
+            let _ = dropped.run_until_cancelled(connection).await;
+            dropped.cancel();
         });
         let conn = PgConn {
             client,
+            _close_on_drop: closed.clone().drop_guard(),
             closed,
             timeout: self.timeout,
         };
@@ -82,11 +91,12 @@ impl PgAddr {
     }
 }
 
-/// One connection. Drop it after an unknown error.
+/// One connection. Dropping it closes the socket, which is required after an unknown error.
 pub(crate) struct PgConn {
     client: Client,
     /// Cancelled when the connection has ended.
     pub closed: CancellationToken,
+    _close_on_drop: DropGuard,
     timeout: Duration,
 }
 
@@ -147,12 +157,24 @@ impl PgConn {
     }
 }
 
-/// A statement that the server answered with an error was rolled back.
+/// Only severity ERROR proves a rollback: `RecordTransactionAbort` (`xact.c`) panics rather than
+/// abort a committed transaction. FATAL and PANIC prove nothing. For example, a failed fsync of the
+/// WAL is a PANIC, and recovery may replay the commit record that was already written.
+///
+/// A rollback does not undo a session-level advisory lock. The caller has to release that.
 fn classify(e: &Error) -> CallError {
-    match e.as_db_error() {
-        Some(db) if db.code().code() == LOCK_NOT_AVAILABLE => CallError::busy(),
-        Some(db) => CallError::definite(format!("{}: {}", db.code().code(), db.message())),
-        None => CallError::unknown(describe(e)),
+    let Some(db) = e.as_db_error() else {
+        return CallError::unknown(describe(e));
+    };
+    let code = db.code().code();
+    let is_error = db.parsed_severity() == Some(Severity::Error);
+    let message = format!("{code}: {}", db.message());
+    if is_error && code == LOCK_NOT_AVAILABLE {
+        CallError::busy()
+    } else if is_error && ROLLED_BACK.iter().any(|prefix| code.starts_with(prefix)) {
+        CallError::definite(message)
+    } else {
+        CallError::unknown(message)
     }
 }
 
@@ -160,5 +182,36 @@ fn describe(e: &Error) -> String {
     match std::error::Error::source(e) {
         Some(cause) => format!("{e}: {cause}"),
         None => e.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::testing::postgres;
+
+    #[tokio::test]
+    async fn only_a_rollback_is_definite() {
+        let Some(server) = postgres() else { return };
+        let addr = PgAddr::new(&server.addr, &Params::new(), Duration::from_secs(10)).unwrap();
+        let conn = addr.connect("").await.unwrap();
+        for (code, definite) in [
+            ("23505", true),
+            ("40001", true),
+            ("40003", false),
+            ("08006", false),
+            ("08007", false),
+            ("58030", false),
+        ] {
+            let raise = format!("DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$");
+            let error = conn.run(&raise).await.unwrap_err();
+            assert_eq!(matches!(error, CallError::Definite(_)), definite, "{error}");
+        }
+        // The table is committed, and the response is a FATAL error.
+        let fatal =
+            "BEGIN; CREATE TABLE t (); COMMIT; SELECT pg_terminate_backend(pg_backend_pid())";
+        let error = conn.run(fatal).await.unwrap_err();
+        assert!(matches!(error, CallError::Unknown(_)), "{error}");
     }
 }

@@ -67,7 +67,11 @@ impl RespConn {
     }
 }
 
-/// Errors with which Redis refuses a command before it changed anything.
+/// Errors with which Redis refuses a command before it changes anything.
+///
+/// Redis does not roll a script back, so an error of any other kind is unknown. A script gets OOM
+/// only before its first write, and the other conditions of a write cannot change while it runs
+/// (`scriptVerifyOOM` and `scriptVerifyWriteCommandAllow` in `src/script.c`).
 const REFUSALS: &[&str] = &[
     "LOADING",
     "READONLY",

@@ -107,16 +107,20 @@ impl Shot {
                 self.client.slot.put(self.conn);
                 Ok(told)
             }
-            Told { ok: true, id, .. } => Err(CallError::unknown(format!(
-                "witness answered {id} instead of {}",
+            // The server refuses before it applies. It uses id 0 if it cannot parse the request.
+            Told {
+                ok: false,
+                id,
+                error: Some(error),
+                ..
+            } if id == self.id || id == 0 => {
+                self.client.slot.put(self.conn);
+                Err(CallError::definite(error))
+            }
+            _ => Err(CallError::unknown(format!(
+                "unexpected response of the witness to request {}: {told:?}",
                 self.id
             ))),
-            Told { error, .. } => {
-                self.client.slot.put(self.conn);
-                Err(CallError::definite(
-                    error.unwrap_or_else(|| "refused".into()),
-                ))
-            }
         }
     }
 }
@@ -171,5 +175,26 @@ impl StoreAdmin for Client {
 
     async fn export_log(&self) -> Result<Option<Vec<String>>, CallError> {
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::testing::{access, mock, store_context};
+
+    #[tokio::test]
+    async fn only_an_explicit_refusal_of_this_request_is_definite() {
+        for (response, definite) in [
+            (r#"{"id":0,"ok":false,"error":"stale-fence"}"#, true),
+            (r#"{"id":9,"ok":false,"error":"stale-fence"}"#, false),
+            ("{}", false),
+        ] {
+            let addr = mock::serve(move |_| Some(format!("{response}\n"))).await;
+            let store = new(store_context("witness", &addr, true)).unwrap();
+            let error = store.read(&access("L0", 1)).await.unwrap_err();
+            assert_eq!(matches!(error, CallError::Definite(_)), definite, "{error}");
+        }
     }
 }
