@@ -74,7 +74,8 @@ class Nats(Lock):
             if holder != held.owner:
                 return False
             held.handle = current
-        held.handle = revision
+        if value:  # The revision of a release must not match again.
+            held.handle = revision
         return True
 
     def acquire(self, ask):

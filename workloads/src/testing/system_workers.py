@@ -61,6 +61,11 @@ class ErrorPaths(unittest.TestCase):
         self.assertTrue(nats(WRONG_REVISION, entry(2, b"me"), {"seq": 3}).renew(held))
         self.assertFalse(nats(WRONG_REVISION, entry(4, b"rival")).release(held))
 
+    def test_nats_does_not_reuse_the_revision_of_a_release(self) -> None:
+        held = kit.Held("me", handle=1)
+        self.assertTrue(nats({"seq": 2}).release(held))
+        self.assertEqual(held.handle, 1)
+
     def test_nats_does_not_take_a_failed_read_for_busy(self) -> None:
         unavailable = {"error": {"err_code": 10008, "description": "unavailable"}}
         self.assertRaises(RuntimeError, nats(WRONG_REVISION, unavailable, WRONG_REVISION).acquire, ACQUIRE)
