@@ -470,3 +470,23 @@ fn a_fault_of_an_unknown_kind_accuses_nobody() {
     // One that could not be built did nothing.
     assert_ne!(with("null", "skipped").outcome, Outcome::Malformed);
 }
+
+#[test]
+fn freed_in_time_is_expected_as_a_whole_or_by_class() {
+    let refused = r#"{"index":2,"time":2000000,"process":"w0","type":"info","f":"exit","value":{}}
+{"index":3,"time":3000000000,"process":1,"type":"invoke","f":"acquire","key":"L0","value":{}}
+{"index":4,"time":3001000000,"process":1,"type":"fail","f":"acquire","key":"L0","error":"busy"}
+"#;
+    let granted: String = history().split_inclusive('\n').take(2).collect();
+    for (expect, outcome) in [
+        (r#""freed-in-time":"violated""#, Outcome::AsExpected),
+        (r#""freed-in-time":"any""#, Outcome::AsExpected),
+        (r#""freed-in-time":"holds""#, Outcome::Violated),
+        (r#""freed-in-time.orphan":"violated""#, Outcome::AsExpected),
+        (r#""freed-in-time.leak":"any""#, Outcome::Violated),
+        (r#""double-holder":"any""#, Outcome::Violated),
+    ] {
+        let dir = folder(expect, "complete", &(granted.clone() + refused), "");
+        assert_eq!(verdict(dir.path()).outcome, outcome, "{expect}");
+    }
+}

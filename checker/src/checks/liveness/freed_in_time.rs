@@ -111,7 +111,7 @@ fn vacated(fold: &Fold, reason: String, v: &Vacancy) -> Finding {
             finding = finding.tell(release, format!("{} releases lock {:?}", g.who, g.name));
         }
     }
-    finding.tell(v.since, v.cause)
+    finding.tell(v.since, format!("the lock is vacant: {}", v.cause))
 }
 
 fn overdue(fold: &Fold, what: &str, v: &Vacancy, deadline: i64, time: i64) -> Finding {
