@@ -133,3 +133,13 @@ fn a_permit_too_many_is_told_once_every_holder_showed_that_it_noticed_no_loss() 
     assert!(told_live(&s, SERVICE).is_none());
     assert!(told_live(&s.claims(2, "c", 3, 100), SERVICE).is_some());
 }
+
+#[test]
+fn a_grant_that_is_never_released_is_taken_over_once() {
+    let cycle = |s: Script, n: u64| {
+        let owner = format!("o{n}");
+        s.grant(n, &owner, n).rel(n, &owner, n).held(n, true)
+    };
+    let s = (2..8).fold(first().t(2000), cycle);
+    assert_eq!(answer(&s, "lease-overrun").exercised, 1);
+}

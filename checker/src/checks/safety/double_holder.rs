@@ -361,7 +361,12 @@ pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
         let ran_out = a
             .release
             .is_none_or(|r| a.earliest_expiry().is_some_and(|p| r.time > p));
-        if ran_out && !a.ends_idle() && a.over_at(b.ok) && a.conflicts(b) {
+        // A grant that is never released stays live, but it is taken over only once.
+        let first = || {
+            let others = fold.recent_of(b.key, 2).filter(|g| g.id != b.id);
+            a.successor(b.ok, others).is_none()
+        };
+        if ran_out && !a.ends_idle() && a.over_at(b.ok) && a.conflicts(b) && first() {
             return (true, true);
         }
     }
