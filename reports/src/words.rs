@@ -62,6 +62,11 @@ pub fn clip(text: &str, most: usize) -> String {
     }
 }
 
+/// A lock name in quotes, shortened if it is long.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", clip(name, 40))
+}
+
 /// Targets as a reader says them: `worker 0, node 2`.
 pub fn targets(names: &[String]) -> String {
     plainly(&names.join(", "))

@@ -1,80 +1,102 @@
-//! How a lock came to stay taken: who took it last, or gave it back, before it was refused for
-//! ever.
+//! The last acquire or release of a lock that then stayed unavailable.
 
-use fencepost_checker::fold::{F, Fault, Stamp};
+use fencepost_checker::checks::FREED_IN_TIME;
+use fencepost_checker::fold::{F, Fault, Scope, Stamp};
 use fencepost_checker::verdict::Step;
 use fencepost_history::FaultKind;
 
 use super::Run;
 use crate::read::scan::excerpt::{Act, Answer};
-use crate::words::seconds;
+use crate::words::{quoted, seconds};
 
 pub(crate) struct Cause<'a> {
     act: &'a Act,
-    /// Its worker's death, after it had asked.
+    /// The crash of its worker between the operation and the violation.
     killed: Option<(&'a Fault, Stamp)>,
+    /// Whether the client is known to have been granted a lease.
+    leased: bool,
 }
 
 impl Cause<'_> {
     pub(crate) fn of(run: &Run) -> Option<Cause<'_>> {
         let close = &run.scan.close;
-        let index = close.cause?;
-        let act = close.acts.iter().find(|a| a.op.invoke.index == index)?;
-        let mut faults = run.scan.fold.faults.all.iter();
-        let killed = faults.find_map(|f| {
-            let ours = act.op.worker.is_some_and(|w| f.workers.contains(&w));
-            let at = f.sure.filter(|at| at.index > index)?;
-            (ours && f.is(FaultKind::ends)).then_some((f, at))
-        });
-        Some(Cause { act, killed })
+        let told = run.verdicts.as_ref()?.told();
+        let result = &told.filter(|c| c.name.starts_with(FREED_IN_TIME))?.result;
+        let end = result.story.iter().map(|s| s.time).max()?;
+        let crash = |act: &Act| {
+            let (scope, sent) = (Scope::Worker(act.op.worker?), act.op.invoke);
+            run.scan
+                .fold
+                .faults
+                .affecting(scope, sent.time, end)
+                .find_map(|f| {
+                    let at = f.sure.filter(|at| at.index > sent.index)?;
+                    f.is(FaultKind::ends).then_some((f, at))
+                })
+        };
+        // The last holder's acquire or release, or a later acquire that a crash cut short.
+        let act = close.acts.iter().rfind(|act| {
+            let op = &act.op;
+            let cut_short = op.f == F::Acquire && act.answer == Answer::Unknown;
+            cut_short && crash(act).is_some()
+                || match result.details.grants.first() {
+                    Some(g) => {
+                        op.invoke == g.acquire || op.f == F::Release && op.grant == Some(g.id)
+                    }
+                    None => Some(op.invoke.index) == close.cause,
+                }
+        })?;
+        let killed = crash(act);
+        let leased = act.answer == Answer::Ok && run.facts.system.lease;
+        Some(Cause {
+            act,
+            killed,
+            leased,
+        })
     }
 
-    /// Whether whoever could free the lock does not know that it should.
-    pub(crate) fn orphaned(&self) -> bool {
-        self.act.op.f == F::Acquire || self.act.answer != Answer::Ok
+    /// Whether the client crashed during or after an acquire that is not known to have set a lease.
+    pub(crate) fn crashed_without_lease(&self) -> bool {
+        self.act.op.f == F::Acquire && self.killed.is_some() && !self.leased
     }
 
-    /// In one sentence, after one that names the lock.
+    /// What was observed, in one sentence.
     pub(crate) fn said(&self) -> String {
         let op = &self.act.op;
-        let (who, at) = (op.who.whole(), seconds(op.invoke.time));
+        let (who, lock, at) = (op.who.whole(), quoted(&op.name), seconds(op.invoke.time));
         let done = seconds(self.act.answered.unwrap_or(op.invoke).time);
         let killed = self.killed.map(|(_, at)| seconds(at.time));
-        match (op.f, self.act.answer == Answer::Ok, killed) {
-            (F::Release, true, _) => format!(
-                "{who} had given it back by {done}. What keeps it since is not in the record: a renewal after the release, perhaps, \
-                 or someone gone who stands first in the queue."
-            ),
+        let rest = match (op.f, self.act.answer == Answer::Ok, killed) {
+            (F::Release, true, _) => format!("had released lock {lock} by {done}"),
             (F::Release, false, _) => {
-                format!("{who} gave it back at {at}, and never heard an answer.")
+                format!("sent a release of lock {lock} at {at} and received no response")
             }
             (_, true, Some(killed)) => {
-                format!("{who} had been granted it, and was killed at {killed}.")
+                format!("acquired lock {lock} at {done} and was killed at {killed}")
             }
-            (_, true, None) => format!("{who} had asked for it at {at}, and never gave it back."),
-            (_, false, Some(killed)) => {
-                format!(
-                    "{who} asked for it at {at}, and was killed at {killed} before it heard an answer."
-                )
-            }
-            (_, false, None) => format!("{who} asked for it at {at}, and never heard an answer."),
-        }
+            (_, true, None) => format!("acquired lock {lock} at {done} and did not release it"),
+            (_, false, Some(killed)) => format!(
+                "requested lock {lock} at {at} and was killed at {killed} before it received a response"
+            ),
+            (_, false, None) => format!("requested lock {lock} at {at} and received no response"),
+        };
+        format!("{who} {rest}.")
     }
 }
 
 /// What the story of such a lock begins with.
 pub(crate) fn steps(run: &Run) -> Vec<Step> {
-    let Some(Cause { act, killed }) = Cause::of(run) else {
+    let Some(Cause { act, killed, .. }) = Cause::of(run) else {
         return Vec::new();
     };
-    let (who, name) = (act.op.who, &act.op.name);
+    let (who, name) = (act.op.who, quoted(&act.op.name));
     let (at, text) = match (act.op.f, &act.answer, act.answered) {
-        (F::Release, ..) => (act.op.invoke, format!("{who} gives {name} back")),
-        (_, Answer::Ok, Some(at)) => (at, format!("{who} is granted {name}")),
-        _ => (act.op.invoke, format!("{who} asks for {name}")),
+        (F::Release, ..) => (act.op.invoke, format!("{who} releases lock {name}")),
+        (_, Answer::Ok, Some(at)) => (at, format!("{who} acquires lock {name}")),
+        _ => (act.op.invoke, format!("{who} requests lock {name}")),
     };
     let mut known = run.story.iter().flat_map(|s| &s.steps).map(|s| s.index);
-    let told = act.answered.is_some_and(|at| known.any(|i| i == at.index));
+    let told = known.any(|i| i == act.op.invoke.index || Some(i) == act.answered.map(|a| a.index));
     let killed = killed.map(|(fault, at)| (at, format!("{} of {}", fault.fault, who.whole())));
     let steps = [Some((at, text)).filter(|_| !told), killed];
     let steps = steps.into_iter().flatten();

@@ -186,9 +186,11 @@ impl Run {
         if let Some(told) = self.verdicts.as_ref().and_then(Answers::told) {
             let steps = told.result.story.iter().map(|s| s.index);
             asked.story = steps.chain(told.result.evidence.iter().copied()).collect();
-            let stray = self.verdicts.iter().flat_map(|v| trace::stray(v, told));
-            asked.story.extend(stray);
-            asked.cause = told.name == checks::FREED_IN_TIME;
+            let culprit = told.result.details.operation;
+            let culprit = culprit.map(|op| op.completion.unwrap_or(op.invoke).index);
+            asked.shown.extend(culprit);
+            asked.story.extend(culprit);
+            asked.cause = told.name.starts_with(checks::FREED_IN_TIME);
         }
         asked
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fencepost_checker::Report;
+use fencepost_checker::verdict::{Details, FaultRecord};
 use fencepost_history::{Event, RunFile};
 
 use super::logs::Log;
@@ -11,6 +12,7 @@ use super::trace::Story;
 use super::verdict::Answers;
 use crate::read::metrics::Figures;
 use crate::read::scan::Scan;
+use crate::read::scan::receipts::Told;
 
 /// Everything that panels are made of.
 #[derive(Default)]
@@ -51,6 +53,26 @@ pub struct Focus {
 }
 
 impl Run {
+    /// The grants, operation and faults of the violation that is reported first.
+    pub(crate) fn details(&self) -> Option<&Details> {
+        Some(&self.verdicts.as_ref()?.told()?.result.details)
+    }
+
+    /// The faults of a finding that provably affected a server, each with its receipts.
+    pub(crate) fn server_faults<'a>(
+        &'a self,
+        details: &'a Details,
+    ) -> impl Iterator<Item = (&'a FaultRecord, &'a Told)> {
+        details
+            .faults
+            .iter()
+            .filter(|f| f.servers)
+            .filter_map(|record| {
+                let mut applied = self.scan.faults.iter().filter(|f| f.applied());
+                Some((record, applied.find(|f| f.fault.start == record.start)?))
+            })
+    }
+
     /// Whether the event with this index is shown, so that a link to it resolves.
     pub fn shows(&self, index: u64) -> bool {
         self.scan.shown.contains_key(&index) || self.context.contains_key(&index)

@@ -1,7 +1,6 @@
 //! The story that the report tells, put together from those of the checks.
 
-use fencepost_checker::checks::{self};
-use fencepost_checker::verdict::{Step, Verdict};
+use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
 
 use super::events::line_of;
 use super::verdict::{Answers, Check};
@@ -33,6 +32,18 @@ impl Story {
         let mut steps: Vec<Step> = told.result.story.iter().take(MAX_STEPS).cloned().collect();
         let times = steps.iter().map(|s| s.time);
         let span = times.clone().min().zip(times.max());
+        if let Some(step) = told
+            .result
+            .details
+            .operation
+            .as_ref()
+            .and_then(culprit_step)
+            && steps
+                .iter()
+                .all(|s| (s.index, s.time) != (step.index, step.time))
+        {
+            steps.push(step);
+        }
         if let Some((from, to)) = span {
             for other in verdicts
                 .violated()
@@ -78,29 +89,26 @@ impl Story {
     }
 }
 
+/// The step for a stale release or renewal, which may come from a client outside the trace.
+fn culprit_step(op: &Culprit) -> Option<Step> {
+    let verb = match op.role {
+        Role::StaleRelease => "releases",
+        Role::StaleRenewal => "renews",
+        _ => return None,
+    };
+    let at = op.completion.unwrap_or(op.invoke);
+    Some(Step {
+        index: at.index,
+        time: at.time,
+        text: format!("{} {verb} the lock, which it no longer holds", op.who),
+    })
+}
+
 /// Whether it tells of the same harm.
 fn shares(check: &Check, story: &[Step]) -> bool {
     let ours = check.result.story.iter();
     let common = ours.filter(|s| story.iter().any(|t| t.index == s.index));
-    // Who frees another's lock has no more to do with it than the grant that it ends.
-    let enough = if check.name == checks::OWNER_ONLY {
-        1
-    } else {
-        2
-    };
-    check.result.verdict == Verdict::Violated && common.count() >= enough
-}
-
-/// The release that freed the lock of this story under its holder, by somebody whose lock it was
-/// not.
-pub(crate) fn stray<'a>(verdicts: &'a Answers, told: &'a Check) -> impl Iterator<Item = u64> + 'a {
-    let story = &told.result.story;
-    let indexes = story.iter().map(|s| s.index);
-    let span = indexes.clone().min().zip(indexes.max());
-    let checks = verdicts.violated();
-    let checks = checks.filter(move |c| c.name == checks::OWNER_ONLY && shares(c, story));
-    let steps = checks.flat_map(|c| c.result.story.iter().map(|s| s.index));
-    steps.filter(move |i| span.is_some_and(|(from, to)| (from..=to).contains(i)))
+    check.result.verdict == Verdict::Violated && common.count() >= 2
 }
 
 #[cfg(test)]
@@ -147,19 +155,6 @@ mod tests {
         );
         assert_eq!(story.checks, ["stale-fence-accepted", "lease-overrun"]);
         assert_eq!(story.evidence, [1, 9]);
-    }
-
-    #[test]
-    fn who_freed_the_lock_is_told_with_whom_it_was_given_to() {
-        let checks = json!({
-            "double-holder.service": check(&[(5, 50, "grant"), (9, 90, "another grant")], &[5, 9]),
-            "owner-only": check(&[(1, 10, "old grant"), (5, 50, "grant"), (7, 70, "old release")], &[1, 5, 7]),
-        });
-        let told: Vec<u64> = tell(checks.clone()).steps.iter().map(|s| s.index).collect();
-        assert_eq!(told, [5, 7, 9]);
-        let verdicts = answers(checks);
-        let check = verdicts.told().unwrap();
-        assert_eq!(stray(&verdicts, check).collect::<Vec<_>>(), [5, 7]);
     }
 
     #[test]

@@ -129,8 +129,11 @@ impl Pen<'_> {
             let until = hold.until.map_or(height - 6.0, |t| self.at(t, height));
             let fence = hold
                 .fence
-                .map_or(String::new(), |f| format!(" with fence {f}"));
-            let tip = format!("holds the lock{fence} from {}", seconds(hold.from.time));
+                .map_or(String::new(), |f| format!(" with token {f}"));
+            let tip = format!(
+                "provably holds the lock{fence} from {}",
+                seconds(hold.from.time)
+            );
             self.add(format_args!(
                 "<rect class=\"held\" x=\"{:.1}\" y=\"{from:.1}\" width=\"8\" height=\"{:.1}\" rx=\"2\"><title>{}</title></rect>",
                 x - 4.0,
@@ -246,8 +249,8 @@ impl Pen<'_> {
         if both {
             self.head(a, y, -way);
         }
-        if tone == Tone::Bad && (to == Place::Store || from == Place::Store) {
-            let x = if to == Place::Store {
+        if tone == Tone::Bad {
+            let x = if matches!(from, Place::Client(_)) {
                 b - 16.0 * way
             } else {
                 a + 16.0 * way

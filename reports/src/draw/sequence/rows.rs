@@ -1,11 +1,12 @@
 //! From the operations and grants of the story's lock to the rows of the figure.
 
 use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
+use fencepost_checker::verdict::{Culprit, Role};
 use fencepost_history::{FaultKind, Refusal};
 
 use super::model::{Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::read::Run;
-use crate::read::scan::excerpt::{Act, Answer, held_until};
+use crate::read::scan::excerpt::{Act, Answer};
 use crate::words::{about, clip, targets};
 
 /// Rows that a slide can hold, and clients beside each other.
@@ -15,8 +16,8 @@ const MAX_CLIENTS: usize = 3;
 /// The sequence of the story that is told; `None` without one, or where one client is all there is.
 pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let story = run.story.as_ref()?;
-    let first = story.steps.iter().map(|s| s.index).min()?;
-    let last = story.steps.iter().map(|s| s.index).max()?;
+    let steps = story.steps.iter().map(|s| s.index);
+    let (first, last) = (steps.clone().min()?, steps.max()?);
     let close = &run.scan.close;
     let clients = clients(run);
     if clients.is_empty() {
@@ -39,6 +40,9 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     }
     let held: Vec<&Grant> = close.grants.iter().filter(|g| it.shown(g)).collect();
     rows.extend(held.iter().filter_map(|g| it.lease_end(g)));
+    for grant in &held {
+        it.renewal(grant, &mut rows);
+    }
     for fault in &run.scan.fold.faults.all {
         it.fault(fault, &mut rows);
     }
@@ -47,6 +51,9 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let order = |r: &Row| !matches!(r.what, What::GoesOn(_));
     rows.sort_by_key(|r| (r.at.time, r.at.index, order(r)));
     join(&mut rows);
+    if let Some(culprit) = culprit(run) {
+        it.mark(culprit, &mut rows);
+    }
     left_out += thin(&mut rows);
     let holds = held.iter().filter_map(|g| it.hold(g));
     let store = rows.iter().any(|r| touches(r, Place::Store));
@@ -60,15 +67,20 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
         store: store.then(|| {
             let fenced = run.facts.store.fenced;
             if fenced {
-                "checks fences"
+                "checks tokens"
             } else {
-                "no fence check"
+                "no token check"
             }
             .into()
         }),
         rows,
         left_out,
     })
+}
+
+/// The operation that caused the violation.
+fn culprit(run: &Run) -> Option<&Culprit> {
+    run.details()?.operation.as_ref()
 }
 
 fn touches(row: &Row, place: Place) -> bool {
@@ -89,6 +101,11 @@ fn clients(run: &Run) -> Vec<(u64, String)> {
         if !known && clients.len() < MAX_CLIENTS {
             clients.push((act.op.process, act.op.who));
         }
+    }
+    if let Some(op) = culprit(run)
+        && clients.iter().all(|(p, _)| *p != op.who.process)
+    {
+        clients.push((op.who.process, op.who));
     }
     // Their workers name them, where those tell them apart.
     let mut workers: Vec<_> = clients.iter().map(|(_, who)| who.worker).collect();
@@ -132,7 +149,7 @@ impl Excerpt<'_> {
         Some(Hold {
             client: self.client(g.process, None)?,
             from: g.ok,
-            until: held_until(g),
+            until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
             believed: g.end.map_or(g.believed.time, |(_, at)| at.time),
             fence: g.fence,
         })
@@ -205,7 +222,7 @@ impl Excerpt<'_> {
                 let late = self.run.store.late(&act.op);
                 let why = late.map_or_else(
                     || refused(why),
-                    |l| format!("refused: older than {}", l.highest),
+                    |l| format!("rejected: token is below {}", l.highest),
                 );
                 (why, Tone::Bad, Weight::Story)
             }
@@ -215,7 +232,7 @@ impl Excerpt<'_> {
             (F::Read | F::Renew, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Rest),
             (_, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Side),
             (_, Answer::Refused(why)) => (refused(why), Tone::Unsure, Weight::Side),
-            (_, Answer::Unknown) => ("no answer".into(), Tone::Unsure, Weight::Side),
+            (_, Answer::Unknown) => ("no response".into(), Tone::Unsure, Weight::Side),
         };
         (place, call, said, tone, weight)
     }
@@ -231,32 +248,74 @@ impl Excerpt<'_> {
     /// What it means that the store accepted this write.
     fn taken(&self, act: &Act) -> (String, Tone, Weight) {
         let late = self.run.store.late(&act.op).filter(|l| l.accepted);
-        match (late, self.overran(act)) {
+        let close = &self.run.scan.close;
+        let held = close.grant(act.op.grant);
+        match (
+            late,
+            held.and_then(|g| g.late_write(act.op.act, &close.grants)),
+        ) {
             (Some(l), _) => (
-                format!("accepted after {}", l.highest),
+                format!("accepted after token {}", l.highest),
                 Tone::Bad,
                 Weight::Story,
             ),
-            (None, true) => ("accepted, too late".into(), Tone::Bad, Weight::Story),
-            (None, false) => ("accepted".into(), Tone::Good, Weight::Main),
+            (None, Some(_)) => ("accepted".into(), Tone::Bad, Weight::Story),
+            (None, None) => ("accepted".into(), Tone::Good, Weight::Main),
         }
     }
 
-    /// Whether this write took effect when the lock was another's.
-    fn overran(&self, act: &Act) -> bool {
-        let close = &self.run.scan.close;
-        let Some(held) = close.grant(act.op.grant) else {
-            return false;
+    /// Marks the row of the operation that caused the violation, and adds the row if it is missing.
+    fn mark(&self, culprit: &Culprit, rows: &mut Vec<Row>) {
+        let (place, call, note) = match culprit.role {
+            Role::StaleRelease => (Place::Service, "release", "not the holder"),
+            Role::StaleRenewal => (Place::Service, "renew", "not the holder"),
+            Role::IgnoredRenewal => (Place::Service, "renew", "the lock was not kept"),
+            Role::LateWrite => (Place::Store, "write", "too late"),
+            Role::UnheldWrite => (Place::Store, "write", "without the lock"),
+            _ => return,
         };
-        let taken =
-            |g: &Grant| g.conflicts(held) && g.later_than(held) && g.ok.index < act.op.act.index;
-        held.over_at(act.op.act) && close.grants.iter().any(taken)
+        let Some(client) = self.client(culprit.who.process, None) else {
+            return;
+        };
+        let from = Place::Client(client);
+        let at = culprit.completion.unwrap_or(culprit.invoke);
+        let is_culprit = |r: &Row| {
+            let same = r.at == at || culprit.completion.is_none() && r.at.index > at.index;
+            same && touches(r, from) && touches(r, place)
+        };
+        let n = rows.iter().position(is_culprit).unwrap_or_else(|| {
+            let n = rows.partition_point(|r| r.at.time <= at.time);
+            rows.insert(n, call_row(at, from, place, call));
+            n
+        });
+        let row = &mut rows[n];
+        row.text = format!("{} ({note})", row.text);
+        (row.tone, row.weight) = (Tone::Bad, Weight::Story);
     }
 
-    /// The end of a lease that its client did not give back before.
+    /// The last renewal of a grant, if the trace cites it and the worker made it without a request
+    /// from the controller.
+    fn renewal(&self, g: &Grant, rows: &mut Vec<Row>) {
+        let close = &self.run.scan.close;
+        if let (Some((_, at)), Some(client)) = (g.renewed, self.client(g.process, None))
+            && close.told(at.index)
+            && close.acts.iter().all(|a| a.answered != Some(at))
+        {
+            rows.push(call_row(
+                at,
+                Place::Client(client),
+                Place::Service,
+                "renew: ok",
+            ));
+        }
+    }
+
+    /// The earliest possible expiry of a lease that its client had not released by then.
     fn lease_end(&self, g: &Grant) -> Option<Row> {
         let client = self.client(g.process, None)?;
-        let passed = g.passed.filter(|p| held_until(g) == Some(*p))?;
+        let expiry = g
+            .earliest_expiry()
+            .filter(|time| g.release.is_none_or(|r| *time < r.time))?;
         let after = self
             .run
             .story
@@ -264,25 +323,21 @@ impl Excerpt<'_> {
             .flat_map(|t| &t.steps)
             .map(|s| s.time)
             .max()?;
-        (passed <= after).then(|| Row {
+        (expiry <= after).then(|| Row {
             at: Stamp {
                 index: g.ok.index,
-                time: passed,
+                time: expiry,
             },
             what: What::Note(Place::Service),
-            text: format!("the lease of {} ends", letter(client)),
-            tone: Tone::Bad,
+            text: format!("earliest possible expiry for {}", letter(client)),
+            tone: Tone::Unsure,
             weight: Weight::Story,
         })
     }
 
     /// Servers that took the lead from another while the story went on.
     fn leaders(&self, rows: &mut Vec<Row>) {
-        let seen = self.run.scan.leaders.iter();
-        let led: Vec<(Stamp, u32)> = seen
-            .filter_map(|(at, node)| Some((*at, (*node)?)))
-            .collect();
-        let taken = led.windows(2).filter(|w| w[0].1 != w[1].1).map(|w| w[1]);
+        let taken = self.run.scan.leader_changes();
         let told = taken.filter(|(at, _)| (self.first..=self.last).contains(&at.index));
         rows.extend(told.map(|(at, node)| Row {
             at,
@@ -322,6 +377,10 @@ impl Excerpt<'_> {
                 weight,
             });
         };
+        let hit = |(p, _): &(u64, String)| of(*p).is_some_and(|w| fault.workers.contains(&w));
+        if !fault.workers.is_empty() && !self.clients.iter().any(hit) {
+            return;
+        }
         if fault.nodes {
             let names: Vec<String> = fault.targets.iter().map(ToString::to_string).collect();
             let text = format!("{} of {}{length}", fault.fault, targets(&names));
@@ -330,12 +389,11 @@ impl Excerpt<'_> {
         }
         // Who is cut off, or has a bent clock, goes on all the same.
         let still = fault.is(FaultKind::stops) || fault.is(FaultKind::ends);
-        let hit = |(p, _): &(u64, String)| of(*p).is_some_and(|w| fault.workers.contains(&w));
         for (client, _) in self.clients.iter().enumerate().filter(|(_, c)| hit(c)) {
             let did = crate::explain::headline::suffered(fault, to.map_or(end, |t| t.time));
             let did = did.trim_start_matches("was ").to_owned();
             let (stops, goes_on) = match still {
-                true => (What::Stops(client), Some((What::GoesOn(client), "goes on"))),
+                true => (What::Stops(client), Some((What::GoesOn(client), "resumes"))),
                 false => (What::Note(Place::Client(client)), None),
             };
             tell(from, stops, did);
@@ -346,9 +404,23 @@ impl Excerpt<'_> {
     }
 }
 
-/// `, fence 33` where there is one.
+fn call_row(at: Stamp, from: Place, to: Place, text: &str) -> Row {
+    Row {
+        at,
+        what: What::Call {
+            from,
+            to,
+            answered: true,
+        },
+        text: text.into(),
+        tone: Tone::Plain,
+        weight: Weight::Story,
+    }
+}
+
+/// `, token 33` where there is one.
 fn with(fence: Option<u64>) -> String {
-    fence.map_or(String::new(), |f| format!(", fence {f}"))
+    fence.map_or(String::new(), |f| format!(", token {f}"))
 }
 
 fn refused(why: &str) -> String {

@@ -1,60 +1,62 @@
-//! A lock that was given away twice: who got it, and from whom it should have been kept.
+//! Describes a lock that was granted to a second client while the first provably held it.
 
-use fencepost_checker::fold::{F, Grant};
+use fencepost_checker::verdict::{Details, Role};
 
-use crate::read::Run;
-use crate::words::{clip, seconds};
+use super::phrases::name_pair;
+use crate::words::{quoted, seconds};
 
-pub(crate) struct Twice {
-    /// Who was granted the story's lock while it surely was another's, since when that had it, and
-    /// whether a store could still tell the two apart.
-    pub how: String,
-    /// Somebody else had released it.
-    pub stray: bool,
-}
-
-pub(crate) fn of(run: &Run) -> Option<Twice> {
-    let close = &run.scan.close;
-    let told = |g: &&Grant| close.told(g.ok.index) || close.told(g.acquire.index);
-    let held: Vec<&Grant> = close.grants.iter().filter(told).collect();
-    let from = |b: &Grant| {
-        let mut before = held.iter().filter(|a| a.ok.index < b.ok.index);
-        before.find(|a| a.conflicts(b) && a.outlasts(b.ok)).copied()
+/// Both grants, the operation that caused the second, and whether their tokens can protect a store.
+/// `None` if the finding does not list exactly two grants.
+pub(super) fn account(details: &Details) -> Option<String> {
+    let [first, second] = details.grants.as_slice() else {
+        return None;
     };
-    let (a, b) = held.iter().find_map(|b| Some((from(b)?, *b)))?;
-    let whole = a.who.worker != b.who.worker;
-    let name = |g: &Grant| if whole { g.who.whole() } else { g.who }.to_string();
-    let fences = match (a.fence, b.fence) {
+    let (holder, rival) = name_pair(first.who, second.who);
+    let held = format!(
+        "lock {}, which {holder} had acquired at {} and still held",
+        quoted(&second.lock),
+        seconds(first.granted.time)
+    );
+    let renewal = details
+        .operation
+        .filter(|op| op.role == Role::StaleRenewal && op.who == second.who);
+    if let Some(at) = renewal
+        .and_then(|op| op.completion)
+        .filter(|at| Some(*at) == details.at)
+    {
+        return Some(format!("At {}, {rival} renewed {held}.", seconds(at.time)));
+    }
+    let operation = details.operation.as_ref().and_then(|op| {
+        let (who, _) = name_pair(op.who, first.who);
+        let (sent, at) = (
+            seconds(op.invoke.time),
+            seconds(op.completion.unwrap_or(op.invoke).time),
+        );
+        Some(match op.role {
+            Role::StaleRelease => {
+                format!(" At {sent}, {who} had sent a release although it no longer held the lock.")
+            }
+            Role::StaleRenewal => {
+                format!(" At {at}, {who} had renewed the lock although it no longer held it.")
+            }
+            Role::IgnoredRenewal => {
+                format!(" At {at}, a renewal by {holder} had been reported as successful.")
+            }
+            _ => return None,
+        })
+    });
+    let tokens = match (first.fence, second.fence) {
         (Some(x), Some(y)) if x == y => {
-            format!(" Both got fencing token {x}, so that no store can tell them apart.")
+            format!(" Both received fencing token {x}, so a store cannot tell them apart.")
         }
-        (Some(x), Some(y)) if x > y => {
-            format!(
-                " The newer one's fencing token is lower ({y} < {x}): a store that checks them refuses the wrong one."
-            )
-        }
+        (Some(x), Some(y)) if x > y => format!(
+            " The newer grant has the lower fencing token ({y} < {x}), so a store that checks tokens rejects the newer holder."
+        ),
         _ => String::new(),
     };
-    let stray = close.acts.iter().find(|r| {
-        let at = r.op.invoke.index;
-        let between = (a.ok.index..b.ok.index).contains(&at) && close.told(at);
-        r.op.f == F::Release && between && r.op.grant != Some(a.id)
-    });
-    let freed = stray.as_ref().map_or(String::new(), |r| {
-        let at = seconds(r.op.invoke.time);
-        format!(
-            ": {} had released it at {at}, though it was not its own",
-            r.op.who.whole()
-        )
-    });
-    let how = format!(
-        "At {} {} was granted the lock \"{}\", which {} had been granted at {} and still held{freed}.{fences}",
-        seconds(b.ok.time),
-        name(b),
-        clip(&b.name, 40),
-        name(a),
-        seconds(a.ok.time),
-    );
-    let stray = stray.is_some();
-    Some(Twice { how, stray })
+    Some(format!(
+        "At {}, {rival} acquired {held}.{}{tokens}",
+        seconds(second.granted.time),
+        operation.unwrap_or_default(),
+    ))
 }

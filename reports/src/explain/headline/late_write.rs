@@ -1,69 +1,72 @@
-//! A write that came from a client whose lease had passed to another: who, why, and what the store
-//! made of it.
+//! Describes a write that a client made after its lock had been granted to another client.
 
 use fencepost_checker::fold::{Fault, Grant, Stamp};
+use fencepost_checker::verdict::Role;
 use fencepost_history::FaultKind;
 
+use super::phrases::{name_pair, token};
 use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::read::store::Late as Store;
-use crate::words::about;
+use crate::words::{about, quoted, seconds};
 
-/// The late write of a story.
+/// The late write of the reported violation.
 pub struct Late<'a> {
     pub write: &'a Act,
-    /// The grant that it was made under.
+    /// The grant under which the write was made.
     pub held: &'a Grant,
-    /// Whom the lock belonged to by then.
+    /// The grant that had replaced it.
     pub rival: &'a Grant,
-    /// The rival's own write that was accepted before.
+    /// The rival's own write, if the store accepted one first.
     pub newer: Option<&'a Act>,
-    /// What kept the writer from noticing.
+    /// The fault that kept the writer from noticing the expiry.
     pub fault: Option<&'a Fault>,
     pub store: Option<Store>,
 }
 
 impl<'a> Late<'a> {
-    /// The latest write of the story that was answered although another had been granted the lock.
+    /// The write that the finding names. If the finding names none, as in an older `verdict.json`,
+    /// the checker's rule is applied to the writes in the trace.
     pub fn of(run: &'a Run) -> Option<Late<'a>> {
         let close = &run.scan.close;
+        let details = run.details()?;
+        let named = details
+            .operation
+            .as_ref()
+            .filter(|o| o.role == Role::LateWrite);
         let late = |write: &'a Act| {
-            let known = write.answer == Answer::Ok || write.stale();
-            let at = write.answered.filter(|_| write.writes() && known)?;
+            let reached_store = write.answer == Answer::Ok || write.stale();
+            let at = write.answered.filter(|_| write.writes() && reached_store)?;
             let held = close.grant(write.op.grant)?;
-            let after = |g: &&Grant| {
-                g.conflicts(held) && g.later_than(held) && g.ok.index < at.index && held.over_at(at)
+            let rival = match named {
+                Some(op) if op.invoke == write.op.invoke => {
+                    close.grant(Some(details.grants.last()?.id))?
+                }
+                None if close.tells(write) => held.late_write(write.op.act, &close.grants)?,
+                _ => return None,
             };
-            let told = close.told(at.index) || close.told(write.op.invoke.index);
-            let rival = close.grants.iter().rfind(after).filter(|_| told)?;
             let newer = close.acts.iter().rfind(|a| {
                 a.writes()
                     && a.op.grant == Some(rival.id)
                     && a.answer == Answer::Ok
                     && a.end() < at.index
             });
-            let faults = &run.scan.fold.faults;
-            let fault = faults.across(held.worker, held.end_time());
-            let fault = fault.or_else(|| faults.across(held.worker, held.promised?));
+            let fault = run.scan.fold.faults.hid_expiry(held);
             Some(Late {
                 write,
                 held,
                 rival,
                 newer,
-                fault,
+                fault: fault.filter(|f| f.sure.is_some() && f.start.index < at.index),
                 store: run.store.late(&write.op),
             })
         };
         close.acts.iter().rev().find_map(late)
     }
 
-    /// The writer and its rival, by their workers where those tell them apart.
+    /// The names of the writer and its rival.
     pub fn names(&self) -> (String, String) {
-        let (a, b) = (self.held.who, self.rival.who);
-        match a.worker != b.worker {
-            true => (a.whole().to_string(), b.whole().to_string()),
-            false => (a.to_string(), b.to_string()),
-        }
+        name_pair(self.held.who, self.rival.who)
     }
 
     pub fn refused(&self) -> bool {
@@ -78,26 +81,52 @@ impl<'a> Late<'a> {
     pub fn client(&self, last: i64) -> String {
         match self.fault {
             Some(fault) => format!("A client that {}", suffered(fault, last)),
-            None if self.held.ttl.is_none() => {
-                "A client that went on after it had lost its lock".into()
-            }
-            None => "A client that went on past the end of its lease".into(),
+            None => "A client that no longer held the lock".into(),
         }
+    }
+
+    /// When the rival acquired the lock, what became of the write, and the bound on the lease.
+    pub(super) fn account(&self) -> String {
+        let (writer, rival) = self.names();
+        let (held, at) = (self.held, seconds(self.at().time));
+        let write = format!("a write by {writer}{}", token(held.fence));
+        let result = match (self.refused(), self.newer.and_then(|w| w.answered)) {
+            (true, _) => format!("the store rejected {write}"),
+            (false, Some(newer)) => format!(
+                "{write} replaced what {rival} had written at {}",
+                seconds(newer.time)
+            ),
+            (false, None) => format!("the store accepted {write}"),
+        };
+        let expiry = held.ttl.and(held.earliest_expiry());
+        let expiry = expiry.filter(|time| *time <= self.rival.ok.time);
+        let expiry = expiry.map_or(String::new(), |time| {
+            format!(
+                " The earliest possible expiry of the writer's lease was {}.",
+                seconds(time)
+            )
+        });
+        format!(
+            "At {}, {rival}{} acquired lock {}. At {at}, {result}.{expiry}",
+            seconds(self.rival.ok.time),
+            token(self.rival.fence),
+            quoted(&held.name),
+        )
     }
 }
 
-/// What a fault did to a client, for so long: `was paused for 2.5 s`.
+/// What a fault did to a client, and for how long: `was paused for 2.5 s`.
 pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
     let span = fault.span();
     let length = span.map(|(from, to)| about(to.map_or(last, |t| t.time) - from.time));
     let length = length.map_or(String::new(), |l| format!(" for {l}"));
     match fault.kind {
         Some(FaultKind::Pause) => format!("was paused{length}"),
-        Some(FaultKind::Cut) => format!("was cut off{length}"),
-        Some(FaultKind::Packets) => format!("had a bad network{length}"),
-        Some(FaultKind::Clock) => "had its clock bent".into(),
+        Some(FaultKind::Cut) => format!("was partitioned{length}"),
+        Some(FaultKind::Packets) => format!("had a degraded network{length}"),
+        Some(FaultKind::Clock) => "had a skewed clock".into(),
         Some(FaultKind::Kill) => "was killed".into(),
-        Some(FaultKind::Disk) => "had a bad disk".into(),
-        Some(FaultKind::Failover) | None => format!("was under a fault{length}"),
+        Some(FaultKind::Disk) => "had a faulty disk".into(),
+        Some(FaultKind::Failover) | None => format!("was affected by a fault{length}"),
     }
 }

@@ -1,27 +1,26 @@
-//! What a run says of the lock, for a reader who has to decide: what broke, when, why, and what
-//! would have prevented it.
+//! The first lines of a report: what broke, when, why, and what would have prevented it.
 //!
-//! Whether the scenario expected it is told elsewhere: an expected violation is a violation of the
-//! lock all the same.
+//! A cause is stated only if the finding contains it. Whether the scenario expected the violation
+//! is reported separately.
 
 mod double_grant;
 mod late_write;
+mod phrases;
 pub mod remedy;
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::fold::F;
-use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_checker::verdict::{Outcome, Role, Verdict};
 use fencepost_history::FaultKind;
 
 pub use self::late_write::Late;
 pub(crate) use self::late_write::suffered;
+use self::phrases::fault_list;
 use self::remedy::Remedy;
 use crate::read::Run;
 use crate::read::cause::Cause;
-use crate::read::scan::excerpt::{Act, held_until};
 use crate::read::scan::receipts::Told;
 use crate::read::verdict::Check;
-use crate::words::{Tone, about, clip, count, list, of as so_many, plainly, seconds};
+use crate::words::{Tone, about, clip, count, of as so_many, plainly, seconds};
 
 /// The first lines of a report.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,11 +54,11 @@ pub fn of(run: &Run) -> Headline {
 
 fn told(run: &Run) -> Headline {
     let Some(verdicts) = &run.verdicts else {
-        let what = "Nobody has judged this run yet.";
+        let what = "This run has not been checked yet.";
         return Headline::new(
             Tone::Unsure,
             what,
-            "Judge the folder with `fencepost check`.",
+            "Check the folder with `fencepost check`.",
         );
     };
     let late = Late::of(run);
@@ -84,20 +83,16 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
             false => overwritten(run, check, late),
         };
     }
-    let at = check.result.story.last();
-    let when = at.map_or(String::new(), |s| format!("At {}: ", seconds(s.time)));
-    let twice = match check.name.as_str() {
-        checks::DOUBLE_HOLDER_SERVICE => double_grant::of(run),
+    let details = &check.result.details;
+    let account = match check.name.as_str() {
+        checks::DOUBLE_HOLDER_SERVICE => double_grant::account(details),
         _ => None,
     };
-    let what = match &twice {
-        Some(t) if t.stray => {
-            "Two clients held one lock at once: it was released by one that did not hold it.".into()
-        }
-        _ => broken(run, check.name.as_str()),
-    };
-    let reason = || sentence(&format!("{when}{}", clip(&check.result.reason, 400)));
-    let mut how = twice.map_or_else(reason, |t| t.how);
+    let mut how = account.unwrap_or_else(|| {
+        let at = check.result.story.last();
+        let when = at.map_or(String::new(), |s| format!("At {}: ", seconds(s.time)));
+        sentence(&format!("{when}{}", clip(&check.result.reason, 400)))
+    });
     if check.name.starts_with(checks::DOUBLE_HOLDER) {
         how.push_str(&often(run, check));
         how.push_str(&spared(run));
@@ -107,7 +102,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     }
     Headline {
         remedy: remedy::of(&check.name, run),
-        ..Headline::new(Tone::Bad, what, how)
+        ..Headline::new(Tone::Bad, broken(run, check), how)
     }
 }
 
@@ -117,7 +112,7 @@ fn often(run: &Run, check: &Check) -> String {
     match n {
         0 | 1 => String::new(),
         _ => format!(
-            " It was seen {} times in {} grants.",
+            " This happened {} times in {} grants.",
             count(n),
             count(grants)
         ),
@@ -137,178 +132,78 @@ fn damage(run: &Run) -> bool {
 
 fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
     let client = late.client(run.scan.last);
-    let (did, so) = match late.newer {
-        Some(_) => (
-            "overwrote newer data",
-            "the lock alone did not protect this store",
-        ),
-        None => (
-            "wrote while another held the lock",
-            "the lock alone cannot prevent that",
-        ),
-    };
-    let (writer, rival) = late.names();
-    let fence = |f: Option<u64>| f.map_or(String::new(), |f| format!(" (fence {f})"));
-    let newer = match late.newer {
-        Some(newer) => {
-            let at = newer.answered.map_or(0, |a| a.time);
-            let fence = fence(late.rival.fence);
-            format!("what {rival}{fence} had written at {}", seconds(at))
+    let what = match late.newer {
+        Some(_) => "overwrote newer data: the lock alone did not protect this store",
+        None => {
+            "wrote after the lock had passed to another client: the lock alone cannot prevent that"
         }
-        None => format!("the lock of {rival}"),
     };
-    let verb = if late.newer.is_some() {
-        "replaced"
-    } else {
-        "ignored"
-    };
-    let ended = seconds(held_until(late.held).unwrap_or(late.held.end_time()));
-    let ended = match late.held.ttl {
-        Some(_) => format!("the lease of {writer} had ended at {ended}"),
-        None => format!("{writer} had lost its session, and the lock with it"),
-    };
-    let how = format!(
-        "At {} the write of {writer}{} {verb} {newer}: {ended}{}.",
-        seconds(late.at().time),
-        fence(late.held.fence),
-        late.fault
-            .map_or(String::new(), |f| format!(", while it {}", passive(f))),
-    );
     Headline {
         remedy: remedy::of(&check.name, run),
-        ..Headline::new(Tone::Bad, format!("{client} {did}: {so}."), how)
+        ..Headline::new(Tone::Bad, format!("{client} {what}."), late.account())
     }
 }
 
 fn saved(run: &Run, late: &Late<'_>) -> Headline {
     let client = late.client(run.scan.last);
-    let fences = late
-        .write
-        .op
-        .fence
-        .zip(late.store.map(|s| s.highest).or(late.rival.fence));
-    let fences = fences.map_or(String::new(), |(a, b)| format!(" (fence {a} < {b})"));
-    let (writer, rival) = late.names();
-    let stands = match late.newer {
-        Some(_) => format!("{rival}'s update stands"),
-        None => format!("the lock was {rival}'s by then"),
-    };
-    let how = format!(
-        "At {} the late write of {writer} was refused{fences}; {stands}.",
-        seconds(late.at().time),
+    let what = format!(
+        "{client} could not overwrite newer data: the store rejected its old fencing token."
     );
     Headline {
         remedy: Some(remedy::PROTECTED),
-        ..Headline::new(
-            Tone::Good,
-            format!(
-                "{client} could not overwrite newer data: the store refused its old fencing token."
-            ),
-            how,
-        )
+        ..Headline::new(Tone::Good, what, late.account())
     }
 }
 
-fn passive(fault: &fencepost_checker::fold::Fault) -> &'static str {
-    match fault.kind {
-        Some(FaultKind::Pause) => "was paused",
-        Some(FaultKind::Cut) => "was cut off",
-        Some(FaultKind::Packets) => "heard little through a bad network",
-        Some(FaultKind::Clock) => "trusted a wrong clock",
-        _ => "was under a fault",
-    }
-}
-
-/// What the story says was done to another's lock.
-fn wronged(run: &Run) -> &'static str {
-    let close = &run.scan.close;
-    let told = |a: &&Act| close.told(a.op.invoke.index);
-    let mut done = close.acts.iter().filter(told).map(|a| a.op.f);
-    match done.rfind(|f| matches!(f, F::Renew | F::Release)) {
-        Some(F::Renew) => "renewed",
-        Some(_) => "released",
-        None => "released or renewed",
-    }
-}
-
-/// What is true of a lock on which this check is violated.
-fn broken(run: &Run, check: &str) -> String {
-    let system = run.facts.system.name.as_str();
-    let service = match (run.facts.foreign_worker, system) {
-        (true, _) | (_, "") => "the lock".to_owned(),
-        (false, system) => system.to_owned(),
+/// What the violation of this check means for the lock.
+fn broken(run: &Run, check: &Check) -> String {
+    let service = match (run.facts.foreign_worker, run.facts.system.name.as_str()) {
+        (true, _) | (_, "") => "the lock service",
+        (false, system) => system,
     };
-    match check {
-        checks::DOUBLE_HOLDER_SERVICE => format!("Two clients held one lock at once: {service} gave it away twice{}.", after(run)),
-        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client went on using a lock that it no longer had, though nothing had held it up.".into(),
-        checks::DOUBLE_HOLDER_LIMIT => "A client still believed in its lock when another already had it: no lease can prevent that.".into(),
-        checks::FENCE_MONOTONIC => {
-            let store = match run.store.refused {
-                0 => "a store that checks them would refuse the rightful holder",
-                _ => "the store, which checks them, refused who held the lock by right",
+    let details = &check.result.details;
+    let role = details.operation.as_ref().map(|op| op.role);
+    match check.name.as_str() {
+        checks::DOUBLE_HOLDER_SERVICE => {
+            // A server that crashed before the first grant had nothing to lose.
+            let faults = run.server_faults(details).filter(|(f, _)| f.after_grant || f.kind != Some(FaultKind::Kill));
+            let faults = fault_list(faults.map(|(_, told)| told));
+            let why = match (role, faults) {
+                (Some(Role::StaleRelease), _) => ", after a release by a client that no longer held it".into(),
+                (Some(Role::StaleRenewal), _) => ", after a renewal by a client that no longer held it".into(),
+                (_, Some(faults)) => format!(": {service} granted it twice, after {faults}"),
+                (Some(Role::IgnoredRenewal), _) => ": it was granted again despite a successful renewal".into(),
+                _ => format!(": {service} granted it twice"),
             };
-            format!("Fencing tokens of {service} went backwards: {store}.")
+            format!("Two clients held one lock at once{why}.")
         }
-        checks::OWNER_ONLY => format!("A client {} a lock that was not its own, and {service} let it.", wronged(run)),
+        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault had delayed it.".into(),
+        checks::DOUBLE_HOLDER_LIMIT => "A client still believed that it held a lock that another client had acquired: no lease can prevent that.".into(),
+        checks::FENCE_MONOTONIC => format!("The fencing tokens of {service} did not increase: a store that checks them cannot identify the current holder."),
+        checks::OWNER_ONLY => {
+            let did = match role {
+                Some(Role::StaleRelease) => "released",
+                Some(Role::StaleRenewal) => "renewed",
+                _ => "released or renewed",
+            };
+            format!("A client {did} a lock that it did not hold, and {service} allowed it.")
+        }
         checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
-        checks::STALE_FENCE_ACCEPTED => "The store took an older holder's write after a newer one's: it checks no fencing tokens.".into(),
-        checks::LOST_UPDATE => "Acknowledged updates were lost: the lock did not keep its clients apart.".into(),
-        checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another.".into(),
-        checks::LINEARIZABLE => format!("The answers of {service} contradict each other: no order of the calls explains them."),
-        checks::SERVERS_RUN_ON => format!("A server of {service} ended by itself."),
-        checks::FREED_IN_TIME => "A lock stayed taken although nobody held it any longer.".into(),
+        checks::STALE_FENCE_ACCEPTED => "The store accepted a write with an old fencing token after it had seen a newer one.".into(),
+        checks::LOST_UPDATE => "Acknowledged updates were lost.".into(),
+        checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.".into(),
+        checks::LINEARIZABLE => format!("The responses of {service} contradict each other: no order of the calls explains them."),
+        checks::SERVERS_RUN_ON => format!("A server of {service} exited although no fault had killed it."),
+        checks::RETURNS_IN_TIME => "A call to the lock did not return in time, although its worker was responsive.".into(),
+        checks::FREED_IN_TIME_WAKEUP => "A waiting client was granted a released lock too late.".into(),
+        checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN | checks::FREED_IN_TIME_LEAK => "A lock stayed unavailable although no client held it.".into(),
         checks::FAIR => "A client was overtaken in the queue of a service that promises first come, first served.".into(),
         checks::REENTRANT => "A client was refused a lock that it held itself.".into(),
-        checks::DEADLOCK => "Clients waited for each other's locks in a circle: each held one that another wanted.".into(),
-        checks::HERD => "Each hand-over wakes more waiters than one: the more clients wait, the slower the lock.".into(),
-        checks::AVAILABLE => "The lock could not be had when it should have been.".into(),
-        checks::LOST_EARLY => "A client gave up a lock that it still held, and its work with it.".into(),
+        checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.".into(),
+        checks::HERD => "Each handoff wakes more than one waiter, so the lock slows down as more clients wait.".into(),
+        checks::AVAILABLE => "The lock was unavailable when it should have been available.".into(),
+        checks::LOST_EARLY => "A client abandoned a lock that it still held.".into(),
         other => format!("The check {} is violated.", clip(other, 60)),
-    }
-}
-
-/// The faults that the service itself was under: `, after the death of node 2`.
-fn after(run: &Run) -> String {
-    let faults = run.scan.faults.iter();
-    match nouns(faults.filter(|f| f.fault.nodes && f.applied())) {
-        names if names.is_empty() => String::new(),
-        names => format!(", after {names}"),
-    }
-}
-
-/// Up to three different faults, as a sentence names them; of more, their number and kinds.
-fn nouns<'a>(faults: impl Iterator<Item = &'a Told>) -> String {
-    let faults: Vec<&Told> = faults.collect();
-    let mut all: Vec<String> = faults.iter().map(|f| noun(f)).collect();
-    all.dedup();
-    if all.len() > 3 {
-        let mut kinds: Vec<&str> = faults.iter().map(|f| f.name()).collect();
-        kinds.sort_unstable();
-        kinds.dedup();
-        return format!(
-            "{} ({})",
-            so_many(faults.len(), "fault"),
-            clip(&list(&kinds), 80)
-        );
-    }
-    let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    list(&all)
-}
-
-fn noun(fault: &Told) -> String {
-    let of = clip(&fault.aim(), 50);
-    match fault.fault.kind {
-        Some(FaultKind::Pause) => format!("a pause of {of}"),
-        Some(FaultKind::Kill) => format!("the death of {of}"),
-        Some(FaultKind::Cut) => format!("a partition of {of}"),
-        Some(FaultKind::Packets) => format!("a bad network at {of}"),
-        Some(FaultKind::Clock) => match fault.jumped() {
-            Some(ns) if ns < 0 => format!("a clock set back by {} at {of}", about(-ns)),
-            Some(ns) => format!("a clock set ahead by {} at {of}", about(ns)),
-            None => format!("a wrong clock at {of}"),
-        },
-        Some(FaultKind::Disk) => format!("a bad disk under {of}"),
-        Some(FaultKind::Failover) | None => format!("a {} of {of}", clip(fault.name(), 30)),
     }
 }
 
@@ -334,15 +229,19 @@ fn held(run: &Run) -> Headline {
     if outcome != Outcome::AsExpected {
         let what = match outcome {
             Outcome::NotSeen => {
-                "What this run was to show did not happen: it says nothing against the lock, nor for it."
+                "The expected violation did not occur, so this run is inconclusive."
             }
             Outcome::FaultNotApplied => {
-                "A fault did not take hold: this run says nothing of how the lock bears it."
+                "A fault did not take effect, so the lock was not tested against it."
             }
-            Outcome::HarnessFailure => "The run itself failed: it says nothing of the lock.",
-            Outcome::Interrupted => "The run was interrupted: it says little of the lock.",
-            Outcome::Malformed => "The record of this run is damaged: it says little of the lock.",
-            _ => "This run put the lock to too little of a test to say anything of it.",
+            Outcome::HarnessFailure => {
+                "The harness failed, so this run says nothing about the lock."
+            }
+            Outcome::Interrupted => "The run was interrupted, so the result is inconclusive.",
+            Outcome::Malformed => {
+                "The record of this run is damaged, so the result is inconclusive."
+            }
+            _ => "This run did not exercise the lock enough for a verdict.",
         };
         let theirs = run.facts.foreign_worker;
         return Headline {
@@ -355,10 +254,10 @@ fn held(run: &Run) -> Headline {
         };
     }
     let scan = &run.scan;
-    let through = match nouns(scan.faults.iter().filter(|f| f.applied())) {
-        names if names.is_empty() => "without any fault".to_owned(),
-        names => format!("through {names}"),
-    };
+    let faults = fault_list(scan.faults.iter().filter(|f| f.applied()));
+    let through = faults.map_or("without any fault".into(), |names| {
+        format!("through {names}")
+    });
     let safe = |name: &str| {
         let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
         checks.any(|c| c.name == name && c.result.verdict == Verdict::Holds)
@@ -373,15 +272,15 @@ fn held(run: &Run) -> Headline {
         (true, false) => format!("The lock kept its clients apart {through}."),
         (false, true) => format!("No update was lost {through}."),
         (false, false) => {
-            format!("Nothing broke {through}; two clients hardly met, so that this says little.")
+            format!(
+                "Nothing broke {through}, but clients rarely competed, so this is weak evidence."
+            )
         }
     };
     let length = about(scan.last - scan.first.unwrap_or(0));
     let locks = scan.locks.iter().filter(|n| **n > 0).count();
     let idle = match spared_holders(run) {
-        true => {
-            " No lease ran out under its holder: whoever was stopped or cut off had no lock for so long."
-        }
+        true => " No paused or partitioned client held a lock past its lease.",
         false => "",
     };
     let how = format!(

@@ -1,11 +1,18 @@
-//! What would have prevented a finding, and the scenario that shows it.
+//! Remedies, the evidence that each requires, and the scenarios that demonstrate them.
 
 use fencepost_checker::checks::{self};
+use fencepost_checker::fold::F;
+use fencepost_checker::verdict::{Details, Role};
 use fencepost_history::{FaultKind, HostKind};
 
+use super::late_write::Late;
 use crate::read::Run;
 use crate::read::cause::Cause;
 use crate::read::metadata::quote;
+use crate::read::scan::excerpt::Answer;
+
+/// The controller polls for the leader, so it records a change up to this many nanoseconds late.
+const LEADER_POLL_LAG: i64 = 1_000_000_000;
 
 /// A remedy in one sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,94 +33,99 @@ const fn advised(text: &'static str) -> Remedy {
     Remedy { text, proof: None }
 }
 
-pub(crate) const FENCE: Remedy = proved(
-    "A store that checks fencing tokens, numbers that grow with every grant, would have refused the write.",
+const FENCE: Remedy = proved(
+    "A store that checks fencing tokens (numbers that increase with every grant) would have rejected the write.",
     "kleppmann-pause-fenced",
 );
 pub(crate) const PROTECTED: Remedy = proved(
-    "The store checks fencing tokens. On one that does not, the same write replaces newer data.",
+    "The store checks fencing tokens. A store that does not check them accepts the same write.",
     "kleppmann-pause",
 );
 const NO_FENCE: Remedy = proved(
-    "No lease prevents this. The store must be able to tell an old holder from a new one: take a lock that hands out fencing \
-     tokens, and a store that checks them.",
+    "No lease can prevent this. Use a lock that issues fencing tokens and a store that checks them.",
     "kleppmann-pause-fenced",
 );
 const WAIT: Remedy = proved(
-    "Grants that are confirmed only once every replica has them (WAIT in Redis): whichever of them takes over then knows of them.",
+    "Confirm a grant only after every replica has it (WAIT in Redis), so that a promoted replica knows about it.",
     "redis-failover-wait",
 );
 const KEEP: Remedy = advised(
-    "A server that keeps its grants on disk (an append-only file, synced before it answers), or that stays down for longer \
-     than a lease, would not have forgotten it.",
+    "A server crashed between the two grants. Sync each grant to disk before responding, or keep a crashed server \
+     down for longer than a lease.",
 );
 const RESTART: Remedy = proved(
-    "The server had forgotten its locks when it came back, and so could give a second client a majority. Had it stayed out for \
-     longer than a lease, there would have been nothing to forget.",
+    "A server crashed between the two grants. If it restarts without its locks, it can give a second client a majority. \
+     Keep a crashed server down for longer than a lease.",
     "redlock-delayed-restart",
 );
 const LEASE: Remedy = proved(
-    "A lease that is set in the same request that takes the lock: it ends by itself when nobody is left to free it.",
+    "Set the lease in the same request that takes the lock, so that the lock expires if its client crashes.",
     "dead-holder",
 );
 const CLOCK: Remedy = proved(
-    "Leases that are measured on a monotonic clock: who sets the time does not move it.",
+    "Measure leases on a monotonic clock, which does not move when the time of day is set.",
     "wall-clock-jumps",
 );
 const OWNER: Remedy = proved(
-    "A release that compares the owner on the server: it frees nobody else's lock.",
+    "Check the owner and release the lock in one atomic step on the server.",
     "delayed-unlock-checked",
 );
+const RENEW_OWNER: Remedy =
+    advised("Check the owner and extend the lease in one atomic step on the server.");
+const RENEW_IN_FULL: Remedy = advised(
+    "Report a renewal as successful only if the server has extended the lease by the full TTL. Check the unit of the TTL \
+     and the handling of errors.",
+);
 const COUNTER: Remedy = advised(
-    "Tokens must come from what survives: the log position of a majority, or a counter that is synced to disk before it is \
-     handed out.",
+    "Derive tokens from state that survives a server failure, such as a replicated log position or a counter that is synced \
+     to disk.",
 );
 const COUNT: Remedy = advised(
-    "One counter for each lock, raised by the step that grants it: every token is then above all earlier ones.",
+    "Keep one counter for each lock, and increment it in the same atomic step that grants the lock.",
 );
 const ORDER: Remedy = proved(
-    "Clients that take their locks in one order, the same for all, cannot wait in a circle.",
+    "If all clients acquire their locks in the same order, they cannot deadlock.",
     "lock-order-kept",
 );
 const QUEUE: Remedy = proved(
-    "A queue that the service keeps, in which each waiter watches only the one before it: locks go on in order, and a release \
-     wakes one client.",
+    "Keep a queue in the service, in which each waiter watches only its predecessor. Grants then follow the queue, and a \
+     release wakes one client.",
     "fifo-waiters",
 );
 const COUNTED: Remedy = advised(
-    "A lock that knows its owner and counts: who holds it is granted it once more, and frees it as often.",
+    "Record the owner and a hold count, so that the holder can acquire the lock again and releases it as many times.",
 );
 const AGAIN: Remedy = advised(
-    "A client that asks again when the answer to a renewal is lost, and trusts its lease until its own deadline.",
+    "If the response to a renewal is lost, retry the renewal and keep the lock until the client's own deadline.",
 );
 const MORE_SERVERS: Remedy = proved(
-    "Three servers instead of one: the others serve on while one is down.",
+    "Run three servers instead of one, so that the others keep serving while one is down.",
     "leader-kill",
 );
 const DEADLINE: Remedy = advised(
-    "A client that checks its own deadline before each use, and renews in good time, stops by itself; a store that checks \
-     fencing tokens stops the rest.",
+    "Check the client's own deadline before each use of the lock, and renew the lease well before that deadline.",
 );
 const UNKNOWN: Remedy = advised(
-    "Only an acquire that was answered with a grant is one: after a timeout or an error the client has to ask again.",
+    "Treat only a successful acquire as a grant. After a timeout or an error, the client has to acquire the lock again.",
 );
 
-pub const WORKER: Remedy = advised(
-    "Ask `fencepost worker-check` about this lock client: it says line by line what is wrong with it.",
-);
+pub const WORKER: Remedy =
+    advised("Run `fencepost worker-check` on this lock client to find protocol errors.");
 
 pub(crate) const POINT: Remedy = advised(
-    "A lock client without the point `before-store-write` is stopped when it is granted the lock, and has often written by \
-     then. Add the point (docs/reference/worker-protocol.md), or take a kit (workloads/kits), which has it.",
+    "A lock client without the point `before-store-write` is paused when it acquires the lock, and has often written by \
+     then. Add the point (docs/reference/worker-protocol.md), or use a kit (workloads/kits), which has it.",
 );
 
 impl Remedy {
     /// The command that shows it: on the same service and host, where the scenario does not choose
     /// its own.
     pub fn command(&self, run: &Run) -> Option<String> {
-        let proof = self.proof?;
+        // The scenario that has just failed does not demonstrate a remedy.
+        let proof = self.proof.filter(|proof| *proof != run.name())?;
         let mut command = format!("fencepost run {proof}");
-        let fences = run.facts.system.fence && proof.starts_with("kleppmann-pause");
+        let fences =
+            run.facts.system.fence && *self != NO_FENCE && proof.starts_with("kleppmann-pause");
         // One that is described in a file is known by the file alone.
         let built_in = run.scenario["system"].as_str();
         if fences && let Some(system) = built_in.or_else(|| run.option("--system")) {
@@ -128,57 +140,84 @@ impl Remedy {
     }
 }
 
-/// What would have prevented the violation of `check`; `None` where nobody can say from the record.
+/// What would have prevented the violation of `check`. `None` unless its finding has evidence for a
+/// remedy.
 pub fn of(check: &str, run: &Run) -> Option<Remedy> {
-    let system = run.facts.system.name.as_str();
-    let nodes = |kind: FaultKind| {
-        let faults = run.scan.fold.faults.all.iter();
-        let of_it = |f: &&fencepost_checker::fold::Fault| f.nodes && f.kind == Some(kind);
-        faults.filter(of_it).any(|f| f.sure.is_some())
+    let mut violated = run.verdicts.as_ref()?.violated();
+    let details = &violated.find(|c| c.name == check)?.result.details;
+    let role = details.operation.as_ref().map(|op| op.role);
+    let close = &run.scan.close;
+    let in_trace = |f: F, answer: fn(&Answer) -> bool| {
+        close
+            .acts
+            .iter()
+            .any(|a| a.op.f == f && answer(&a.answer) && close.tells(a))
     };
-    let violated = |name: &str| {
-        let mut checks = run.verdicts.iter().flat_map(|v| v.violated());
-        checks.any(|c| c.name == name)
-    };
+    let server_faults = || details.faults.iter().filter(|f| f.servers);
     match check {
+        _ if role == Some(Role::StaleRelease) => Some(OWNER),
+        _ if role == Some(Role::StaleRenewal) => Some(RENEW_OWNER),
+        _ if role == Some(Role::IgnoredRenewal) => Some(RENEW_IN_FULL),
         checks::DOUBLE_HOLDER_SERVICE | checks::DOUBLE_HOLDER | checks::LINEARIZABLE => {
-            match system {
-                _ if violated(checks::OWNER_ONLY) => Some(OWNER),
-                "redlock" if nodes(FaultKind::Clock) => Some(CLOCK),
-                "redlock" if nodes(FaultKind::Kill) => Some(RESTART),
-                "redis-failover" if nodes(FaultKind::Failover) || nodes(FaultKind::Cut) => {
-                    Some(WAIT)
-                }
-                _ if nodes(FaultKind::Clock) => Some(CLOCK),
-                "redis" | "redis-failover" if nodes(FaultKind::Kill) => Some(KEEP),
-                _ => None,
-            }
+            for_lost_grant(run, details)
         }
-        checks::FREED_IN_TIME => Cause::of(run).filter(Cause::orphaned).map(|_| LEASE),
-        checks::OWNER_ONLY => Some(OWNER),
-        checks::FENCE_MONOTONIC if run.scan.fold.faults.all.iter().any(|f| f.nodes) => {
-            Some(COUNTER)
-        }
-        checks::FENCE_MONOTONIC => Some(COUNT),
+        checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run)
+            .filter(Cause::crashed_without_lease)
+            .map(|_| LEASE),
+        checks::FENCE_MONOTONIC if server_faults().any(|f| f.after_grant) => Some(COUNTER),
+        checks::FENCE_MONOTONIC if details.at.is_some() && details.faults.is_empty() => Some(COUNT),
         checks::DOUBLE_HOLDER_CLIENT => Some(DEADLINE),
-        checks::UNHELD_WRITE => Some(UNKNOWN),
+        checks::UNHELD_WRITE if in_trace(F::Acquire, |a| *a != Answer::Ok) => Some(UNKNOWN),
         checks::DEADLOCK => Some(ORDER),
         checks::FAIR | checks::HERD => Some(QUEUE),
         checks::REENTRANT => Some(COUNTED),
-        checks::LOST_EARLY => Some(AGAIN),
-        checks::AVAILABLE if run.facts.nodes == Some(1) && nodes(FaultKind::Kill) => {
-            Some(MORE_SERVERS)
+        checks::LOST_EARLY if in_trace(F::Renew, |a| *a == Answer::Unknown) => Some(AGAIN),
+        checks::AVAILABLE if run.facts.nodes == Some(1) => server_faults()
+            .find(|f| f.kind == Some(FaultKind::Kill))
+            .map(|_| MORE_SERVERS),
+        checks::STALE_FENCE_ACCEPTED if !run.facts.store.fenced => Some(FENCE),
+        checks::LOST_UPDATE | checks::LEASE_OVERRUN | checks::DOUBLE_HOLDER_LIMIT => {
+            let late = Late::of(run)?;
+            // A store can reject a token only if it has already seen a higher one.
+            let rejectable = late.store.is_some() || late.newer.is_some();
+            match late.held.fence {
+                None => Some(NO_FENCE),
+                Some(_) => (rejectable && !run.facts.store.fenced).then_some(FENCE),
+            }
         }
-        checks::STALE_FENCE_ACCEPTED
-        | checks::LOST_UPDATE
-        | checks::LEASE_OVERRUN
-        | checks::DOUBLE_HOLDER_LIMIT => Some(if run.facts.system.fence {
-            FENCE
-        } else {
-            NO_FENCE
-        }),
         _ => None,
     }
+}
+
+/// The remedy for a fault that can make a server lose a grant or expire it early.
+fn for_lost_grant(run: &Run, details: &Details) -> Option<Remedy> {
+    let system = run.facts.system.name.as_str();
+    run.server_faults(details).find_map(|(record, told)| {
+        let wall_clock_only = told.jumped(&["wall_ms"]).is_some_and(|ns| ns > 0)
+            && told.jumped(&["monotonic_ms"]).is_none();
+        match (record.kind?, system) {
+            (FaultKind::Clock, _) if record.after_grant && wall_clock_only => Some(CLOCK),
+            (FaultKind::Failover, "redis-failover") => Some(WAIT),
+            (FaultKind::Cut, "redis-failover") if took_over(run, details) => Some(WAIT),
+            (FaultKind::Kill, "redlock") if record.after_grant => Some(RESTART),
+            (FaultKind::Kill, "redis-failover")
+                if record.after_grant && took_over(run, details) =>
+            {
+                Some(WAIT)
+            }
+            (FaultKind::Kill, "redis" | "redis-failover") if record.after_grant => Some(KEEP),
+            _ => None,
+        }
+    })
+}
+
+/// Whether another server became the leader between the first grant and the violation.
+fn took_over(run: &Run, details: &Details) -> bool {
+    let (Some(first), Some(at)) = (details.grants.first(), details.at) else {
+        return false;
+    };
+    let mut changes = run.scan.leader_changes();
+    changes.any(|(when, _)| (first.acquire.time..=at.time + LEADER_POLL_LAG).contains(&when.time))
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ fn overlaps(run: &Run) -> (Curves, String) {
     let (late, by_right) = (curves.dots.len(), curves.marks.len());
     (curves.dots, curves.marks) = (highest(curves.dots), highest(curves.marks));
     let note = format!(
-        "{} after the first one's lease was over, {} while both leases stood (red); at most {}",
+        "{} after the first lease may have expired, {} while both leases were valid (red); at most {}",
         count(late as u64),
         count(by_right as u64),
         span(longest)

@@ -41,11 +41,19 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    // A check with classes repeats their findings.
+    let has_classes = |check: &Check| {
+        let prefix = format!("{}.", check.name);
+        run.verdicts
+            .iter()
+            .flat_map(|v| &v.checks)
+            .any(|c| c.name.starts_with(&prefix))
+    };
     let checks = || {
         run.verdicts
             .iter()
             .flat_map(|v| &v.checks)
-            .filter(|c| c.name != checks::COVERAGE && c.name != checks::DOUBLE_HOLDER)
+            .filter(|c| c.name != checks::COVERAGE && !has_classes(c))
     };
     let grants = run.scan.grants();
     let seen: Vec<_> = checks()

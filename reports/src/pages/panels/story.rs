@@ -20,13 +20,13 @@ pub(crate) const PANEL: Panel = Panel {
     ext = "html",
     source = r##"
 {% if !wide.is_empty() %}<figure class="sequence">{{ wide|safe }}{{ narrow|safe }}
-<figcaption><button type="button" data-save="{{ name }}" hidden>Save as SVG</button> One row an event, in their order: the distance says nothing of the time between them.
-Blue: holds the lock by right. Amber: believes in it, and its lease is over. Striped: it does nothing.{% if left_out > 0 %} Not drawn: {{ said }} that changed nothing here.{% endif %}</figcaption></figure>{% endif %}
+<figcaption><button type="button" data-save="{{ name }}" hidden>Save as SVG</button> Each row is one event, and the spacing is not to scale.
+Blue: the client provably holds the lock. Amber: the client still uses the lock, but may have lost it. Striped: the client is stopped. Red with a cross: the operation that caused the violation, or a rejected write.{% if left_out > 0 %} Not drawn: {{ said }}.{% endif %}</figcaption></figure>{% endif %}
 <ol class="steps">
 {% for step in steps %}<li id="step-{{ step.n }}" data-at="{{ step.time }}"><span class="when">{{ step.when }}</span><span class="what">{{ step.text }}</span>
 {%- if step.linked %} <a class="ev" href="#e{{ step.index }}">event {{ step.index }}</a>{% endif %}</li>
 {% endfor %}</ol>
-<p class="small">Lock <code>{{ lock }}</code>. Told from the evidence of {{ checks }}.</p>
+<p class="small">Lock <code>{{ lock }}</code>. Based on the evidence of {{ checks }}.</p>
 "##
 )]
 struct Body {

@@ -33,7 +33,7 @@ pub(crate) const PANEL: Panel = Panel {
 <div class="stage" tabindex="0" role="group" aria-label="Operations in the window. Arrow keys move it, plus and minus zoom, Enter goes to the next operation."></div>
 <p class="detail" role="status"></p>
 <ul class="legend">
-<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> believes so, its lease is over</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> nobody knows</li></ul>
+<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> uses the lock, but its lease may have expired</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> nobody knows</li></ul>
 </div>
 <template id="run-data">{{ data|safe }}</template>
 </figure>

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fencepost_checker::fold::{End, F, Fold, Grant, GrantId, KeyId, Op, Seen, Stamp, What};
+use fencepost_checker::fold::{F, Fold, Grant, GrantId, KeyId, Op, Seen, Stamp, What};
 use fencepost_history::{Event, EventType, Refusal};
 
 use crate::words::clip;
@@ -18,19 +18,6 @@ pub enum Answer {
     /// Surely without effect, and the error.
     Refused(String),
     Unknown,
-}
-
-/// Until when a client held by right, as a reader sees it: its lease ran out, or it gave the lock
-/// back. A loss that its worker reports is no end of its own: the checks count that from the last
-/// request before, to be careful.
-pub(crate) fn held_until(g: &Grant) -> Option<i64> {
-    let ended = g.end.filter(|(how, _)| *how != End::Lost);
-    let ended = ended.map(|(_, at)| at.time);
-    match (g.passed, ended) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (None, None) => g.until.map(|u| u.time),
-        (a, b) => a.or(b),
-    }
 }
 
 /// One operation of the story's lock.

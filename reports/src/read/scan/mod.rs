@@ -249,6 +249,19 @@ impl Scan {
         }
     }
 
+    /// When a server took over from another leader, and which server it was.
+    pub(crate) fn leader_changes(&self) -> impl Iterator<Item = (Stamp, u32)> {
+        let led = || {
+            self.leaders
+                .iter()
+                .filter_map(|(at, node)| Some((*at, (*node)?)))
+        };
+        led()
+            .zip(led().skip(1))
+            .filter(|(a, b)| a.1 != b.1)
+            .map(|(_, new)| new)
+    }
+
     /// Grants of all locks.
     pub fn grants(&self) -> u64 {
         self.locks.iter().sum()

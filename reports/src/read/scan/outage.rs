@@ -1,7 +1,7 @@
 //! How long each fault kept everybody from a lock: the one rule of an outage, for the report of a
 //! run and for the figures of many.
 
-use fencepost_checker::fold::Fault;
+use fencepost_checker::fold::{Fault, Recovery};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
@@ -38,7 +38,11 @@ impl Outages {
                 return false;
             }
             it.longest = it.longest.max(before.map(|before| now - before));
-            it.next_grant = fault.end.map(|end| now - end.time);
+            it.next_grant = fault.end.and_then(|end| {
+                let mut recovery = Recovery::after(end.time);
+                recovery.granted(now);
+                recovery.time()
+            });
             fault.end.is_none()
         });
     }

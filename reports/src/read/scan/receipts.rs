@@ -67,13 +67,13 @@ impl Told {
         clip(&format!("{} of {}{unsure}", self.name(), self.whom()), 80)
     }
 
-    /// How far it set a clock, by what the processes read afterwards: nanoseconds, below 0 where
-    /// back. `None` below a second.
-    pub(crate) fn jumped(&self) -> Option<i64> {
+    /// The largest offset of these clocks in the receipt, in nanoseconds. It is negative for a
+    /// clock that was set back, and `None` below one second.
+    pub(crate) fn jumped(&self, clocks: &[&str]) -> Option<i64> {
         let nodes = members(&self.installed.as_ref()?.receipt);
         let processes = nodes.iter().flat_map(|(_, node)| members(node));
-        let clocks = ["wall_ms", "monotonic_ms"];
-        let read = processes.flat_map(|(_, p)| clocks.map(|c| p.get(c).and_then(Value::as_f64)));
+        let read =
+            processes.flat_map(|(_, p)| clocks.iter().map(|c| p.get(c).and_then(Value::as_f64)));
         let furthest = read.flatten().max_by(|a, b| a.abs().total_cmp(&b.abs()))?;
         (furthest.abs() >= 1e3).then_some((furthest * 1e6) as i64)
     }

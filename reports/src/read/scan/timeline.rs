@@ -14,7 +14,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
 
-use super::excerpt::{Answer, held_until};
+use super::excerpt::Answer;
 use crate::read::store::Late;
 use crate::words::clip;
 
@@ -146,9 +146,9 @@ impl Whole {
             id: g.id,
             asked: g.acquire.time,
             ok: g.ok,
-            until: held_until(g),
+            until: g.held_until(),
             believed: ended.max(g.believed.time),
-            certain: (g.promised.unwrap_or(i64::MAX)).min(g.until.map_or(i64::MAX, |u| u.time)),
+            certain: g.certain_until(),
             key: g.key,
             lane: self.lane(g.who),
             fence: g.fence,
