@@ -113,3 +113,17 @@ fn nothing_is_waived_with_tokens_or_without_a_fenced_store() {
     let v = verdict(&unfenced, &history(NONE));
     assert!(v.reason.starts_with("lost-update"), "{}", v.to_json());
 }
+
+#[test]
+fn a_declared_token_is_required() {
+    let mut run = run_file();
+    run["fence_declared"] = json!(true);
+    let v = verdict(&run, &history(NONE));
+    assert_eq!(v.outcome, Outcome::Violated);
+    assert!(
+        v.checks["fence-monotonic"]
+            .reason
+            .contains("without a token")
+    );
+    assert!(v.warnings.is_empty(), "{:?}", v.warnings);
+}

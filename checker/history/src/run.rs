@@ -29,6 +29,10 @@ pub struct RunFile {
     pub clients: u32,
     /// The workers are not our own: what their lock does, library and service do together.
     pub foreign_worker: bool,
+    /// The worker or the scenario declared a fencing token, so a grant without one is a violation.
+    /// Otherwise `system.fence` is only inherited from the service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fence_declared: bool,
     /// How many clients each worker has, the story's included: process `p` is the (`p` mod their
     /// sum)th.
     pub slots: Vec<u32>,

@@ -32,7 +32,7 @@ impl Tokens {
     }
 
     fn absent(&self, run: &RunFile) -> bool {
-        run.foreign_worker && self.granted && !self.any_token
+        run.foreign_worker && !run.fence_declared && self.granted && !self.any_token
     }
 
     /// Whether the scenario's requirement of this check is waived.

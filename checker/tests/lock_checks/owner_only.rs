@@ -47,14 +47,14 @@ fn a_strangers_release_exercises_it_unless_an_open_acquire_may_have_made_its_gra
 }
 
 #[test]
-fn it_applies_unless_there_are_releases_and_no_answer_says_anything() {
+fn it_does_not_apply_to_a_lock_whose_release_answers_only_true_or_null() {
     let silent = |s: Script| {
         let s = s.grant(1, "b", 2).rel(1, "b", 2);
         s.done(1, EventType::Ok, r#"{"held":null}"#, None)
     };
     assert!(!answer(&silent(script()), OWNER).applicable);
     assert!(answer(&script(), OWNER).applicable);
-    assert!(answer(&silent(released()), OWNER).applicable);
+    assert!(!answer(&silent(released()), OWNER).applicable);
     silent(stranger(script(), false)).holds(OWNER);
     silent(asks(script(), "renew").fail(0, "not-held")).holds(OWNER);
 }

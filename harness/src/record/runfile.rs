@@ -38,6 +38,7 @@ pub(crate) fn describe(
         workers: s.workers,
         clients: s.clients,
         foreign_worker: false,
+        fence_declared: s.promises.fence == Some(true),
         slots: Vec::new(),
         mode: modes.first().copied().unwrap_or_default(),
         modes,

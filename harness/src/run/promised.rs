@@ -3,6 +3,7 @@
 //! lock.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_history::RunFile;
 use fencepost_workloads::protocol::Promises;
@@ -19,6 +20,7 @@ pub(crate) struct Promised {
     /// Before any worker has spoken.
     known: Facts,
     told: OnceLock<Facts>,
+    fence_declared: AtomicBool,
     refused: Mutex<Option<String>>,
 }
 
@@ -29,6 +31,7 @@ impl Promised {
             scenario: scenario.clone(),
             service,
             told: OnceLock::new(),
+            fence_declared: AtomicBool::new(scenario.promises.fence == Some(true)),
             refused: Mutex::default(),
         }
     }
@@ -56,6 +59,8 @@ impl Promised {
         if *self.told.get_or_init(|| facts.clone()) != facts {
             return Err("its lock promises something else than another worker's".into());
         }
+        let declared = facts.fence && said.fence == Some(true);
+        self.fence_declared.fetch_or(declared, Ordering::Relaxed);
         fits(&self.scenario, &facts).map_err(|e| {
             let why = e.to_string();
             let mut refused = self.refused.lock();
@@ -81,6 +86,7 @@ impl Promised {
             version: std::mem::take(&mut file.system.version),
             ..self.facts().clone()
         };
+        file.fence_declared = self.fence_declared.load(Ordering::Relaxed);
         file.lease.ttl_ms = self.lease(self.scenario.ttl().as_millis() as u64);
     }
 }
@@ -140,5 +146,27 @@ mod tests {
             lock().hear(&Promises::default()).unwrap();
             assert!(lock().hear(&serde_json::from_str(denial).unwrap()).is_err());
         }
+    }
+
+    #[test]
+    fn a_token_is_declared_by_the_worker_or_the_scenario_but_not_by_the_service() {
+        let declared = |scenario: &str, worker: &str| {
+            let s = Scenario {
+                promises: toml::from_str(scenario).unwrap(),
+                ..Scenario::default()
+            };
+            let service = Facts {
+                fence: true,
+                ..Facts::leased("redis")
+            };
+            let (lock, mut file) = (Promised::new(&s, service), RunFile::default());
+            lock.hear(&serde_json::from_str(worker).unwrap()).unwrap();
+            lock.put_into(&mut file);
+            file.fence_declared
+        };
+        assert!(!declared("", "{}"));
+        assert!(declared("", r#"{"fence":true}"#));
+        assert!(declared("fence = true", "{}"));
+        assert!(!declared("fence = false", r#"{"fence":true}"#));
     }
 }

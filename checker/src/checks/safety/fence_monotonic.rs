@@ -40,11 +40,19 @@ struct FenceMonotonic {
 }
 
 impl FenceMonotonic {
-    fn granted(&mut self, fold: &Fold, b: &Grant) {
+    fn granted(&mut self, cx: &Cx<'_>, b: &Grant) {
+        let fold = cx.fold;
         let floor = self.floor.remove(&b.process);
         let floor = waited(fold, b).or(floor);
         let Some(fence) = b.fence else {
             self.fenceless += 1;
+            if cx.run.fence_declared {
+                let reason = format!(
+                    "{} acquires lock {:?} without a token, although the lock declares that it has one",
+                    b.who, b.name
+                );
+                self.findings.add(Finding::new(reason).granted(b));
+            }
             return;
         };
         self.fences += 1;
@@ -120,7 +128,7 @@ impl Check for FenceMonotonic {
             }
             What::Done(op, _) if op.f == F::Acquire => {
                 match cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
-                    Some(b) => self.granted(cx.fold, b),
+                    Some(b) => self.granted(cx, b),
                     None => drop(self.floor.remove(&op.process)),
                 }
             }
@@ -134,7 +142,7 @@ impl Check for FenceMonotonic {
 
     fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
         let (with, without) = (self.fences, self.fenceless);
-        if with == 0 && (without > 0 || !run.system.fence) {
+        if with == 0 && self.findings.is_empty() && (without > 0 || !run.system.fence) {
             return not_applicable("no grant has a fence").into();
         }
         if without > 0 && run.system.fence && self.findings.is_empty() {

@@ -28,8 +28,7 @@ struct OwnerOnly {
     pending: UnreturnedGrants,
     /// Releases and renewals of what was not held, whatever the answer.
     exercised: u64,
-    /// Releases whose answers say whether the lock was held, and those that say nothing.
-    told: u64,
+    /// Releases whose responses do not say whether the lock was held.
     silent: u64,
 }
 
@@ -168,7 +167,6 @@ impl Check for OwnerOnly {
         if let What::Done(op, kind) = &cx.seen.what {
             let success = match op.f {
                 F::Release if *kind == EventType::Ok => {
-                    self.told += u64::from(op.held.is_some());
                     self.silent += u64::from(op.held.is_none());
                     match op.held {
                         Some(held) => held,
@@ -204,8 +202,9 @@ impl Check for OwnerOnly {
         if !fold.disordered {
             self.findings.extend(self.by_fence);
         }
-        if self.silent > 0 && self.told + self.exercised == 0 {
-            return not_applicable("no release says whether the lock was held").into();
+        if self.silent > 0 && self.exercised == 0 {
+            return not_applicable("the lock does not report a release of a grant that has ended")
+                .into();
         }
         let s = if self.exercised == 1 { "" } else { "s" };
         let why = format!(
