@@ -1,0 +1,102 @@
+//! The addresses on which a proxy listens.
+//!
+//! Some servers tell their clients where to connect: Redis Sentinel names the primary, and a
+//! follower redirects to its leader. To keep such clients on the proxy, each server gets a loopback
+//! alias whose text is as long as its real address, on the same port. The proxy can then replace
+//! the address in any plaintext response without knowing the protocol or changing a length field.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+
+/// Random aliases to try before the proxy settles for an ordinary port.
+const ATTEMPTS: usize = 20;
+
+/// Pairs of a server's address and its alias, as text of equal length.
+#[derive(Default)]
+pub(super) struct Aliases(Vec<(String, String)>);
+
+impl Aliases {
+    /// Binds one listener for each server, in order.
+    pub(super) fn bind(servers: &[SocketAddr]) -> io::Result<(Aliases, Vec<TcpListener>)> {
+        let mut aliases = Aliases::default();
+        let mut listeners = Vec::new();
+        for server in servers {
+            listeners.push(match aliases.bind_alias(*server) {
+                Some(listener) => listener,
+                None => TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?,
+            });
+        }
+        Ok((aliases, listeners))
+    }
+
+    fn bind_alias(&mut self, server: SocketAddr) -> Option<TcpListener> {
+        let real = server.ip().to_string();
+        if let Some((_, alias)) = self.0.iter().find(|(known, _)| *known == real) {
+            return TcpListener::bind((alias.as_str(), server.port())).ok();
+        }
+        (0..ATTEMPTS).find_map(|_| {
+            let alias = loopback_of_length(real.len())?;
+            let listener = TcpListener::bind((alias, server.port())).ok()?;
+            self.0.push((real.clone(), alias.to_string()));
+            Some(listener)
+        })
+    }
+
+    /// Replaces each server address in `bytes` by its alias.
+    pub(super) fn rewrite(&self, bytes: &mut [u8]) {
+        for (real, alias) in &self.0 {
+            let found: Vec<usize> = memchr::memmem::find_iter(bytes, real).collect();
+            for start in found {
+                let end = start + real.len();
+                let is_digit = |at: Option<usize>| {
+                    at.and_then(|at| bytes.get(at))
+                        .is_some_and(u8::is_ascii_digit)
+                };
+                if !is_digit(start.checked_sub(1)) && !is_digit(Some(end)) {
+                    bytes[start..end].copy_from_slice(alias.as_bytes());
+                }
+            }
+        }
+    }
+}
+
+/// A random loopback address whose text has this length. It avoids 127.64.0.0 to 127.191.255.255,
+/// where runs without network namespaces put their servers.
+fn loopback_of_length(length: usize) -> Option<IpAddr> {
+    let digits = length
+        .checked_sub("127...".len())
+        .filter(|n| (3..=9).contains(n))?;
+    let octet = |nth: usize| match (digits + nth) / 3 {
+        1 => rand::random_range(1..=9),
+        2 => rand::random_range(10..=63),
+        _ => rand::random_range(192..=254),
+    };
+    Some(Ipv4Addr::new(127, octet(0), octet(1), octet(2)).into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn an_alias_is_as_long_as_its_address() {
+        for length in 9..=15 {
+            let alias = loopback_of_length(length).unwrap();
+            assert!(alias.is_loopback());
+            assert_eq!(alias.to_string().len(), length);
+        }
+        assert_eq!(loopback_of_length("10.0.0.2".len()), None);
+    }
+
+    #[test]
+    fn only_whole_addresses_are_replaced() {
+        let aliases = Aliases(vec![("10.213.0.11".into(), "127.5.20.31".into())]);
+        let mut bytes = *b"$11\r\n10.213.0.11\r\n 10.213.0.110 110.213.0.11 10.213.0.11";
+        aliases.rewrite(&mut bytes);
+        assert_eq!(
+            &bytes,
+            b"$11\r\n127.5.20.31\r\n 10.213.0.110 110.213.0.11 127.5.20.31"
+        );
+    }
+}

@@ -1,0 +1,142 @@
+//! What a proxy has seen, and the request that it is waiting for.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use super::decode::{Purpose, Request};
+
+/// Exchanges that one proxy keeps. Later ones are forwarded and counted, but not kept.
+const MAX_EXCHANGES: usize = 20_000;
+
+/// A request and what became of it, or a notification from the server.
+#[derive(Clone, Debug)]
+pub(crate) struct Exchange {
+    pub server: usize,
+    /// `None` for a notification.
+    pub request: Option<Request>,
+    /// When the proxy read it.
+    pub seen: Instant,
+    /// When the request was passed to the server; `None` if it never was.
+    pub forwarded: Option<Instant>,
+    pub response: Option<String>,
+    pub responded: Option<Instant>,
+    /// When the response was passed to the client; `None` if it never was.
+    pub delivered: Option<Instant>,
+}
+
+/// Identifies a request within an operation. A bare count would be shifted by handshakes and
+/// keepalives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RequestId {
+    pub command: String,
+    /// 1 for the first request with this command that goes to a server. A client that sends the
+    /// same request to five servers has made one request.
+    pub occurrence: usize,
+}
+
+/// Where the traffic stops once a request has been seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StopAt {
+    /// The server does not get the request.
+    Request,
+    /// The server gets the request, and the client does not get the response.
+    Response,
+}
+
+/// Numbers the requests of an operation.
+#[derive(Default)]
+struct Counter(HashMap<(usize, String), usize>);
+
+impl Counter {
+    fn next(&mut self, server: usize, request: &Request) -> RequestId {
+        let count = self.0.entry((server, request.command.clone())).or_default();
+        *count += 1;
+        RequestId {
+            command: request.command.clone(),
+            occurrence: *count,
+        }
+    }
+}
+
+struct Trap {
+    request: RequestId,
+    stop_at: StopAt,
+    counter: Counter,
+}
+
+#[derive(Default)]
+pub(crate) struct Capture {
+    pub exchanges: Vec<Exchange>,
+    /// Exchanges that were not kept.
+    pub omitted: usize,
+    /// The exchange at which the last trap stopped the traffic.
+    pub trapped: Option<usize>,
+    trap: Option<Trap>,
+}
+
+impl Capture {
+    pub(super) fn set_trap(&mut self, request: RequestId, stop_at: StopAt) {
+        self.trapped = None;
+        self.trap = Some(Trap {
+            request,
+            stop_at,
+            counter: Counter::default(),
+        });
+    }
+
+    pub(super) fn remove_trap(&mut self) {
+        self.trap = None;
+    }
+
+    /// Adds an exchange. Returns its position, and where to stop if it is the awaited request.
+    pub(super) fn add(
+        &mut self,
+        server: usize,
+        request: Option<Request>,
+    ) -> Option<(usize, Option<StopAt>)> {
+        if self.exchanges.len() == MAX_EXCHANGES {
+            self.omitted += 1;
+            return None;
+        }
+        let position = self.exchanges.len();
+        let sprung = self.trap.take_if(|trap| {
+            request.as_ref().is_some_and(|request| {
+                request.purpose != Purpose::Handshake
+                    && trap.counter.next(server, request) == trap.request
+            })
+        });
+        if sprung.is_some() {
+            self.trapped = Some(position);
+        }
+        self.exchanges.push(Exchange {
+            server,
+            request,
+            seen: Instant::now(),
+            forwarded: None,
+            response: None,
+            responded: None,
+            delivered: None,
+        });
+        Some((position, sprung.map(|trap| trap.stop_at)))
+    }
+
+    /// The distinct requests from position `from` on, in order.
+    pub(crate) fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
+        let mut counter = Counter::default();
+        let mut distinct = Vec::new();
+        for exchange in &self.exchanges[from..] {
+            let wanted = |request: &&Request| match request.purpose {
+                Purpose::Operation => true,
+                Purpose::Keepalive => with_keepalives,
+                Purpose::Handshake => false,
+            };
+            if let Some(request) = exchange.request.as_ref().filter(wanted) {
+                let id = counter.next(exchange.server, request);
+                if !distinct.contains(&id) {
+                    distinct.push(id);
+                }
+            }
+        }
+        distinct
+    }
+}

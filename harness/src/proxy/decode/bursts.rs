@@ -1,0 +1,37 @@
+//! The fallback for any protocol: a request is what the client sends before the server next speaks.
+//!
+//! The contents are not shown, because an unknown protocol may carry credentials anywhere.
+
+use super::{Decoder, Purpose, Request, Response, UNDECODED};
+
+#[derive(Default)]
+pub(super) struct Bursts {
+    requests: u64,
+    awaiting_response: bool,
+}
+
+impl Decoder for Bursts {
+    fn requests(&mut self, bytes: &[u8]) -> Vec<Request> {
+        if std::mem::replace(&mut self.awaiting_response, true) {
+            return Vec::new();
+        }
+        self.requests += 1;
+        vec![Request {
+            id: self.requests,
+            offset: 0,
+            command: UNDECODED.into(),
+            text: format!("{} bytes", bytes.len()),
+            purpose: Purpose::Operation,
+        }]
+    }
+
+    fn responses(&mut self, bytes: &[u8]) -> Vec<Response> {
+        if !std::mem::take(&mut self.awaiting_response) {
+            return Vec::new();
+        }
+        vec![Response {
+            request: Some(self.requests),
+            text: format!("{} bytes", bytes.len()),
+        }]
+    }
+}

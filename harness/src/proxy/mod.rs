@@ -1,0 +1,130 @@
+//! A TCP proxy between one worker and the servers. It records requests and responses, and can stop
+//! the traffic at a chosen request.
+
+mod alias;
+mod capture;
+mod connection;
+mod decode;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::MutexGuard;
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+use self::alias::Aliases;
+pub(crate) use self::capture::{Capture, Exchange, RequestId, StopAt};
+use self::connection::{Gate, Shared};
+pub(crate) use self::decode::{Purpose, UNDECODED};
+
+/// Dropping a proxy closes its listeners and connections.
+pub(crate) struct Proxy {
+    shared: Arc<Shared>,
+    addresses: Vec<SocketAddr>,
+    _listeners: JoinSet<()>,
+}
+
+impl Proxy {
+    /// Listens on loopback for each server. `activity` is notified of each request and response.
+    ///
+    /// # Errors
+    /// If no port can be bound.
+    pub(crate) fn start(servers: &[SocketAddr], activity: Arc<Notify>) -> io::Result<Proxy> {
+        let (aliases, listeners) = Aliases::bind(servers)?;
+        let shared = Arc::new(Shared {
+            gate: watch::Sender::new(Gate::default()),
+            capture: Default::default(),
+            aliases,
+            activity,
+        });
+        let (mut addresses, mut tasks) = (Vec::new(), JoinSet::new());
+        for (server, listener) in listeners.into_iter().enumerate() {
+            addresses.push(listener.local_addr()?);
+            listener.set_nonblocking(true)?;
+            let listener = TcpListener::from_std(listener)?;
+            tasks.spawn(accept(shared.clone(), listener, server, servers[server]));
+        }
+        Ok(Proxy {
+            shared,
+            addresses,
+            _listeners: tasks,
+        })
+    }
+
+    /// Where a client reaches each server.
+    pub(crate) fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    pub(crate) fn capture(&self) -> MutexGuard<'_, Capture> {
+        self.shared.capture.lock()
+    }
+
+    /// Stops the traffic when the client sends this request, counting from now.
+    pub(crate) fn set_trap(&self, request: RequestId, stop_at: StopAt) {
+        self.capture().set_trap(request, stop_at);
+    }
+
+    /// Removes a trap that has not stopped anything, and lets all traffic pass.
+    pub(crate) fn remove_trap(&self) {
+        self.capture().remove_trap();
+        self.resume();
+    }
+
+    /// Holds the traffic in both directions.
+    pub(crate) fn hold(&self) {
+        self.shared.gate.send_modify(|gate| {
+            (gate.hold_requests, gate.hold_responses) = (true, true);
+        });
+    }
+
+    /// Delivers what was held, and lets all traffic pass.
+    pub(crate) fn resume(&self) {
+        self.shared.gate.send_modify(|gate| {
+            *gate = Gate {
+                resets: gate.resets,
+                ..Gate::default()
+            };
+        });
+    }
+
+    /// Discards what was held and resets every connection. New connections work, except to the
+    /// `unreachable` servers.
+    pub(crate) fn reset(&self, unreachable: Vec<usize>) {
+        self.shared.gate.send_modify(|gate| {
+            *gate = Gate {
+                resets: gate.resets + 1,
+                unreachable,
+                ..Gate::default()
+            };
+        });
+    }
+
+    /// Resets the connections to these servers, including new ones, until [`Proxy::resume`].
+    pub(crate) fn disconnect(&self, unreachable: Vec<usize>) {
+        let gate = &self.shared.gate;
+        gate.send_modify(|gate| gate.unreachable = unreachable);
+    }
+}
+
+async fn accept(shared: Arc<Shared>, listener: TcpListener, server: usize, address: SocketAddr) {
+    let mut connections = JoinSet::new();
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => {
+                connections.spawn(connection::forward(shared.clone(), server, address, client));
+            }
+            Err(e) => {
+                tracing::warn!("the proxy cannot accept a connection: {e}; try a lower --jobs");
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        }
+        while connections.try_join_next().is_some() {}
+    }
+}
