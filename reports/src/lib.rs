@@ -20,7 +20,7 @@ use std::path::Path;
 pub use self::error::ReportError;
 pub use self::explain::headline::Lines;
 pub use self::explain::{headline, risk};
-pub use self::pages::{junit, picture, riskmap, shelf, summary, track_record};
+pub use self::pages::{junit, picture, riskmap, shelf, suite, summary, track_record};
 use self::pages::{matrix, report};
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};

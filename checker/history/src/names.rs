@@ -14,5 +14,8 @@ pub fn worker_gone(error: Option<&str>) -> bool {
 /// worker still answered pings.
 pub const OVERDUE: &str = "overdue: ";
 
+/// How the name of a fault begins with which a proxy disturbs a worker's requests.
+pub const PROXY: &str = "proxy:";
+
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";

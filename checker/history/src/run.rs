@@ -117,6 +117,12 @@ pub struct Facts {
     pub durable: bool,
     /// A failover may promote a server that has not heard of what was acknowledged.
     pub asynchronous: bool,
+    /// The library renews its lease by itself, and its worker reports only what it believes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub self_renewing: bool,
+    /// The worker can cancel an acquire.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cancellable: bool,
 }
 
 /// What keeps the values that clients write under their grants.

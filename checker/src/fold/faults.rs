@@ -40,6 +40,11 @@ pub struct Fault {
 }
 
 impl Fault {
+    /// Whether a proxy delayed or dropped the requests of a worker that kept running.
+    pub(crate) fn is_proxy(&self) -> bool {
+        self.fault.starts_with(fencepost_history::names::PROXY)
+    }
+
     /// Whether it is of a kind of which this is true.
     pub fn is(&self, of: fn(FaultKind) -> bool) -> bool {
         self.kind.is_some_and(of)
@@ -172,8 +177,10 @@ impl Faults {
     /// A fault that may have kept the holder of `grant` from noticing that its hold ended.
     pub fn hid_expiry(&self, grant: &Grant) -> Option<&Fault> {
         let at_earliest = || self.across(grant.worker, grant.earliest_expiry()?);
+        // A proxy leaves a client's clock alone, so it cannot hide the end of a lease.
         self.across(grant.worker, grant.end_time())
             .or_else(at_earliest)
+            .filter(|fault| !(fault.is_proxy() && grant.ttl.is_some()))
     }
 
     /// The last moment between these at which a fault on packets may have closed a connection of

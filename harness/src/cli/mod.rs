@@ -22,6 +22,7 @@ mod serve;
 mod shell;
 mod show;
 mod shrink;
+mod test;
 mod worker_check;
 
 use std::process::ExitCode;
@@ -30,6 +31,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 const AFTER: &str = "\
 Examples:
+  fencepost test --system redis -- python3 my_lock.py        find the bugs in your own lock
   fencepost run kleppmann-pause                              the main scenario, nothing to install
   fencepost run kleppmann-pause --system redis --on docker   the same on a Redis in a container
   fencepost run my.toml --worker \"python3 my_lock.py\"        your own lock under your own scenario
@@ -50,6 +52,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Cmd {
+    Test(test::Args),
     Run(run::Args),
     Check(check::Args),
     Report(report::Args),
@@ -79,6 +82,7 @@ pub fn main() -> ExitCode {
     // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
     raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
     match cli.command {
+        Cmd::Test(args) => test::main(&args),
         Cmd::Run(args) => run::main(args),
         Cmd::Check(args) => check::main(&args),
         Cmd::Report(args) => report::main(&args),

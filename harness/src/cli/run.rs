@@ -109,14 +109,14 @@ pub(crate) fn main(args: Args) -> ExitCode {
             Err(e) => fail(e.exit_code(), e),
         };
     }
-    let elsewhere = elsewhere(&options.scenario);
-    if let Err(e) = answer(&elsewhere) {
-        return fail(exit::HARNESS, format!("{}: {e}", options.scenario.system));
-    }
-    if (!elsewhere.is_empty() || heal::owes())
-        && let Err(e) = host::relay::start()
-    {
-        return fail(exit::HARNESS, format!("the way to servers outside: {e}"));
+    let s = &options.scenario;
+    let running = s
+        .system
+        .open(s.params.clone())
+        .ok()
+        .and_then(|system| system.running());
+    if let Err(e) = reach_servers(running) {
+        return fail(exit::HARNESS, format!("{}: {e}", s.system));
     }
     if options.scenario.host == HostKind::Local {
         // Before there is a second thread.
@@ -260,13 +260,18 @@ pub(crate) fn check(command: &[String]) -> Result<(), String> {
 /// Longest time for a server elsewhere to accept a connection.
 const REACHED: Duration = Duration::from_secs(5);
 
-/// Servers that are not ours, as `host:port`.
-fn elsewhere(s: &Scenario) -> Vec<String> {
-    let system = s.system.open(s.params.clone()).ok();
-    match system.and_then(|system| system.running()) {
+/// Checks that external servers respond, and starts the relay through which a run reaches them from
+/// its own network namespace. Call it before entering that namespace.
+pub(super) fn reach_servers(running: Option<Running>) -> Result<(), String> {
+    let external = match running {
         Some(Running::Endpoints(all)) => all,
         _ => Vec::new(),
+    };
+    answer(&external)?;
+    if external.is_empty() && !heal::owes() {
+        return Ok(());
     }
+    host::relay::start().map_err(|e| format!("cannot start the relay to external servers: {e}"))
 }
 
 /// Servers that nobody will start have to be there already.

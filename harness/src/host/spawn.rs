@@ -72,6 +72,32 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
     })
 }
 
+/// Starts a command in the controller's own network, with pipes for its input and output. It leads
+/// its own process group.
+pub(crate) async fn beside_controller(
+    id: UnitId,
+    run_id: &str,
+    command: &[String],
+    log: &Path,
+) -> Result<Child, HostError> {
+    let (program, args) = command.split_first().ok_or(HostError::Start {
+        id,
+        reason: "the command is empty".into(),
+    })?;
+    let process = Launch {
+        run_id,
+        program: Path::new(program),
+        args,
+        env: &BTreeMap::new(),
+        cwd: None,
+        netns: None,
+        run_as: RunAs::Same,
+        piped: true,
+        log,
+    };
+    launch(id, process).await
+}
+
 fn open_log(path: &Path) -> Result<File, HostError> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir).map_err(HostError::io(dir.display()))?;

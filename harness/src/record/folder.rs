@@ -9,6 +9,8 @@ use thiserror::Error;
 pub(crate) enum FolderError {
     #[error("{path} already holds a run; name another folder with --out")]
     Taken { path: String },
+    #[error("{path} is not empty; name another folder with --out")]
+    NotEmpty { path: String },
     #[error("cannot create the run folder {path}: {cause}")]
     Create { path: String, cause: io::Error },
 }

@@ -34,7 +34,7 @@ pub(crate) enum RunError {
 }
 
 impl RunError {
-    pub(super) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> RunError {
+    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> RunError {
         let what = what.into();
         move |cause| RunError::Io { what, cause }
     }
@@ -61,7 +61,7 @@ impl RunError {
             || matches!(
                 self,
                 RunError::Wrong(_)
-                    | RunError::Folder(FolderError::Taken { .. })
+                    | RunError::Folder(FolderError::Taken { .. } | FolderError::NotEmpty { .. })
                     | RunError::System(SystemError::Unknown { .. })
             )
     }

@@ -5,10 +5,10 @@
 //! ([`finish`]). Whatever goes wrong on the way, what was recorded is kept and judged.
 
 pub(crate) mod core;
-mod ended;
+pub(crate) mod ended;
 mod env;
 mod error;
-mod events;
+pub(crate) mod events;
 mod fail_fast;
 mod finish;
 pub(crate) mod fits;
@@ -20,7 +20,7 @@ mod promised;
 mod reach;
 mod releases;
 mod settings;
-mod signals;
+pub(crate) mod signals;
 mod testbed;
 mod watch;
 
@@ -35,6 +35,7 @@ pub(crate) use self::error::RunError;
 pub(crate) use self::options::{Options, Report};
 pub(crate) use self::outline::outline;
 use self::testbed::Testbed;
+pub(crate) use self::testbed::clean_up;
 
 /// Carries a scenario out and judges it.
 ///

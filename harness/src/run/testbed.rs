@@ -430,7 +430,7 @@ impl Testbed {
 
 /// What controllers that were killed have left goes first. That it cannot be removed is told, and
 /// no reason not to run.
-async fn clean_up(say: &Say) {
+pub(crate) async fn clean_up(say: &Say) {
     match crate::heal::heal().await {
         Ok(healed) => {
             for run in &healed.runs {

@@ -115,6 +115,17 @@ impl Session {
         id
     }
 
+    /// The id that the next request will get.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id
+    }
+
+    /// Asks a worker that declares `cancellable` to cancel an acquire.
+    pub(crate) fn cancel(&mut self, id: u64) {
+        let line = format!("{}\n", serde_json::json!({ "cancel": id }));
+        self.link.outbox().extend(line.bytes());
+    }
+
     /// Lets an operation go on that stopped at a point.
     pub(crate) fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());

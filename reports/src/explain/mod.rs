@@ -3,3 +3,4 @@
 pub mod headline;
 pub(crate) mod outcome;
 pub mod risk;
+pub(crate) mod suite;

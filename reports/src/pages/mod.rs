@@ -9,5 +9,6 @@ pub mod picture;
 pub(crate) mod report;
 pub mod riskmap;
 pub mod shelf;
+pub mod suite;
 pub mod summary;
 pub mod track_record;

@@ -11,6 +11,7 @@ mod pass;
 mod run;
 pub(crate) mod scan;
 pub(crate) mod store;
+pub(crate) mod suite;
 pub(crate) mod trace;
 pub(crate) mod verdict;
 

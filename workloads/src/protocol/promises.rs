@@ -51,6 +51,12 @@ pub struct Promises {
     /// No server leads the others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaderless: Option<bool>,
+    /// The library renews its lease by itself, and the worker reports only what it believes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub self_renewing: Option<bool>,
+    /// The worker understands the line `{"cancel": ID}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cancellable: Option<bool>,
 }
 
 impl Promises {
@@ -85,6 +91,8 @@ impl Promises {
                 .or(facts.idle_limit_ms),
             durable: self.durable.unwrap_or(facts.durable),
             asynchronous: self.asynchronous.unwrap_or(facts.asynchronous),
+            self_renewing: self.self_renewing.unwrap_or(facts.self_renewing),
+            cancellable: self.cancellable.unwrap_or(facts.cancellable),
             ..facts
         }
     }

@@ -5,7 +5,7 @@ use fencepost_history::stamp::nanos;
 use fencepost_history::{Event, EventType, Refusal, Value};
 
 use crate::fold::{
-    By, End, F, Fold, Grant, GrantId, How, KeyId, LIVE, LeaseBounds, Op, Seen, Stamp, What,
+    By, End, F, Fold, Grant, GrantId, How, KeyId, LIVE, LeaseBounds, Op, Scope, Seen, Stamp, What,
 };
 
 impl Fold {
@@ -156,6 +156,9 @@ impl Fold {
         if let Some((lease, later)) = lease.as_mut().zip(self.overtaken_at(&grant)) {
             lease.began_before(later, seen.now);
         }
+        if let Some((lease, takeover)) = lease.as_mut().zip(self.taken_over_in_transit(&grant)) {
+            lease.taken_over(takeover);
+        }
         grant.set_lease(lease);
         self.taken_over_by(&grant);
         self.grants.insert(id, grant);
@@ -196,6 +199,17 @@ impl Fold {
             return None;
         }
         later().map(|b| b.ok).min_by_key(|ok| ok.time)
+    }
+
+    /// The response to another client's grant, if a proxy delayed the response to `a` past its
+    /// earliest expiry and that client holds the lock by now. The lease of `a` has then expired,
+    /// and its client can know that from its own clock.
+    fn taken_over_in_transit(&self, a: &Grant) -> Option<Stamp> {
+        let scope = Scope::Worker(a.worker.filter(|_| !a.outlasts(a.ok))?);
+        let mut faults = self.faults.affecting(scope, a.acquire.time, a.ok.time);
+        faults.find(|fault| fault.is_proxy())?;
+        let holds = |b: &&Grant| b.conflicts(a) && b.certain_at(a.ok) && !a.outlasts(b.ok);
+        self.grants_of(a.key).find(holds).map(|b| b.ok)
     }
 
     /// A hold that ends with its connection is never certain where that may be closed at any

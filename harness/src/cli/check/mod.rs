@@ -92,6 +92,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if !path.is_dir() {
         return file(path, args, false);
     }
+    if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
+        return super::test::check_again(path, args.json);
+    }
     let ours = path.join("history.jsonl");
     if ours.exists() || path.join("run.json").exists() {
         return match &args.model {

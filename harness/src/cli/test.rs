@@ -1,0 +1,186 @@
+//! `fencepost test`.
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use fencepost_checker::exit;
+use fencepost_reports::suite::{self as pages, Results};
+use indicatif::{ProgressBar, ProgressStyle};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+use super::process::{block_on, fail};
+use super::run::{On, parameters, reach_servers};
+use super::show;
+use crate::host::{self, HostKind};
+use crate::out::raw;
+use crate::suite::{self, NO_SYSTEM, Options};
+use crate::system::{System, Which};
+
+/// The shortest and the longest lease that --ttl accepts.
+const LEASES: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(600);
+
+/// Find the bugs in a lock client by disturbing each of its requests in turn
+///
+/// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
+/// and release, while two rivals compete for the lock. The exit code is 0 if all cases pass and 1
+/// for a finding.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The lock service: a name from `fencepost list systems`, the path of a system file, or
+    /// `none` for a lock without a server
+    #[arg(long)]
+    system: String,
+    /// Where the servers run
+    #[arg(long, value_name = "HOST", value_parser = ["local", "docker"])]
+    on: Option<String>,
+    /// The servers' image, instead of one built from Debian's packages (with --on docker)
+    #[arg(long, value_name = "IMAGE")]
+    image: Option<String>,
+    /// A parameter of the system or its client; may be repeated
+    #[arg(long = "param", value_name = "NAME=VALUE")]
+    params: Vec<String>,
+    /// The lease to request [default: 1s, or the shortest that the service grants]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    ttl: Option<Duration>,
+    /// Run only this case, such as release/2/delay-past-lease
+    #[arg(long, value_name = "NAME")]
+    case: Option<String>,
+    /// Also try pairs of disturbances
+    #[arg(long, conflicts_with = "case")]
+    thorough: bool,
+    /// How many cases run at once; each starts one process of the worker
+    #[arg(long, value_name = "N", default_value = "24")]
+    jobs: NonZeroUsize,
+    /// How long the worker may take to respond to `init`
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = humantime::parse_duration)]
+    start_timeout: Duration,
+    /// An empty folder for the results [default: a new folder in runs/]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Print test.json instead of text
+    #[arg(long)]
+    json: bool,
+    /// The worker's command line [default: the system's built-in client]
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+pub(crate) fn main(args: &Args) -> ExitCode {
+    let (options, system) = match options(args) {
+        Ok(opened) => opened,
+        Err(e) => return fail(exit::USAGE, e),
+    };
+    // A lock without a server may use any service of this machine, so it keeps the machine's
+    // network.
+    if let Some(system) = &system {
+        if let Err(e) = reach_servers(system.running()) {
+            return fail(exit::HARNESS, format!("{}: {e}", args.system));
+        }
+        if options.host == HostKind::Local {
+            host::namespace::enter_run_namespace();
+        }
+    }
+    // Each connection through a proxy takes two descriptors.
+    if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(65_536), most);
+    }
+    let bar = progress_bar(args.json);
+    let tested = block_on(suite::run(options, system.as_deref(), &bar));
+    bar.finish_and_clear();
+    match tested {
+        Err(code) => code,
+        Ok(Err(e)) => fail(e.exit_code(), e),
+        Ok(Ok((dir, results))) => conclude(&dir, &results, args.json),
+    }
+}
+
+/// `fencepost check` on the folder of a test.
+pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
+    match suite::check_again(dir) {
+        Ok(results) => conclude(dir, &results, json),
+        Err(e) => fail(exit::MALFORMED, e),
+    }
+}
+
+fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
+    let written = pages::write(dir, results);
+    if json {
+        raw(serde_json::json!(results));
+    } else {
+        println!("{}", pages::text(dir, results));
+    }
+    match written {
+        Ok(()) if json => {}
+        Ok(()) => println!("Report: {}", show::near(&dir.join("report.html"))),
+        Err(e) => eprintln!("warning: {e}"),
+    }
+    ExitCode::from(results.exit_code())
+}
+
+fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
+    if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
+        return Err("--ttl must be between 100ms and 10min".into());
+    }
+    let params = parameters(&args.params)?;
+    let which = match args.system.as_str() {
+        NO_SYSTEM if args.command.is_empty() => {
+            return Err(
+                "--system none has no built-in client; give your worker's command after --".into(),
+            );
+        }
+        NO_SYSTEM => None,
+        word => Some(Which::find(word, Path::new("")).map_err(|e| e.to_string())?),
+    };
+    let system = which.as_ref().map(|which| which.open(params.clone()));
+    let system = system.transpose().map_err(|e| e.to_string())?;
+    let on = if args.on.as_deref() == Some("docker") {
+        On::Docker
+    } else {
+        On::Local
+    };
+    let ttl = args
+        .ttl
+        .map(|ttl| humantime::format_duration(ttl).to_string().replace(' ', ""));
+    let given = [
+        ("--system", Some(&args.system)),
+        ("--on", args.on.as_ref()),
+        ("--image", args.image.as_ref()),
+        ("--ttl", ttl.as_ref()),
+    ];
+    let given = given
+        .into_iter()
+        .chain(args.params.iter().map(|param| ("--param", Some(param))));
+    let flags = given.filter_map(|(flag, value)| Some([flag.to_owned(), value?.clone()]));
+    let options = Options {
+        system: which,
+        params,
+        host: system
+            .as_deref()
+            .map_or(HostKind::Local, |system| on.host(system)),
+        image: args.image.clone(),
+        worker: args.command.clone(),
+        ttl: args.ttl,
+        start_timeout: args.start_timeout,
+        jobs: args.jobs.get(),
+        case: args.case.clone(),
+        pairs: args.thorough,
+        out: args.out.clone(),
+        flags: flags.flatten().collect(),
+    };
+    Ok((options, system))
+}
+
+/// A bar on standard error, if that is a terminal.
+fn progress_bar(hidden: bool) -> ProgressBar {
+    if hidden {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template("{spinner} [{bar:30}] {pos}/{len} {msg}");
+    let bar =
+        ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+    bar.enable_steady_tick(Duration::from_millis(100));
+    bar
+}

@@ -1,0 +1,215 @@
+//! The servers and the store that all cases of a test share, and the workers that connect to them.
+//!
+//! Workers run in the controller's own network, and reach the servers through a proxy on loopback.
+//! No case needs a namespace or a firewall rule.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_workloads::protocol::{self, Hello, Init, StoreConf, SystemConf};
+use fencepost_workloads::stores::witness;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Child;
+use tokio::sync::{Notify, Semaphore};
+
+use super::options::Options;
+use super::worker::Worker;
+use crate::host::{self, Host, Unit, UnitId, spawn};
+use crate::proxy::Proxy;
+use crate::run::RunError;
+use crate::system::{Facts, System};
+
+/// How long a service may take to become ready.
+const READY: Duration = Duration::from_secs(60);
+
+/// The name under which `--system` accepts a lock without a server.
+pub(crate) const NO_SYSTEM: &str = "none";
+
+/// What a worker is started with.
+pub(super) struct WorkerSpec {
+    /// Its number in the histories.
+    pub number: usize,
+    pub clients: u32,
+    pub ttl: Option<Duration>,
+    /// The timeout of one call to the service.
+    pub timeout: Duration,
+    pub log: PathBuf,
+    pub activity: Arc<Notify>,
+}
+
+pub(super) struct Cluster {
+    pub run_id: String,
+    /// What the service promises.
+    pub facts: Facts,
+    /// Whether the worker is not one of the built-in clients.
+    pub foreign_worker: bool,
+    pub store_log: PathBuf,
+    system: SystemConf,
+    /// The endpoints, followed by the other servers that a client may be sent to.
+    servers: Vec<SocketAddr>,
+    pub nodes: Vec<Arc<Unit>>,
+    store: StoreConf,
+    worker: Vec<String>,
+    start_timeout: Duration,
+    /// A starting worker keeps a core busy, and would delay the running cases.
+    starting: Semaphore,
+    _witness: Child,
+}
+
+impl Cluster {
+    /// Starts the servers and the store, and waits until they are ready.
+    pub(super) async fn start(
+        options: &Options,
+        system: Option<&dyn System>,
+        host: &Arc<dyn Host>,
+        run_id: &str,
+        dir: &Path,
+    ) -> Result<Cluster, RunError> {
+        let own = std::env::current_exe().map_err(RunError::io("this program's path"))?;
+        let store_log = dir.join("logs/store.jsonl");
+        let (witness, store) = start_witness(&own, run_id, &store_log).await?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut cluster = Cluster {
+            run_id: run_id.into(),
+            facts: Facts::leased(NO_SYSTEM),
+            foreign_worker: true,
+            store_log,
+            system: SystemConf {
+                name: NO_SYSTEM.into(),
+                endpoints: Vec::new(),
+                params: options.params.clone(),
+            },
+            servers: Vec::new(),
+            nodes: Vec::new(),
+            store,
+            worker: options.worker.clone(),
+            start_timeout: options.start_timeout,
+            starting: Semaphore::new(cores),
+            _witness: witness,
+        };
+        let Some(system) = system else {
+            return Ok(cluster);
+        };
+        cluster.nodes = host::start_nodes(&**host, system.nodes(host.site())).await?;
+        let service = system.join(host, READY).await?;
+        cluster.facts = Facts {
+            version: service.version,
+            ..system.facts()
+        };
+        cluster.system = system.client(host.site());
+        cluster.servers = servers(&cluster.system, &cluster.nodes, system)?;
+        if cluster.worker.is_empty() {
+            let brought = system.worker(&dir.join("worker"));
+            let brought = brought.map_err(RunError::io("the system's worker"))?;
+            cluster.foreign_worker = brought.is_some();
+            cluster.worker = match brought {
+                Some(line) => shlex::split(&line)
+                    .filter(|words| !words.is_empty())
+                    .ok_or_else(|| {
+                        RunError::Wrong(format!(
+                            "the system's worker {line:?} is not a command line"
+                        ))
+                    })?,
+                None => vec![own.display().to_string(), "worker".into()],
+            };
+        }
+        Ok(cluster)
+    }
+
+    /// How many servers a client is told about.
+    pub(super) fn endpoints(&self) -> usize {
+        self.system.endpoints.len()
+    }
+
+    /// Starts a worker behind a new proxy.
+    ///
+    /// # Errors
+    /// A sentence that says why it did not start.
+    pub(super) async fn start_worker(
+        &self,
+        spec: WorkerSpec,
+    ) -> Result<(Arc<Worker>, Hello), String> {
+        let _turn = self.starting.acquire().await;
+        let proxy = Proxy::start(&self.servers, spec.activity)
+            .map_err(|e| format!("the proxy cannot listen on loopback: {e}"))?;
+        let mut system = self.system.clone();
+        for (endpoint, address) in system.endpoints.iter_mut().zip(proxy.addresses()) {
+            endpoint.addr = address.to_string();
+        }
+        let init = Init {
+            protocol: protocol::VERSION,
+            worker: spec.number as u32,
+            clients: spec.clients,
+            seed: rand::random::<u32>().into(),
+            system,
+            store: self.store.clone(),
+            ttl_ms: spec.ttl.map(|ttl| ttl.as_millis() as u64),
+            timeout_ms: spec.timeout.as_millis() as u64,
+        };
+        let id = UnitId::Worker(spec.number);
+        let child = spawn::beside_controller(id, &self.run_id, &self.worker, &spec.log).await;
+        let child = child.map_err(|e| e.to_string())?;
+        Worker::start(child, proxy, init, spec.log, self.start_timeout).await
+    }
+}
+
+fn servers(
+    client: &SystemConf,
+    nodes: &[Arc<Unit>],
+    system: &dyn System,
+) -> Result<Vec<SocketAddr>, RunError> {
+    let mut servers = Vec::new();
+    for endpoint in &client.endpoints {
+        let what = format!("endpoint {}", endpoint.addr);
+        let mut resolved = endpoint
+            .addr
+            .to_socket_addrs()
+            .map_err(RunError::io(&what))?;
+        let first = resolved.next();
+        servers.push(first.ok_or_else(|| RunError::Setup(format!("{what} has no address")))?);
+    }
+    for (index, node) in nodes.iter().enumerate() {
+        let address = system.port(index).map(|port| (node.addr(), port).into());
+        servers.extend(address.filter(|address| !servers.contains(address)));
+    }
+    Ok(servers)
+}
+
+async fn start_witness(
+    own: &Path,
+    run_id: &str,
+    log: &Path,
+) -> Result<(Child, StoreConf), RunError> {
+    #[derive(serde::Deserialize)]
+    struct Ready {
+        listening: String,
+    }
+    let (own, store_log) = (own.display().to_string(), log.display().to_string());
+    let command = [
+        &own,
+        "witness",
+        "--listen",
+        "127.0.0.1:0",
+        "--log",
+        &store_log,
+    ]
+    .map(String::from);
+    let errors = log.with_file_name("witness.log");
+    let mut child = spawn::beside_controller(UnitId::Witness, run_id, &command, &errors).await?;
+    let mut line = String::new();
+    if let Some(stdout) = child.stdout.as_mut() {
+        let _ = tokio::time::timeout(READY, BufReader::new(stdout).read_line(&mut line)).await;
+    }
+    let ready: Ready = serde_json::from_str(&line).map_err(|_| {
+        RunError::Setup(format!("the store did not start; see {}", errors.display()))
+    })?;
+    let store = StoreConf {
+        kind: witness::KIND.name.into(),
+        addr: ready.listening,
+        fenced: true,
+        params: protocol::Params::new(),
+    };
+    Ok((child, store))
+}

@@ -1,0 +1,310 @@
+//! The history of one case, and what it says about each of its clients.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fencepost_history::{Event, F, Stamp};
+use fencepost_workloads::protocol::{Answer, Claim, Hold, Op, WorkerEvent};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+use crate::run::events;
+
+/// A client's role in a case. A is the client under test, B and C are its rivals, and D is a holder
+/// that crashes. A2, B2 and C2 are second callers in the processes of A, B and C.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Actor {
+    A,
+    A2,
+    B,
+    B2,
+    C,
+    C2,
+    D,
+}
+
+impl Actor {
+    pub(super) const ALL: [Actor; 7] = {
+        use Actor::*;
+        [A, A2, B, B2, C, C2, D]
+    };
+    /// The number of clients of each worker, for `run.json`.
+    pub(super) const SLOTS: [u32; 4] = [2, 2, 2, 1];
+
+    pub(super) fn worker(self) -> usize {
+        self as usize / 2
+    }
+
+    /// The actor behind a process number of the history.
+    pub(super) fn of_process(process: u64) -> Actor {
+        Actor::ALL[(process % Actor::ALL.len() as u64) as usize]
+    }
+}
+
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+/// An operation that has not returned.
+#[derive(Clone, Debug)]
+pub(super) struct Call {
+    pub f: F,
+    key: Arc<str>,
+    client: u32,
+    /// The id of the request to the worker.
+    pub id: u64,
+    pub invoked: Instant,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Client {
+    process: u64,
+    pub call: Option<Call>,
+    /// The last operation that returned, and its result.
+    pub last: Option<(Call, Answer)>,
+    /// Its last grant, even if that has ended.
+    pub grant: Option<Hold>,
+    /// It has a grant for which no release has succeeded yet.
+    pub owes_release: bool,
+    /// Releases of its last grant that it has attempted.
+    pub releases: u32,
+    /// It believes that it holds the lock.
+    pub holds: bool,
+    /// When the lease that it was last promised is over at the latest.
+    pub lease_end: Option<Instant>,
+    /// Acquires that have returned.
+    pub attempts: u32,
+    /// Renewals that its worker has reported, whatever their result.
+    pub renewals: u32,
+    /// Its write stands at the point before the store.
+    pub at_point: bool,
+}
+
+pub(super) struct State {
+    pub events: Vec<Event>,
+    clients: [Client; Actor::ALL.len()],
+    /// A worker died or broke the protocol.
+    pub failure: Option<String>,
+}
+
+/// The workers write into a case's history, and its script reads from it.
+pub(super) struct History {
+    /// The name of the case's lock. Other names that the case uses start with it.
+    pub lock: Arc<str>,
+    pub origin: Instant,
+    pub changed: Arc<Notify>,
+    state: Mutex<State>,
+}
+
+impl State {
+    pub(super) fn client(&self, actor: Actor) -> &Client {
+        &self.clients[actor as usize]
+    }
+}
+
+impl History {
+    pub(super) fn new(lock: Arc<str>, changed: Arc<Notify>) -> History {
+        let clients = Actor::ALL.map(|actor| Client {
+            process: actor as u64,
+            ..Client::default()
+        });
+        History {
+            lock,
+            origin: Instant::now(),
+            changed,
+            state: Mutex::new(State {
+                events: Vec::new(),
+                clients,
+                failure: None,
+            }),
+        }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Nanoseconds since the case began.
+    pub(super) fn time(&self, at: Instant) -> i64 {
+        at.saturating_duration_since(self.origin).as_nanos() as i64
+    }
+
+    /// A moment, with the index of the last event before it.
+    pub(super) fn stamp(&self, at: Instant) -> Stamp {
+        let time = self.time(at);
+        let before = self.state().events.partition_point(|e| e.time <= time);
+        Stamp {
+            index: before.saturating_sub(1) as u64,
+            time,
+        }
+    }
+
+    pub(super) fn record(&self, event: Event) {
+        self.record_and(event, |_| {});
+    }
+
+    fn record_and(&self, mut event: Event, update: impl FnOnce(&mut State)) {
+        let mut state = self.state();
+        (event.index, event.time) = (state.events.len() as u64, self.time(Instant::now()));
+        state.events.push(event);
+        update(&mut state);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn fail(&self, why: String) {
+        self.state().failure.get_or_insert(why);
+        self.changed.notify_one();
+    }
+
+    /// Records that an idle client is about to be sent `op`, as request `id` of its worker.
+    pub(super) fn invoke(&self, actor: Actor, client: u32, op: &Op, id: u64) {
+        let process = self.state().client(actor).process;
+        let event = events::invocation(actor.worker(), process, op, None);
+        let (Some(event), Some(f)) = (event, events::operation(op.name())) else {
+            return;
+        };
+        let call = Call {
+            f,
+            key: event.key.clone().unwrap_or_default(),
+            client,
+            id,
+            invoked: Instant::now(),
+        };
+        self.record_and(event, |state| {
+            let client = &mut state.clients[actor as usize];
+            client.call = Some(call);
+            if f == F::Release {
+                client.holds = false;
+                client.releases += 1;
+            }
+        });
+    }
+
+    /// Records the result of a client's open operation.
+    pub(super) fn complete(&self, actor: Actor, answer: Answer, after: Option<Instant>) {
+        let Client { process, call, .. } = self.state().client(actor).clone();
+        let Some(call) = call else { return };
+        let after = after.map(|at| self.stamp(at));
+        let event = events::completion(process, call.f, &call.key, &answer, after);
+        self.record_and(event, |state| {
+            let client = &mut state.clients[actor as usize];
+            match &answer {
+                Answer::Granted(granted) => {
+                    client.grant = Some(Hold {
+                        client: call.client,
+                        key: call.key.clone(),
+                        owner: granted.owner.clone(),
+                        fence: granted.fence,
+                    });
+                    (client.holds, client.owes_release, client.releases) = (true, true, 0);
+                    client.lease_end = lease_end(granted.ttl_ms);
+                }
+                Answer::Released { .. } => client.owes_release = false,
+                // After an unknown outcome a client continues as a new process.
+                Answer::Info(_) => client.process += Actor::ALL.len() as u64,
+                _ => {}
+            }
+            client.attempts += u32::from(call.f == F::Acquire);
+            (client.call, client.at_point) = (None, false);
+            client.last = Some((call, answer));
+        });
+    }
+
+    /// Records a worker's renewal or loss if it concerns this case. `output_empty` is the last
+    /// moment at which the worker had not reported it yet.
+    pub(super) fn grant_event(
+        &self,
+        worker: usize,
+        told: &WorkerEvent,
+        after: Instant,
+        output_empty: Instant,
+    ) {
+        let (WorkerEvent::Renew { key, owner, .. } | WorkerEvent::Lost { key, owner, .. }) = told
+        else {
+            return;
+        };
+        let event = key
+            .starts_with(&*self.lock)
+            .then(|| events::grant_event(&worker_name(worker), told, self.stamp(after)));
+        let Some(mut event) = event.flatten() else {
+            return;
+        };
+        if matches!(told, WorkerEvent::Lost { .. }) {
+            event.set_output_empty(self.stamp(output_empty));
+        }
+        self.record_and(event, |state| {
+            let clients = state.clients.iter_mut().skip(2 * worker).take(2);
+            for client in clients.filter(|c| c.grant.as_ref().is_some_and(|g| g.owner == *owner)) {
+                match told {
+                    WorkerEvent::Renew { ok, ttl_ms, .. } => {
+                        client.renewals += 1;
+                        if *ok == Some(true) {
+                            client.lease_end = lease_end(*ttl_ms).or(client.lease_end);
+                        }
+                    }
+                    _ => client.holds = false,
+                }
+            }
+        });
+    }
+
+    /// Records an event about a client's open operation.
+    pub(super) fn call_event(&self, actor: Actor, told: &WorkerEvent) {
+        let process = self.state().client(actor).process;
+        let (worker, key) = (&worker_name(actor.worker()), &self.lock);
+        match told {
+            WorkerEvent::Queued { .. } => self.record(events::queued(worker, key, process)),
+            WorkerEvent::Woken { .. } => self.record(events::woken(worker, key, process)),
+            WorkerEvent::Point { name, .. } => {
+                let event = events::point(worker, key, name, process, false);
+                self.record_and(event, |state| state.clients[actor as usize].at_point = true);
+            }
+            WorkerEvent::Renew { .. } | WorkerEvent::Lost { .. } => {}
+        }
+    }
+
+    /// Records that a client's write may continue from its point.
+    pub(super) fn go(&self, actor: Actor, point: &str) {
+        let process = self.state().client(actor).process;
+        let worker = worker_name(actor.worker());
+        self.record(events::point(
+            &worker,
+            &self.lock,
+            &point.into(),
+            process,
+            true,
+        ));
+    }
+
+    /// Records those of a worker's claims that concern this case.
+    pub(super) fn claims(&self, worker: usize, claims: &[Claim], pinged: Instant) {
+        let mut claims = claims.to_vec();
+        claims.retain(|claim| claim.key.starts_with(&*self.lock));
+        self.record(events::claims(
+            &worker_name(worker),
+            &claims,
+            self.stamp(pinged),
+        ));
+    }
+
+    /// Records the end of a worker, whose clients then hold nothing.
+    pub(super) fn exit(&self, worker: usize, how: &str, expected: bool) {
+        self.record_and(events::exit(&worker_name(worker), how, expected), |state| {
+            for client in state.clients.iter_mut().skip(2 * worker).take(2) {
+                (client.holds, client.owes_release) = (false, false);
+            }
+        });
+    }
+}
+
+fn worker_name(worker: usize) -> Arc<str> {
+    format!("w{worker}").into()
+}
+
+/// The end of a lease that starts now. A lease too long to represent never ends.
+fn lease_end(ttl_ms: Option<u64>) -> Option<Instant> {
+    Instant::now().checked_add(Duration::from_millis(ttl_ms?))
+}

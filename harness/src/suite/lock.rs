@@ -1,0 +1,121 @@
+//! What the lock under test offers, and which cases therefore apply to it.
+
+use std::time::Duration;
+
+use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
+
+use super::plan::{Case, Disturbance, Operation, Script};
+use crate::system::Facts;
+
+/// The lease that is requested unless the service needs a longer one. A case lasts a few leases.
+const DEFAULT_TTL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+pub(super) struct Lock {
+    pub facts: Facts,
+    pub fence_declared: bool,
+    /// The lease that acquires request, if the lock has one.
+    pub ttl: Option<Duration>,
+    /// The lease that it grants. Every wait in a case is a multiple of this, so a lock without a
+    /// lease has one too.
+    pub lease: Duration,
+    pub renews: bool,
+    pub endpoints: usize,
+    /// How many clients a worker can carry.
+    pub clients: u32,
+    pub stops_before_write: bool,
+}
+
+impl Lock {
+    /// What is known from the service alone.
+    pub(super) fn of_service(facts: Facts, endpoints: usize, ttl: Option<Duration>) -> Lock {
+        let shortest = Duration::from_secs(facts.min_ttl_ms.div_ceil(1000));
+        let lease = ttl.unwrap_or(DEFAULT_TTL.max(shortest));
+        Lock {
+            fence_declared: false,
+            ttl: facts.lease.then_some(lease),
+            lease,
+            renews: false,
+            endpoints,
+            clients: 1,
+            stops_before_write: false,
+            facts,
+        }
+    }
+
+    /// With what the worker declares.
+    pub(super) fn declared(&self, hello: &Hello, ttl: Option<Duration>) -> Lock {
+        let mut facts = hello.promises.over(self.facts.clone());
+        // A lease that a worker adds to a service without leases, such as a row with an expiry
+        // time, outlives its connection.
+        if facts.lease && !self.facts.lease {
+            facts.ends_with_connection = hello.promises.ends_with_connection.unwrap_or(false);
+        }
+        Lock {
+            fence_declared: hello.promises.fence == Some(true),
+            clients: hello.clients,
+            stops_before_write: hello.points.iter().any(|p| **p == *BEFORE_STORE_WRITE),
+            ..Lock::of_service(facts, self.endpoints, ttl)
+        }
+    }
+
+    /// The timeout that clients are given for one call. It outlasts a delay past the lease.
+    pub(super) fn timeout(&self) -> Duration {
+        self.lease * 2
+    }
+
+    /// How long a holder's lock may stay taken after its last renewal.
+    pub(super) fn expiry(&self) -> Duration {
+        self.lease + Duration::from_millis(self.facts.lock_delay_ms + self.facts.granularity_ms)
+    }
+
+    /// Why a case does not apply to this lock.
+    pub(super) fn excludes(&self, case: &Case) -> Option<&'static str> {
+        let facts = &self.facts;
+        let unless = |given: bool, why| (!given).then_some(why);
+        let lease = unless(facts.lease, "the lock has no lease");
+        let renewal = lease.or(unless(self.renews, "the lock does not renew its lease"));
+        let proxy = unless(self.endpoints > 0, "the lock has no server");
+        let crash = unless(
+            facts.lease || facts.ends_with_connection,
+            "the lock does not promise to outlive a crashed holder",
+        );
+        let of_operation = |operation: &Operation| match operation {
+            Operation::Renew => renewal,
+            Operation::Takeover => crash,
+            _ => None,
+        };
+        match case {
+            Case::Operation(operation, steps) => of_operation(operation).or_else(|| {
+                steps.iter().find_map(|step| match step.disturbance {
+                    Disturbance::DelayPastLease | Disturbance::DelayResponse => lease,
+                    Disturbance::KillBefore | Disturbance::KillAfter => crash,
+                    _ => None,
+                })
+            }),
+            Case::Quorum(operation, _) => proxy
+                .or(unless(
+                    self.endpoints >= 3,
+                    "there are fewer than three servers",
+                ))
+                .or(of_operation(operation)),
+            Case::Script(script) => match script {
+                Script::FractionalLease | Script::StaleRelease | Script::KleppmannPause => lease,
+                Script::StaleRenew => {
+                    renewal.or(unless(!facts.self_renewing, "the library renews by itself"))
+                }
+                Script::CrashAfterRenewal => renewal,
+                Script::OutageAfterRenewal => proxy.or(renewal),
+                Script::DeadHolderWaiters => crash,
+                Script::TwoCallers => unless(self.clients > 1, "the worker has only one client"),
+                Script::CancelAtHandoff => {
+                    unless(facts.cancellable, "the worker cannot cancel an acquire")
+                }
+                Script::LongHold
+                | Script::ReleaseTwice
+                | Script::TimeoutAtHandoff
+                | Script::Contention => None,
+            },
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! `fencepost test`: disturbs every request of every lock operation in turn.
+//!
+//! [`discover`] learns what the lock offers. The [`schedule`] runs each operation once to record
+//! its requests, and the [`plan`] makes a case of each disturbance of each request. A [`case`] is a
+//! short script on a [`stage`], with its own lock name and its own process for the client under
+//! test. It leaves an ordinary run folder, and the ordinary checks give its [`verdict`].
+
+mod case;
+mod cluster;
+mod discover;
+mod disturb;
+mod faults;
+mod history;
+mod lock;
+mod options;
+mod plan;
+mod rivals;
+mod schedule;
+mod scripts;
+mod stage;
+mod trace;
+mod verdict;
+mod worker;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Recorded, Results};
+use indicatif::ProgressBar;
+
+use self::case::Context;
+use self::cluster::Cluster;
+pub(crate) use self::cluster::NO_SYSTEM;
+pub(crate) use self::options::Options;
+use self::rivals::Rivals;
+use self::schedule::Schedule;
+use crate::host::{self, Host, HostOptions};
+use crate::images::Say;
+use crate::record::{FolderError, RunFolder};
+use crate::run::{RunError, signals};
+use crate::system::System;
+
+/// Runs a test. Returns its folder, to which the results have not been written yet.
+///
+/// # Errors
+/// If the service or the worker does not start. Everything that was started is stopped.
+pub(crate) async fn run(
+    options: Options,
+    system: Option<&dyn System>,
+    bar: &ProgressBar,
+) -> Result<(PathBuf, Results), RunError> {
+    let run_id = format!("{:08x}", rand::random::<u32>());
+    let folder = match &options.out {
+        Some(dir)
+            if dir
+                .read_dir()
+                .is_ok_and(|mut entries| entries.next().is_some()) =>
+        {
+            return Err(FolderError::NotEmpty {
+                path: dir.display().to_string(),
+            }
+            .into());
+        }
+        Some(dir) => RunFolder::at(dir)?,
+        None => RunFolder::fresh(Path::new("runs"), "test", &run_id)?,
+    };
+    let progress = bar.clone();
+    let host_options = HostOptions {
+        run_id: run_id.clone(),
+        run_dir: folder.dir.clone(),
+        image: options.image.clone(),
+        running: system.and_then(System::running),
+        say: Say::new(move |text| progress.set_message(text.to_owned())),
+        ..HostOptions::default()
+    };
+    crate::run::clean_up(&host_options.say).await;
+    let host = host::open(options.host, host_options).await?;
+    let results = test(options, system, &host, &run_id, &folder.dir, bar).await;
+    let stopped = host.stop().await;
+    let mut results = results?;
+    if let Err(e) = stopped {
+        results
+            .failure
+            .get_or_insert(format!("stopping the servers: {e}"));
+    }
+    Ok((folder.dir, results))
+}
+
+async fn test(
+    options: Options,
+    system: Option<&dyn System>,
+    host: &Arc<dyn Host>,
+    run_id: &str,
+    dir: &Path,
+    bar: &ProgressBar,
+) -> Result<Results, RunError> {
+    let started = Instant::now();
+    let mut interrupts = signals::listen();
+    let preparing = async {
+        bar.set_message("starting the servers");
+        let cluster = Cluster::start(&options, system, host, run_id, dir).await?;
+        bar.set_message("starting the worker");
+        let lock = discover::discover(&cluster, options.ttl, dir).await;
+        Ok::<_, RunError>((lock.map_err(RunError::Setup)?, cluster))
+    };
+    let (lock, cluster) = tokio::select! {
+        prepared = preparing => prepared?,
+        Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
+    };
+    let mut results = Results::new(options.command(options.case.as_deref()), lock.facts.clone());
+    results.renews = lock.renews;
+    results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
+    let cx = Arc::new(Context {
+        options,
+        cluster,
+        lock,
+        rivals: Rivals::new(dir.join("logs")),
+        dir: dir.into(),
+    });
+    bar.set_message("cases");
+    let mut schedule = Schedule::new(cx.clone());
+    tokio::select! {
+        () = schedule.run(bar) => {}
+        Some(()) = interrupts.recv() => results.interrupted = true,
+    }
+    schedule.stop().await;
+    for node in 0..cx.cluster.nodes.len() {
+        if let Some(how) = host.node_exit(node).await {
+            results.failure = Some(format!(
+                "server {node} exited ({how}); see its log in logs/"
+            ));
+        }
+    }
+    results.operations = (schedule.recorded.iter())
+        .map(|(operation, requests)| {
+            Recorded::new(
+                operation.name(),
+                requests.iter().map(|r| r.command.clone()).collect(),
+            )
+        })
+        .collect();
+    schedule.results.sort_by_key(|(case, _)| case.rank());
+    results.cases = schedule
+        .results
+        .into_iter()
+        .map(|(_, result)| result)
+        .collect();
+    if let Some(id) = &cx.options.case {
+        only(&mut results, id)?;
+    }
+    results.seconds = started.elapsed().as_secs_f64();
+    Ok(results)
+}
+
+/// Keeps the case `id`, or the failed cases that prevented its discovery.
+fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
+    let found = results.cases.iter().any(|case| case.id == id);
+    let is_bad = |status| matches!(status, CaseStatus::Failed | CaseStatus::Error);
+    results.cases.retain(|case| {
+        if found {
+            case.id == id
+        } else {
+            is_bad(case.status)
+        }
+    });
+    if results.cases.is_empty() && !results.interrupted {
+        return Err(RunError::Wrong(format!(
+            "this lock has no case {id:?}; run the test without --case, and see {RESULTS_FILE} for the names"
+        )));
+    }
+    Ok(())
+}
+
+/// Checks every case of a saved test again.
+///
+/// # Errors
+/// If the folder or one of its cases cannot be read.
+pub(crate) fn check_again(dir: &Path) -> Result<Results, String> {
+    let mut results = Results::read(dir).map_err(|e| e.to_string())?;
+    for case in &mut results.cases {
+        if let Some(folder) = case.dir(dir) {
+            verdict::judge_case(&folder, case)?;
+        }
+    }
+    Ok(results)
+}

@@ -1,0 +1,42 @@
+//! What `fencepost test` is asked to do.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::host::HostKind;
+use crate::system::{Params, Which};
+
+pub(crate) struct Options {
+    /// `None` for a lock that needs no server.
+    pub system: Option<Which>,
+    pub params: Params,
+    pub host: HostKind,
+    pub image: Option<String>,
+    /// The worker's command line. If it is empty, the system's own client is tested.
+    pub worker: Vec<String>,
+    pub ttl: Option<Duration>,
+    pub start_timeout: Duration,
+    /// Cases that may run at once.
+    pub jobs: usize,
+    /// The one case to run.
+    pub case: Option<String>,
+    /// Also try pairs of disturbances.
+    pub pairs: bool,
+    pub out: Option<PathBuf>,
+    /// The words between `fencepost test` and `--` that select the lock.
+    pub flags: Vec<String>,
+}
+
+impl Options {
+    /// The command that repeats the whole test, or one case of it.
+    pub(crate) fn command(&self, case: Option<&str>) -> Vec<String> {
+        let mut words = vec!["fencepost".to_owned(), "test".into()];
+        words.extend(self.flags.iter().cloned());
+        words.extend(case.into_iter().flat_map(|id| ["--case".into(), id.into()]));
+        if !self.worker.is_empty() {
+            words.push("--".into());
+            words.extend(self.worker.iter().cloned());
+        }
+        words
+    }
+}

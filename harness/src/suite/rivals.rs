@@ -1,0 +1,68 @@
+//! The processes of the rivals B and C. They are never disturbed, so several cases share them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use super::cluster::{Cluster, WorkerSpec};
+use super::history::Actor;
+use super::lock::Lock;
+use super::worker::Worker;
+
+/// Cases that share one pair of processes. A client is never reused, because a case may leave it
+/// stuck in a call.
+const CASES: u32 = 16;
+
+/// One case's clients in the processes of B and C.
+#[derive(Clone)]
+pub(super) struct Seats {
+    pub workers: [Arc<Worker>; 2],
+    pub first_client: u32,
+    pub clients: u32,
+}
+
+pub(super) struct Rivals {
+    logs: PathBuf,
+    /// The seats of the last case.
+    last: Mutex<Option<Seats>>,
+}
+
+impl Rivals {
+    pub(super) fn new(logs: PathBuf) -> Rivals {
+        Rivals {
+            logs,
+            last: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn seats(&self, cluster: &Cluster, lock: &Lock) -> Result<Seats, String> {
+        let clients = lock.clients.min(2);
+        let capacity = lock.clients.min(CASES * clients);
+        let mut last = self.last.lock().await;
+        if let Some(seats) = last.as_mut()
+            && seats.first_client + 2 * clients <= capacity
+            && seats.workers.iter().all(|worker| worker.is_running())
+        {
+            seats.first_client += clients;
+            return Ok(seats.clone());
+        }
+        let start = |rival: Actor| {
+            cluster.start_worker(WorkerSpec {
+                number: rival.worker(),
+                clients: capacity,
+                ttl: lock.ttl,
+                timeout: lock.timeout(),
+                log: self.logs.join(format!("rival-{rival}.log")),
+                activity: Arc::default(),
+            })
+        };
+        let ((b, _), (c, _)) = tokio::try_join!(start(Actor::B), start(Actor::C))?;
+        let seats = Seats {
+            workers: [b, c],
+            first_client: 0,
+            clients,
+        };
+        Ok(last.insert(seats).clone())
+    }
+}

@@ -1,0 +1,120 @@
+//! Runs the cases side by side. A finished case can reveal requests, and with them further cases.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use fencepost_reports::suite::{CaseResult, CaseStatus};
+use indicatif::ProgressBar;
+use tokio::task::JoinSet;
+
+use super::case::{self, Context};
+use super::plan::{self, Case, Operation};
+use crate::proxy::RequestId;
+
+/// How often a case is tried before it counts as not reached.
+const ATTEMPTS: u32 = 3;
+
+pub(super) struct Schedule {
+    cx: Arc<Context>,
+    /// Each with the number of its next attempt.
+    waiting: VecDeque<(Case, u32)>,
+    running: JoinSet<(Case, u32, CaseResult, Vec<RequestId>)>,
+    started: usize,
+    pub results: Vec<(Case, CaseResult)>,
+    /// The requests of each undisturbed operation. One that failed or was not reached has none.
+    pub recorded: BTreeMap<Operation, Vec<RequestId>>,
+}
+
+impl Schedule {
+    pub(super) fn new(cx: Arc<Context>) -> Schedule {
+        let mut schedule = Schedule {
+            cx,
+            waiting: VecDeque::new(),
+            running: JoinSet::new(),
+            started: 0,
+            results: Vec::new(),
+            recorded: BTreeMap::new(),
+        };
+        schedule.add(plan::first_cases());
+        schedule
+    }
+
+    fn add(&mut self, mut cases: Vec<Case>) {
+        if let Some(id) = &self.cx.options.case {
+            cases.retain(|case| case.leads_to(id));
+        }
+        for case in cases {
+            match self.cx.lock.excludes(&case) {
+                None => self.waiting.push_back((case, 1)),
+                Some(why) => {
+                    let mut result = case::planned(&self.cx, &case);
+                    (result.status, result.reason) = (CaseStatus::NotApplicable, why.into());
+                    self.results.push((case, result));
+                }
+            }
+        }
+    }
+
+    /// Runs until no case is left. If the future is dropped, the results so far remain.
+    pub(super) async fn run(&mut self, bar: &ProgressBar) {
+        loop {
+            while self.running.len() < self.cx.options.jobs
+                && let Some((case, attempt)) = self.waiting.pop_front()
+            {
+                self.started += 1;
+                let cx = self.cx.clone();
+                let lock_name = format!("fp{}-{:04}", cx.cluster.run_id, self.started);
+                self.running.spawn(async move {
+                    let (result, requests) = case::run(&cx, &case, &lock_name).await;
+                    (case, attempt, result, requests)
+                });
+            }
+            let done = self.results.len();
+            bar.set_length((done + self.running.len() + self.waiting.len()) as u64);
+            bar.set_position(done as u64);
+            let (case, attempt, result, requests) = match self.running.join_next().await {
+                Some(Ok(finished)) => finished,
+                Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
+                None => return,
+            };
+            if result.status == CaseStatus::NotReached && attempt < ATTEMPTS {
+                self.waiting.push_front((case, attempt + 1));
+                continue;
+            }
+            let passed = result.status == CaseStatus::Passed;
+            self.follow_up(&case, if passed { requests } else { Vec::new() });
+            self.results.push((case, result));
+        }
+    }
+
+    fn follow_up(&mut self, case: &Case, requests: Vec<RequestId>) {
+        let options = &self.cx.options;
+        let Case::Operation(finished, steps) = case else {
+            return;
+        };
+        if !steps.is_empty() {
+            if options.pairs || options.case.is_some() {
+                self.add(plan::pairs(case, &requests));
+            }
+            return;
+        }
+        self.recorded.insert(*finished, requests);
+        for operation in Operation::ALL {
+            let baseline = match operation.baseline() {
+                Some(baseline) => self.recorded.get(&baseline).map(Vec::as_slice),
+                None => Some(&[][..]),
+            };
+            let is_news = operation == finished || operation.baseline() == Some(*finished);
+            if let (true, Some(requests), Some(baseline)) =
+                (is_news, self.recorded.get(operation), baseline)
+            {
+                self.add(plan::disturbed(*operation, requests, baseline));
+            }
+        }
+    }
+
+    /// Ends the cases that are still running.
+    pub(super) async fn stop(&mut self) {
+        self.running.shutdown().await;
+    }
+}

@@ -1,0 +1,239 @@
+//! The cases that do not aim at one request.
+
+use std::time::{Duration, Instant};
+
+use fencepost_history::Refusal;
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Renew, Write};
+
+use super::history::Actor::{self, A, A2, B, B2, C, C2};
+use super::plan::Script;
+use super::stage::{SLACK, Stage, Stop};
+
+/// The lease of [`Script::FractionalLease`] exceeds the usual one by this much. Both truncation and
+/// rounding to whole seconds lose it.
+pub(super) const FRACTION: Duration = Duration::from_millis(450);
+
+/// How long the cases that look for a race keep repeating it.
+const RACING: Duration = Duration::from_secs(3);
+
+pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
+    match script {
+        Script::LongHold => {
+            stage.take(A).await?;
+            stage.observe(stage.leases(2.5)).await;
+        }
+        Script::FractionalLease => expire(stage).await?,
+        Script::StaleRelease => {
+            expire(stage).await?;
+            stage.release(A);
+            stage.returned(A, stage.lock.timeout()).await;
+        }
+        Script::StaleRenew => stale_renew(stage).await?,
+        Script::ReleaseTwice => {
+            stage.take(A).await?;
+            stage.release(A);
+            stage.returned(A, stage.lock.timeout()).await;
+            stage.take(B).await?;
+            stage.release(A);
+            stage.returned(A, stage.lock.timeout()).await;
+        }
+        Script::CrashAfterRenewal => {
+            renewed(stage).await?;
+            stage.kill(A).await?;
+        }
+        Script::OutageAfterRenewal => {
+            renewed(stage).await?;
+            stage.outage().await?;
+        }
+        Script::TwoCallers => two_callers(stage).await?,
+        Script::DeadHolderWaiters => dead_holder(stage).await?,
+        Script::KleppmannPause => kleppmann_pause(stage).await?,
+        Script::TimeoutAtHandoff => return at_handoff(stage, false).await,
+        Script::CancelAtHandoff => return at_handoff(stage, true).await,
+        Script::Contention => {
+            contention(stage).await;
+            return Ok(());
+        }
+    }
+    stage.observe(stage.leases(0.3)).await;
+    Ok(())
+}
+
+/// Waits until B has taken the lock from a paused A.
+async fn taken_over(stage: &mut Stage) -> Result<(), Stop> {
+    stage.contend(&[B]);
+    let limit = stage.lock.expiry() * 3 + SLACK;
+    let taken = stage.until(limit, Stage::rival_holds).await;
+    let not_taken = || Stop::NotReached("the lock did not expire while A was paused".into());
+    taken.then_some(()).ok_or_else(not_taken)
+}
+
+/// A acquires the lock, and is paused until B holds it.
+async fn expire(stage: &mut Stage) -> Result<(), Stop> {
+    stage.take(A).await?;
+    let pause = stage.pause().await?;
+    let taken = taken_over(stage).await;
+    stage.resume(pause);
+    // A's timers fire, and it notices its loss.
+    stage.sleep(stage.leases(0.25)).await;
+    taken
+}
+
+/// A acquires the lock and renews it once.
+async fn renewed(stage: &mut Stage) -> Result<(), Stop> {
+    stage.take(A).await?;
+    if stage.lock.facts.self_renewing {
+        stage.sleep(stage.leases(1.1)).await;
+    } else if !stage
+        .until(stage.lock.lease, |s| s.client(A).renewals > 0)
+        .await
+    {
+        return Err(Stop::NotReached("A did not renew its lease".into()));
+    }
+    Ok(())
+}
+
+async fn stale_renew(stage: &mut Stage) -> Result<(), Stop> {
+    expire(stage).await?;
+    let ttl_ms = stage.lock.ttl.map(|ttl| ttl.as_millis() as u64);
+    let renew = |stage: &Stage| stage.with_grant(A, |hold| Op::Renew(Renew { hold, ttl_ms }));
+    renew(stage);
+    if let Some(Answer::Fail(why)) = stage.returned(A, stage.lock.timeout()).await
+        && !Refusal::NotHeld.is(&why)
+    {
+        return Err(Stop::NotApplicable(
+            "the worker does not renew on request".into(),
+        ));
+    }
+    stage.observe(stage.leases(0.2)).await;
+    stage.contend(&[]);
+    stage.release(B);
+    stage.returned(B, stage.lock.timeout()).await;
+    renew(stage);
+    stage.returned(A, stage.lock.timeout()).await;
+    Ok(())
+}
+
+async fn two_callers(stage: &mut Stage) -> Result<(), Stop> {
+    stage.take(A).await?;
+    stage.acquire(A2, Duration::ZERO);
+    stage.returned(A2, stage.leases(0.2)).await;
+    if !stage.lock.facts.lease || stage.holds(A2) {
+        return Ok(());
+    }
+    let pause = stage.pause().await?;
+    stage.sleep(stage.lock.expiry().mul_f64(1.4)).await;
+    stage.resume(pause);
+    stage.sleep(stage.leases(0.25)).await;
+    if !stage.holds(A2) {
+        stage.take(A2).await?;
+    }
+    stage.release(A);
+    stage.returned(A, stage.lock.timeout()).await;
+    Ok(())
+}
+
+async fn dead_holder(stage: &mut Stage) -> Result<(), Stop> {
+    stage.take(A).await?;
+    let wait = stage.lock.expiry() * 3;
+    for waiter in [B, B2, C, C2] {
+        stage.acquire(waiter, wait);
+    }
+    // Without a lease the lock is free at once, so the waiters must be queued first.
+    if !stage.lock.facts.lease {
+        stage.sleep(stage.leases(0.25)).await;
+    }
+    stage.kill(A).await?;
+    stage.until(wait, Stage::rival_holds).await;
+    Ok(())
+}
+
+async fn kleppmann_pause(stage: &mut Stage) -> Result<(), Stop> {
+    let write = |stage: &Stage, actor: Actor, stop_at: Option<&str>| {
+        stage.with_grant(actor, |hold| {
+            Op::Write(Write {
+                hold,
+                value: Item::str(&actor.to_string()),
+                prev: None,
+                stop_at: stop_at.map(Into::into),
+            })
+        });
+    };
+    if !stage.lock.stops_before_write {
+        return Err(Stop::NotApplicable(
+            "the worker cannot stop before a write".into(),
+        ));
+    }
+    stage.take(A).await?;
+    write(stage, A, Some(BEFORE_STORE_WRITE));
+    stage
+        .until(stage.lock.lease, |s| s.client(A).at_point || s.is_idle(A))
+        .await;
+    let client = stage.client(A);
+    let Some(call) = client.call.filter(|_| client.at_point) else {
+        return Err(Stop::NotReached("A did not stop before its write".into()));
+    };
+    let pause = stage.pause().await?;
+    let taken = taken_over(stage).await;
+    write(stage, B, None);
+    stage.returned(B, stage.lock.timeout()).await;
+    stage.resume(pause);
+    stage.history.go(A, BEFORE_STORE_WRITE);
+    stage.victim.tell(|session| session.go(call.id));
+    stage.returned(A, stage.lock.timeout()).await;
+    taken
+}
+
+/// Repeats a wait that ends while B releases the lock. The release comes later after each grant and
+/// earlier after each refusal, so the attempts gather at the moment where the two race.
+async fn at_handoff(stage: &mut Stage, cancel: bool) -> Result<(), Stop> {
+    const WAIT: Duration = Duration::from_millis(5);
+    const STEP: Duration = Duration::from_micros(100);
+    // The runtime's timers are too coarse for this.
+    let delay = |time| tokio::task::spawn_blocking(move || std::thread::sleep(time));
+    let (end, mut release_at) = (Instant::now() + RACING, WAIT);
+    while Instant::now() < end {
+        stage.take(B).await?;
+        stage.acquire(A, if cancel { stage.lock.lease } else { WAIT });
+        let call = stage.client(A).call.filter(|_| cancel);
+        let cancelling = async {
+            if let Some(call) = call {
+                let _ = delay(WAIT).await;
+                stage.victim.tell(|session| session.cancel(call.id));
+            }
+        };
+        let releasing = async {
+            let _ = delay(release_at).await;
+            stage.release(B);
+        };
+        tokio::join!(cancelling, releasing);
+        let limit = stage.lock.timeout() + SLACK;
+        if !stage.until(limit, |s| s.is_idle(A) && s.is_idle(B)).await {
+            return Err(Stop::NotReached("an operation did not return".into()));
+        }
+        if stage.holds(A) {
+            stage.release(A);
+            stage.returned(A, limit).await;
+            release_at = (release_at + STEP).min(4 * WAIT);
+        } else {
+            release_at = release_at.saturating_sub(STEP);
+        }
+    }
+    Ok(())
+}
+
+async fn contention(stage: &mut Stage) {
+    let end = Instant::now() + RACING / 2;
+    while Instant::now() < end && stage.history.state().failure.is_none() {
+        for actor in [A, B, C] {
+            if stage.client(actor).owes_release {
+                stage.release(actor);
+            } else {
+                stage.acquire(actor, stage.leases(0.25));
+            }
+        }
+        stage
+            .sleep(Duration::from_millis(rand::random_range(1..8)))
+            .await;
+    }
+}

@@ -1,0 +1,378 @@
+//! The clients of one running case, and the moves from which its script is made.
+//!
+//! A script starts operations without waiting for them, and then waits with [`Stage::until`] for a
+//! state of the history. Meanwhile the contenders keep trying for the lock.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fencepost_history::{F, names};
+use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op};
+use tokio::sync::Notify;
+
+use super::cluster::{Cluster, WorkerSpec};
+use super::history::Actor::{self, A, A2, B, B2, C, C2};
+use super::history::{Client, History};
+use super::lock::Lock;
+use super::rivals::Seats;
+use super::worker::Worker;
+
+/// How long an operation may take on a busy machine, beyond any lease or timeout.
+pub(super) const SLACK: Duration = Duration::from_secs(1);
+
+/// Attempts to release one grant. An application retries a release that failed.
+const RELEASES: u32 = 3;
+
+/// Why a script did not run to its end.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Stop {
+    #[error("{0}")]
+    NotApplicable(String),
+    #[error("{0}")]
+    NotReached(String),
+}
+
+struct Seat {
+    worker: Arc<Worker>,
+    client: u32,
+    ttl: Option<Duration>,
+    /// An operation never returned, so the client cannot be used again.
+    stuck: bool,
+}
+
+pub(super) struct Stage {
+    pub history: Arc<History>,
+    pub lock: Lock,
+    /// The process of A, which is the only one that is disturbed.
+    pub victim: Arc<Worker>,
+    /// Behaviour that is worth knowing, but is not a failure.
+    pub notes: Vec<String>,
+    /// When each fault was healed, if it was.
+    pub faults: Vec<Option<Instant>>,
+    /// Where the trace of a finding starts, in nanoseconds.
+    pub trace_from: i64,
+    /// The contenders do not try before this time.
+    pub contend_from: Instant,
+    seats: [Option<Seat>; Actor::ALL.len()],
+    /// Each with the time of its next attempt.
+    contenders: Vec<(Actor, Instant)>,
+    /// Every client releases what it holds.
+    draining: bool,
+}
+
+impl Stage {
+    /// Starts the process of A, whose acquires request `ttl`.
+    pub(super) async fn open(
+        cluster: &Cluster,
+        lock: &Lock,
+        ttl: Option<Duration>,
+        name: &str,
+        log: &Path,
+    ) -> Result<(Stage, Hello), String> {
+        let activity = Arc::new(Notify::new());
+        let clients = lock.clients.min(2);
+        let spec = WorkerSpec {
+            number: A.worker(),
+            clients,
+            ttl,
+            timeout: lock.timeout(),
+            log: log.into(),
+            activity: activity.clone(),
+        };
+        let (victim, hello) = cluster.start_worker(spec).await?;
+        let mut stage = Stage {
+            history: Arc::new(History::new(name.into(), activity)),
+            lock: lock.clone(),
+            victim: victim.clone(),
+            notes: Vec::new(),
+            faults: Vec::new(),
+            trace_from: 0,
+            contend_from: Instant::now(),
+            seats: Default::default(),
+            contenders: Vec::new(),
+            draining: false,
+        };
+        stage.seat(&[A, A2][..clients as usize], &victim, 0, ttl);
+        Ok((stage, hello))
+    }
+
+    /// Assigns actors to consecutive clients of their worker.
+    pub(super) fn seat(
+        &mut self,
+        actors: &[Actor],
+        worker: &Arc<Worker>,
+        first: u32,
+        ttl: Option<Duration>,
+    ) {
+        worker.join(&self.history, actors[0].worker());
+        for (actor, client) in actors.iter().zip(first..) {
+            let worker = worker.clone();
+            self.seats[*actor as usize] = Some(Seat {
+                worker,
+                client,
+                ttl,
+                stuck: false,
+            });
+        }
+    }
+
+    pub(super) fn seat_rivals(&mut self, seats: &Seats) {
+        for (actors, worker) in [[B, B2], [C, C2]].iter().zip(&seats.workers) {
+            let actors = &actors[..seats.clients as usize];
+            self.seat(actors, worker, seats.first_client, self.lock.ttl);
+        }
+    }
+
+    /// Multiplies the lease that an actor requests.
+    pub(super) fn lengthen_lease(&mut self, actor: Actor, factor: u32) {
+        if let Some(seat) = &mut self.seats[actor as usize] {
+            seat.ttl = seat.ttl.map(|ttl| ttl * factor);
+        }
+    }
+
+    pub(super) fn worker(&self, actor: Actor) -> Option<&Arc<Worker>> {
+        self.seats[actor as usize].as_ref().map(|seat| &seat.worker)
+    }
+
+    pub(super) fn client(&self, actor: Actor) -> Client {
+        self.history.state().client(actor).clone()
+    }
+
+    fn is_usable(&self, actor: Actor) -> bool {
+        let seat = self.seats[actor as usize].as_ref();
+        seat.is_some_and(|seat| !seat.stuck && seat.worker.is_running())
+    }
+
+    /// Whether it can be sent an operation.
+    pub(super) fn is_idle(&self, actor: Actor) -> bool {
+        self.is_usable(actor) && self.history.state().client(actor).call.is_none()
+    }
+
+    pub(super) fn holds(&self, actor: Actor) -> bool {
+        self.history.state().client(actor).holds
+    }
+
+    pub(super) fn rival_holds(&self) -> bool {
+        [B, B2, C, C2].into_iter().any(|rival| self.holds(rival))
+    }
+
+    pub(super) fn leases(&self, factor: f64) -> Duration {
+        self.lock.lease.mul_f64(factor)
+    }
+
+    /// Starts an operation, unless the client is busy or gone.
+    fn start(&self, actor: Actor, op: impl FnOnce(&Seat) -> Option<Op>) {
+        if let Some(seat) = &self.seats[actor as usize]
+            && self.is_idle(actor)
+            && let Some(op) = op(seat)
+        {
+            seat.worker.call(&self.history, actor, seat.client, op);
+        }
+    }
+
+    pub(super) fn acquire(&self, actor: Actor, wait: Duration) {
+        self.acquire_named(actor, self.history.lock.clone(), wait);
+    }
+
+    fn acquire_named(&self, actor: Actor, key: Arc<str>, wait: Duration) {
+        self.start(actor, |seat| {
+            Some(Op::Acquire(Acquire {
+                client: seat.client,
+                key,
+                mode: Mode::Exclusive,
+                ttl_ms: seat.ttl.map(|ttl| ttl.as_millis() as u64),
+                wait_ms: wait.as_millis() as u64,
+                permits: None,
+            }))
+        });
+    }
+
+    /// Starts an operation under the client's last grant.
+    pub(super) fn with_grant(&self, actor: Actor, op: impl FnOnce(Hold) -> Op) {
+        self.start(actor, |_| self.client(actor).grant.map(op));
+    }
+
+    pub(super) fn release(&self, actor: Actor) {
+        self.with_grant(actor, Op::Release);
+    }
+
+    /// Waits for a client's open operation, and returns its result if it came in time.
+    pub(super) async fn returned(&mut self, actor: Actor, limit: Duration) -> Option<Answer> {
+        let returned = self.until(limit, |s| s.client(actor).call.is_none()).await;
+        self.client(actor)
+            .last
+            .filter(|_| returned)
+            .map(|(_, answer)| answer)
+    }
+
+    /// Acquires the lock, which should be free.
+    pub(super) async fn take(&mut self, actor: Actor) -> Result<(), Stop> {
+        self.take_named(actor, self.history.lock.clone()).await
+    }
+
+    async fn take_named(&mut self, actor: Actor, key: Arc<str>) -> Result<(), Stop> {
+        let wait = self.leases(2.0);
+        self.acquire_named(actor, key, wait);
+        let why = match self
+            .returned(actor, wait + self.lock.timeout() + SLACK)
+            .await
+        {
+            Some(Answer::Granted(_)) => return Ok(()),
+            Some(Answer::Fail(why) | Answer::Info(why)) => why,
+            _ => "no response".into(),
+        };
+        Err(Stop::NotReached(format!(
+            "{actor} could not acquire a free lock: {why}"
+        )))
+    }
+
+    /// Has A use another lock once, so that its connections and sessions exist before the case.
+    pub(super) async fn warm_up(&mut self) -> Result<(), Stop> {
+        self.take_named(A, format!("{}-warmup", self.history.lock).into())
+            .await?;
+        self.release(A);
+        self.returned(A, self.lock.timeout() + SLACK).await;
+        self.trace_from = self.history.time(Instant::now());
+        Ok(())
+    }
+
+    /// These rivals try for the lock at once, and then at intervals. A rival that gets it keeps it.
+    pub(super) fn contend(&mut self, rivals: &[Actor]) {
+        self.contenders = rivals
+            .iter()
+            .map(|rival| (*rival, Instant::now()))
+            .collect();
+    }
+
+    /// Waits until each contender has tried once more, or holds the lock.
+    pub(super) async fn contenders_tried(&mut self, limit: Duration) {
+        let since = Instant::now();
+        let rivals: Vec<Actor> = self.contenders.iter().map(|(rival, _)| *rival).collect();
+        self.contend(&rivals);
+        let tried = |s: &Stage, rival: Actor| s.holds(rival) || s.attempted_since(rival, since);
+        self.until(limit, |s| rivals.iter().all(|rival| tried(s, *rival)))
+            .await;
+    }
+
+    fn attempted_since(&self, actor: Actor, since: Instant) -> bool {
+        let last = self.client(actor).last;
+        last.is_some_and(|(call, _)| call.f == F::Acquire && call.invoked >= since)
+    }
+
+    pub(super) async fn sleep(&mut self, time: Duration) {
+        self.until(time, |_| false).await;
+    }
+
+    /// Waits for a condition. Returns false if the time runs out or a worker fails first.
+    pub(super) async fn until(
+        &mut self,
+        limit: Duration,
+        condition: impl Fn(&Stage) -> bool,
+    ) -> bool {
+        let end = Instant::now() + limit;
+        loop {
+            if condition(self) {
+                return true;
+            }
+            if Instant::now() >= end || self.history.state().failure.is_some() {
+                return false;
+            }
+            let next = self.drive().map_or(end, |next| next.min(end));
+            let _ = tokio::time::timeout_at(next.into(), self.history.changed.notified()).await;
+        }
+    }
+
+    /// Starts the operations that are due. Returns when the next attempt is due.
+    fn drive(&mut self) -> Option<Instant> {
+        let owes = |actor: Actor| {
+            let client = self.client(actor);
+            client.owes_release && client.releases < RELEASES
+        };
+        // A releases last, so that a faulty release shows only in the cases that are about it.
+        let rivals_done = ![B, B2, C, C2].into_iter().any(owes);
+        for actor in Actor::ALL {
+            let due = match actor {
+                A | A2 => self.draining && rivals_done,
+                _ => self.draining || !self.holds(actor),
+            };
+            if due && owes(actor) {
+                self.release(actor);
+            }
+        }
+        let (now, interval) = (Instant::now(), self.lock.lease / 8);
+        let mut contenders = std::mem::take(&mut self.contenders);
+        for (rival, next) in &mut contenders {
+            *next = (*next).max(self.contend_from);
+            if *next <= now && self.is_idle(*rival) && !self.holds(*rival) {
+                self.acquire(*rival, Duration::ZERO);
+                // The jitter keeps two Redlock clients from splitting the vote every time.
+                *next = now + interval.mul_f64(rand::random_range(0.7..1.3));
+            }
+        }
+        self.contenders = contenders;
+        self.contenders
+            .iter()
+            .map(|(_, next)| *next)
+            .filter(|next| *next > now)
+            .min()
+    }
+
+    /// Lets B and C try for the lock for a while, so that a second holder can show.
+    pub(super) async fn observe(&mut self, time: Duration) {
+        self.contend(&[B, C]);
+        self.sleep(time).await;
+        self.contenders_tried(self.leases(0.5)).await;
+    }
+
+    /// Has everyone release the lock, and then has a client that took no part acquire it. Returns
+    /// whether that succeeded. If not, it tries until the checks can call the lock stuck.
+    pub(super) async fn finish(&mut self) -> bool {
+        self.contend(&[]);
+        self.draining = true;
+        self.settle().await;
+        let Some(last) = [C2, B2, C, B]
+            .into_iter()
+            .find(|rival| self.is_idle(*rival))
+        else {
+            return false;
+        };
+        self.draining = false;
+        self.contend(&[last]);
+        let due = self.lock.expiry() * 2 + SLACK / 2;
+        let deadline = Instant::now() + due;
+        let decided = |s: &Stage| s.holds(last) || s.attempted_since(last, deadline);
+        self.until(due + self.lock.timeout() + SLACK, decided).await;
+        let granted = self.holds(last);
+        self.contend(&[]);
+        self.draining = true;
+        self.settle().await;
+        granted
+    }
+
+    /// Waits until nothing is held or in progress. An operation that takes too long is recorded as
+    /// overdue, and its client is not used again.
+    async fn settle(&mut self) {
+        let patience = self.lock.timeout() * 3 + self.lock.expiry() + SLACK;
+        let is_done = |client: Client| {
+            client.call.is_none() && !(client.owes_release && client.releases < RELEASES)
+        };
+        let done = |s: &Stage| {
+            Actor::ALL
+                .iter()
+                .all(|a| !s.is_usable(*a) || is_done(s.client(*a)))
+        };
+        self.until(patience, done).await;
+        for actor in Actor::ALL {
+            let Some(call) = self.client(actor).call else {
+                continue;
+            };
+            if let Some(seat) = &mut self.seats[actor as usize] {
+                seat.stuck = true;
+                let ms = call.invoked.elapsed().as_millis();
+                let why = format!("{}no response within {ms} ms", names::OVERDUE);
+                seat.worker.abandon(&self.history, actor, why);
+            }
+        }
+    }
+}

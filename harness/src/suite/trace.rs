@@ -1,0 +1,178 @@
+//! Merges what the proxies saw with the history of a case, into the lines of `trace.jsonl`.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use fencepost_history::body::{Action, Body, FaultStatus, worker_named};
+use fencepost_history::{Event, EventType, F, Process, Refusal, names};
+use fencepost_reports::suite::{LineKind, TraceLine};
+
+use super::history::Actor;
+use super::stage::Stage;
+use crate::proxy::{Exchange, Purpose};
+
+/// Requests of one process that a trace keeps. The history is always complete.
+const MAX_REQUESTS: usize = 5000;
+
+pub(super) fn lines(stage: &Stage, events: &[Event]) -> Vec<TraceLine> {
+    let mut lines = of_history(events);
+    for actor in [Actor::A, Actor::B, Actor::C, Actor::D] {
+        let Some(worker) = stage.worker(actor) else {
+            continue;
+        };
+        let capture = worker.proxy.capture();
+        // A rival's process serves other cases too, so only the requests that name the lock count.
+        let concerns_case = |exchange: &&Exchange| match &exchange.request {
+            Some(request) if request.purpose == Purpose::Handshake => false,
+            _ if actor == Actor::A => true,
+            Some(request) => request.text.contains(&*stage.history.lock),
+            None => false,
+        };
+        let exchanges: Vec<&Exchange> = capture.exchanges.iter().filter(concerns_case).collect();
+        let omitted = capture.omitted + exchanges.len().saturating_sub(MAX_REQUESTS);
+        let numbered = worker.proxy.addresses().len() > 1;
+        for exchange in exchanges.into_iter().rev().take(MAX_REQUESTS).rev() {
+            lines.extend(of_exchange(stage, actor, exchange, numbered));
+        }
+        if omitted > 0 {
+            let text = format!("{omitted} requests are not in this trace");
+            lines.push(TraceLine::new(
+                stage.trace_from,
+                actor.to_string(),
+                LineKind::Event,
+                text,
+            ));
+        }
+    }
+    lines.retain(|line| line.time >= stage.trace_from);
+    lines.sort_by_key(|line| line.time);
+    lines
+}
+
+/// One line for an exchange, and a second one if the proxy delayed it.
+fn of_exchange(stage: &Stage, actor: Actor, exchange: &Exchange, numbered: bool) -> Vec<TraceLine> {
+    let time = |at: Instant| stage.history.time(at);
+    let line = |at: Instant, response: Option<&String>, note: Option<String>| {
+        let (kind, text) = match &exchange.request {
+            Some(request) if request.purpose == Purpose::Keepalive => {
+                (LineKind::Keepalive, &*request.text)
+            }
+            Some(request) => (LineKind::Request, &*request.text),
+            None => (LineKind::Request, "(notification)"),
+        };
+        let mut line = TraceLine::new(time(at), actor.to_string(), kind, text.into());
+        line.server = numbered.then_some(exchange.server);
+        (line.response, line.disturbed) = (response.cloned(), note);
+        line
+    };
+    let delay = |from: Instant, to: Instant| {
+        (actor == Actor::A && stage.healed_between(from, to)).then(|| span(time(to) - time(from)))
+    };
+    let forwarded = match (exchange.forwarded, &exchange.request) {
+        (Some(forwarded), _) => forwarded,
+        (None, None) => exchange.seen,
+        (None, Some(_)) => return vec![line(exchange.seen, None, Some("never arrived".into()))],
+    };
+    let fate = match (exchange.responded, exchange.delivered) {
+        (Some(_), None) => Some("response lost".into()),
+        (Some(responded), Some(delivered)) => {
+            delay(responded, delivered).map(|held| format!("response delayed {held}"))
+        }
+        (None, _) => None,
+    };
+    let held = delay(exchange.seen, forwarded);
+    let held = held.map(|held| line(exchange.seen, None, Some(format!("delayed {held}"))));
+    held.into_iter()
+        .chain([line(forwarded, exchange.response.as_ref(), fate)])
+        .collect()
+}
+
+fn span(nanos: i64) -> String {
+    match nanos / 1_000_000 {
+        ms @ ..1000 => format!("{ms} ms"),
+        ms => format!("{:.1} s", ms as f64 / 1e3),
+    }
+}
+
+fn of_history(events: &[Event]) -> Vec<TraceLine> {
+    let mut invoked: HashMap<u64, i64> = HashMap::new();
+    let mut lines = Vec::new();
+    for event in events {
+        let line = |actor: Actor, kind, text: String| {
+            TraceLine::new(event.time, actor.to_string(), kind, text)
+        };
+        let of_worker = |name: &str| Actor::ALL.get(2 * name.parse::<usize>().ok()?).copied();
+        match (&event.process, Body::decode(event)) {
+            (Process::Client(process), Body::Call(_)) => drop(invoked.insert(*process, event.time)),
+            (Process::Client(process), body) => {
+                let (kind, text) = result(event, &body);
+                let mut line = line(Actor::of_process(*process), kind, text);
+                line.invoked = invoked.remove(process);
+                lines.push(line);
+            }
+            (_, Body::Fault(fault)) => {
+                let text = match (&*fault.fault, fault.action, fault.status) {
+                    ("pause", Action::Install, Some(FaultStatus::Installed)) => "is paused",
+                    ("pause", Action::Heal, Some(FaultStatus::Started)) => "is resumed",
+                    ("kill", _, Some(FaultStatus::Installed)) => "is killed",
+                    (name, Action::Install, Some(FaultStatus::Installed)) => {
+                        match name.strip_prefix(names::PROXY) {
+                            Some("outage") => "cannot reach any server",
+                            Some("minority") => "can reach only a minority of the servers",
+                            Some("majority") => "can reach only a bare majority of the servers",
+                            _ => continue,
+                        }
+                    }
+                    _ => continue,
+                };
+                let target = fault
+                    .targets
+                    .first()
+                    .and_then(|t| of_worker(t.strip_prefix("worker:")?));
+                lines.extend(target.map(|actor| line(actor, LineKind::Event, text.into())));
+            }
+            (Process::Named(name), body) => {
+                let (kind, text) = match body {
+                    Body::Lost { reason, .. } => (
+                        LineKind::Event,
+                        format!("gives up the lock ({})", reason.unwrap_or_default()),
+                    ),
+                    Body::OwnRenewal { ok: Some(true), .. } => {
+                        (LineKind::Renewal, "renews its lease".into())
+                    }
+                    Body::OwnRenewal { .. } => {
+                        (LineKind::Renewal, "fails to renew its lease".into())
+                    }
+                    _ => continue,
+                };
+                let actor = worker_named(name).and_then(|n| Actor::ALL.get(2 * n as usize));
+                lines.extend(actor.map(|actor| line(*actor, kind, text)));
+            }
+        }
+    }
+    lines
+}
+
+/// The result of an operation, as a sentence whose subject is the client.
+fn result(event: &Event, body: &Body) -> (LineKind, String) {
+    let error = event.error.as_deref().unwrap_or_default();
+    let text = match (body, event.kind) {
+        (Body::Granted(granted), _) => match granted.fence {
+            Some(token) => format!("acquires the lock, with token {token}"),
+            None => "acquires the lock".into(),
+        },
+        (Body::Released { held: Some(false) }, _) => {
+            "releases the lock, which it no longer held".into()
+        }
+        (Body::Released { .. }, _) => "releases the lock".into(),
+        (Body::Renewed { .. }, _) => "renews its lease".into(),
+        (_, EventType::Ok) => format!("completes its {}", event.f),
+        _ if F::Acquire.is(&event.f) && event.says(Refusal::Busy) => {
+            return (LineKind::Refusal, "is refused the lock".into());
+        }
+        _ if names::worker_gone(Some(error)) => format!("never returns from {}()", event.f),
+        _ if error.starts_with(names::OVERDUE) => format!("is still inside {}()", event.f),
+        _ => format!("gets an error from {}(): {error}", event.f),
+    };
+    (LineKind::Result, text)
+}

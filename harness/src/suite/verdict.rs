@@ -1,0 +1,105 @@
+//! Turns the verdict of a case's folder into its result.
+
+use std::path::Path;
+
+use fencepost_checker::checks::{self, told};
+use fencepost_checker::fold::Who;
+use fencepost_checker::judge::judge;
+use fencepost_checker::verdict::{Outcome, Role, Verdict, VerdictFile};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
+
+use super::history::Actor;
+use super::plan::Operation;
+
+/// Checks the folder, writes its `verdict.json`, and updates `result`. A violation or a harness
+/// failure overrides the status that the script gave.
+pub(super) fn judge_case(dir: &Path, result: &mut CaseResult) -> Result<(), String> {
+    let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
+    let verdict = judge(dir).map_err(|e| failed(&e))?;
+    // A read-only copy of a folder can still be checked.
+    if let Err(e) = std::fs::write(dir.join("verdict.json"), verdict.to_json()) {
+        tracing::warn!("{}", failed(&e));
+    }
+    result.failure = failure(&verdict, &result.method);
+    match verdict.outcome {
+        Outcome::Violated => result.status = CaseStatus::Failed,
+        Outcome::HarnessFailure | Outcome::Malformed if result.status != CaseStatus::NotReached => {
+            (result.status, result.reason) = (CaseStatus::Error, verdict.reason.clone());
+        }
+        _ if result.status == CaseStatus::Failed => result.status = CaseStatus::Passed,
+        _ => {}
+    }
+    for note in notes(&verdict) {
+        if result.failure.is_none() && !result.notes.contains(&note) {
+            result.notes.push(note);
+        }
+    }
+    Ok(())
+}
+
+fn failure(verdict: &VerdictFile, method: &str) -> Option<Failure> {
+    let named = verdict
+        .checks
+        .iter()
+        .map(|(name, check)| (name.as_str(), check));
+    let (check, result) = told(named)
+        .into_iter()
+        .find(|(_, check)| !check.as_expected())?;
+    let method = match result
+        .details
+        .operation
+        .as_ref()
+        .map(|culprit| culprit.role)
+    {
+        Some(Role::StaleRelease) => Operation::Release.method(),
+        Some(Role::StaleRenewal | Role::IgnoredRenewal) => Operation::Renew.method(),
+        _ => method,
+    };
+    let at = result.details.at.map(|at| at.time);
+    let at = at.or(result.story.iter().map(|step| step.time).max());
+    let explanation = with_actor_names(&result.reason);
+    Some(Failure::new(
+        check,
+        method,
+        explanation,
+        at.unwrap_or(i64::MAX),
+    ))
+}
+
+fn notes(verdict: &VerdictFile) -> Vec<String> {
+    let violated = |check: &str| {
+        verdict
+            .checks
+            .get(check)
+            .is_some_and(|c| c.verdict == Verdict::Violated)
+    };
+    let note = if violated(checks::LOST_UPDATE) {
+        "A client that was paused past its lease overwrote another client's write. Every lease allows this. Only a fencing token that the store checks prevents it."
+    } else if violated(checks::LEASE_OVERRUN) {
+        "A client that was paused past its lease sent a late write, and the store rejected its fencing token. Your own store must check the token too."
+    } else if violated(checks::DOUBLE_HOLDER_LIMIT) {
+        "A client that was paused or disconnected still believed that it held the lock after another client had acquired it. No lock can prevent this."
+    } else if violated(checks::LOST_EARLY) {
+        "A client gave up a lease that was still valid."
+    } else if violated(checks::HERD) {
+        "A release wakes more than one waiter."
+    } else {
+        return Vec::new();
+    };
+    vec![note.into()]
+}
+
+/// Replaces the checker's names for clients by those of the trace.
+fn with_actor_names(sentence: &str) -> String {
+    let who = |actor: Actor| Who {
+        process: 0,
+        worker: Some(actor.worker() as u32),
+        client: Some(actor as u32 % 2),
+    };
+    let clients = Actor::ALL.map(|actor| (who(actor), actor));
+    let workers = Actor::ALL.map(|actor| (who(actor).whole(), actor));
+    let names = clients.into_iter().chain(workers);
+    names.fold(sentence.into(), |text, (who, actor)| {
+        text.replace(&who.to_string(), &actor.to_string())
+    })
+}

@@ -1,0 +1,341 @@
+//! A worker process behind its own proxy. It may serve several cases at once, and writes what it
+//! hears into the history of each.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use fencepost_history::{Stamp, names};
+use fencepost_nemesis::Stat;
+use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use parking_lot::Mutex;
+use tokio::net::unix::pipe::Receiver;
+use tokio::process::Child;
+use tokio::sync::watch;
+
+use super::history::{Actor, History};
+use crate::proxy::Proxy;
+use crate::run::ended::last_lines;
+use crate::worker::{Asked, Heard, Link, Reading, Session};
+
+/// How often a worker is asked for its claims.
+const PING: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug)]
+enum Status {
+    Starting,
+    Ready(Hello),
+    /// With the reason, as a sentence without its subject.
+    Gone(String),
+}
+
+struct State {
+    session: Session,
+    /// The case and actor of each open operation, by [`Asked::slot`].
+    calls: HashMap<usize, (Arc<History>, Actor)>,
+    next_slot: usize,
+    /// The cases that it serves, with its worker number in each.
+    cases: Vec<(Weak<History>, usize)>,
+    ping_open: bool,
+    /// When its output was last found empty.
+    output_empty: Instant,
+    killed: bool,
+}
+
+/// Dropping a worker kills it.
+pub(super) struct Worker {
+    pub proxy: Proxy,
+    group: Pid,
+    log: PathBuf,
+    /// What the times in the session's stamps count from.
+    epoch: Instant,
+    state: Mutex<State>,
+    status: watch::Sender<Status>,
+}
+
+impl Worker {
+    /// Takes over a process that leads its own process group, and waits for its response to `init`.
+    ///
+    /// # Errors
+    /// A sentence that says why the worker did not start.
+    pub(super) async fn start(
+        mut child: Child,
+        proxy: Proxy,
+        init: Init,
+        log: PathBuf,
+        start_timeout: Duration,
+    ) -> Result<(Arc<Worker>, Hello), String> {
+        let (link, output) = pipes(&mut child).map_err(|e| format!("the worker's pipes: {e}"))?;
+        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+        let worker = Arc::new(Worker {
+            proxy,
+            group: Pid::from_raw(pid.ok_or("the worker exited at once")?),
+            log,
+            epoch: Instant::now(),
+            state: Mutex::new(State {
+                session: Session::new(init.worker as usize, link),
+                calls: HashMap::new(),
+                next_slot: 0,
+                cases: Vec::new(),
+                ping_open: false,
+                output_empty: Instant::now(),
+                killed: false,
+            }),
+            status: watch::Sender::new(Status::Starting),
+        });
+        worker.send(&mut worker.state.lock(), Op::Init(Box::new(init)), None);
+        tokio::spawn(listen(Arc::downgrade(&worker), output, child));
+        let mut status = worker.status.subscribe();
+        let started = status.wait_for(|status| !matches!(status, Status::Starting));
+        let _ = tokio::time::timeout(start_timeout, started).await;
+        let status = status.borrow().clone();
+        match status {
+            Status::Ready(hello) => Ok((worker, hello)),
+            Status::Gone(why) => Err(worker.explain(&why)),
+            Status::Starting => Err(worker.explain(&format!(
+                "did not respond to `init` within {start_timeout:?} (see --start-timeout)"
+            ))),
+        }
+    }
+
+    /// A sentence about the worker, followed by the end of its standard error.
+    pub(super) fn explain(&self, what: &str) -> String {
+        match &last_lines(&self.log)[..] {
+            [] => format!("the worker {what}"),
+            lines => format!(
+                "the worker {what}; its standard error ends: {}",
+                lines.join(" | ")
+            ),
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        matches!(*self.status.borrow(), Status::Ready(_))
+    }
+
+    /// From now on its claims and events go into this history, as worker `number`.
+    pub(super) fn join(&self, history: &Arc<History>, number: usize) {
+        let mut state = self.state.lock();
+        state.cases.retain(|(case, _)| case.strong_count() > 0);
+        state.cases.push((Arc::downgrade(history), number));
+    }
+
+    /// Records and sends an operation of an idle client.
+    pub(super) fn call(&self, history: &Arc<History>, actor: Actor, client: u32, op: Op) {
+        let mut state = self.state.lock();
+        if !self.is_running() {
+            return;
+        }
+        let slot = state.next_slot;
+        state.next_slot += 1;
+        state.calls.insert(slot, (history.clone(), actor));
+        history.invoke(actor, client, &op, state.session.next_id());
+        self.send(&mut state, op, Some(slot));
+    }
+
+    /// Gives up on a client's open operation, whose outcome stays unknown.
+    pub(super) fn abandon(&self, history: &History, actor: Actor, why: String) {
+        let mut state = self.state.lock();
+        let call = history.state().client(actor).call.clone();
+        if let Some(call) = call {
+            let slot = state.session.asked(call.id).and_then(|asked| asked.slot);
+            state.calls.retain(|open, _| Some(*open) != slot);
+            state.session.abandon_one(call.id);
+            history.complete(actor, Answer::Info(why.into()), None);
+        }
+    }
+
+    /// Sends a line that is not a request, such as `go`.
+    pub(super) fn tell(&self, write: impl FnOnce(&mut Session)) {
+        let session = &mut self.state.lock().session;
+        write(session);
+        session.send();
+    }
+
+    fn send(&self, state: &mut State, op: Op, slot: Option<usize>) {
+        let asked = Asked {
+            op: op.name(),
+            slot,
+            // Each case derives its own index from the time.
+            stamp: Stamp {
+                index: 0,
+                time: self.epoch.elapsed().as_nanos() as i64,
+            },
+            budget: i64::MAX,
+        };
+        state.session.ask(op, asked);
+        state.session.send();
+    }
+
+    /// Stops the process. Returns whether the kernel shows it as stopped.
+    pub(super) async fn pause(&self) -> bool {
+        let _ = killpg(self.group, Signal::SIGSTOP);
+        for _ in 0..1000 {
+            if Stat::of(self.group.as_raw()).is_some_and(|stat| stat.is_stopped()) {
+                return true;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        false
+    }
+
+    pub(super) fn resume(&self) {
+        let _ = killpg(self.group, Signal::SIGCONT);
+    }
+
+    /// Kills the process. Returns whether its exit was seen.
+    pub(super) async fn kill(&self) -> bool {
+        self.state.lock().killed = true;
+        let _ = killpg(self.group, Signal::SIGKILL);
+        let mut status = self.status.subscribe();
+        let gone = status.wait_for(|status| matches!(status, Status::Gone(_)));
+        tokio::time::timeout(Duration::from_secs(5), gone)
+            .await
+            .is_ok()
+    }
+
+    fn ping(&self) {
+        let mut state = self.state.lock();
+        if self.is_running() && !std::mem::replace(&mut state.ping_open, true) {
+            self.send(&mut state, Op::Ping, None);
+        }
+        state.session.send();
+    }
+
+    /// Handles everything that the worker has written.
+    fn read(&self) -> Result<Reading, String> {
+        let mut state = self.state.lock();
+        let (before, mut heard) = (Instant::now(), Vec::new());
+        let reading = state.session.read(|line| heard.push(line));
+        for line in heard {
+            self.handle(&mut state, line)?;
+        }
+        if state.session.link().unfinished().is_empty() {
+            state.output_empty = before;
+        }
+        reading.map_err(|e| format!("broke the protocol: {e}"))
+    }
+
+    fn handle(&self, state: &mut State, heard: Heard) -> Result<(), String> {
+        let instant = |stamp: Stamp| self.epoch + Duration::from_nanos(stamp.time.unsigned_abs());
+        let cases = state.cases.iter();
+        let cases = cases.filter_map(|(case, number)| Some((case.upgrade()?, *number)));
+        match heard {
+            Heard::Answer {
+                asked,
+                answer,
+                after,
+            } => match (asked.slot, answer) {
+                (Some(slot), answer) => {
+                    if let Some((history, actor)) = state.calls.remove(&slot) {
+                        history.complete(actor, answer, after.map(instant));
+                    }
+                }
+                (None, answer) if asked.op == OpName::Init => {
+                    self.status.send_replace(Status::Ready(greeting(answer)?));
+                }
+                (None, answer) => {
+                    state.ping_open = false;
+                    if let Answer::Claims(claims) = answer {
+                        cases.for_each(|(case, n)| case.claims(n, &claims, instant(asked.stamp)));
+                    }
+                }
+            },
+            Heard::Event { event, after } => {
+                let empty = state.output_empty;
+                cases.for_each(|(case, n)| case.grant_event(n, &event, instant(after), empty));
+            }
+            Heard::Of { event, slot } => {
+                if let Some((history, actor)) = state.calls.get(&slot) {
+                    history.call_event(*actor, &event);
+                }
+            }
+            Heard::Late => {}
+        }
+        Ok(())
+    }
+
+    /// Ends its open operations, and fails its cases unless it was killed on purpose.
+    fn ended(&self, why: String) {
+        let mut state = self.state.lock();
+        let _ = killpg(self.group, Signal::SIGKILL);
+        let killed = state.killed;
+        let cases = state.cases.iter();
+        for (history, number) in cases.filter_map(|(case, n)| Some((case.upgrade()?, *n))) {
+            history.exit(number, &why, killed);
+            if !killed {
+                history.fail(self.explain(&why));
+            }
+        }
+        for (_, (history, actor)) in state.calls.drain() {
+            let unknown = Answer::Info(format!("{}ended", names::WORKER_GONE).into());
+            history.complete(actor, unknown, None);
+        }
+        self.status.send_replace(Status::Gone(why));
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        if !matches!(*self.status.borrow(), Status::Gone(_)) {
+            let _ = killpg(self.group, Signal::SIGKILL);
+        }
+    }
+}
+
+fn greeting(answer: Answer) -> Result<Hello, String> {
+    match answer {
+        Answer::Hello(hello) if hello.protocol != VERSION => {
+            Err(format!("speaks protocol {}, not {VERSION}", hello.protocol))
+        }
+        Answer::Hello(hello) if hello.clients == 0 => Err("offers no clients".into()),
+        Answer::Hello(hello) => Ok(hello),
+        Answer::Fail(why) | Answer::Info(why) => Err(format!("refused to start: {why}")),
+        _ => Err("gave a wrong response to `init`".into()),
+    }
+}
+
+fn pipes(child: &mut Child) -> std::io::Result<(Link, Receiver)> {
+    let pipes = child.stdin.take().zip(child.stdout.take());
+    let (stdin, stdout) = pipes.ok_or(std::io::ErrorKind::BrokenPipe)?;
+    let link = Link::new(stdin.into_owned_fd()?, stdout.into_owned_fd()?)?;
+    let output = Receiver::from_owned_fd(link.output().try_clone_to_owned()?)?;
+    Ok((link, output))
+}
+
+/// Reads from a worker and pings it, until it ends or is dropped.
+async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
+    let mut pings = tokio::time::interval(PING);
+    pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        let (ping, exited) = tokio::select! {
+            Ok(()) = output.readable() => {
+                // The session reads from the pipe itself, so this only clears the readiness.
+                let _ = output.try_io(|| Err::<(), _>(std::io::ErrorKind::WouldBlock.into()));
+                (false, false)
+            }
+            _ = pings.tick() => (true, false),
+            _ = child.wait() => (false, true),
+        };
+        let Some(worker) = worker.upgrade() else {
+            return;
+        };
+        match worker.read() {
+            Ok(Reading::Drained) if !exited => {}
+            Ok(_) => {
+                let status = tokio::time::timeout(Duration::from_secs(2), child.wait()).await;
+                return worker.ended(match status {
+                    Ok(Ok(status)) => format!("exited ({status})"),
+                    _ => "closed its output".into(),
+                });
+            }
+            Err(why) => return worker.ended(why),
+        }
+        if ping {
+            worker.ping();
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Picks the lines of a trace that lead to a violation.
+
+use crate::read::suite::{LineKind, TraceLine};
+
+/// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
+const ROWS: usize = 14;
+
+/// A row of an excerpt.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Row {
+    pub line: TraceLine,
+    /// The result of the operation that ended with this request.
+    pub result: Option<String>,
+    /// The servers of the equal lines that it stands for.
+    pub servers: Vec<Option<usize>>,
+    /// Rows that were cut just before this one.
+    pub cut_before: usize,
+}
+
+impl Row {
+    pub(crate) fn is_request(&self) -> bool {
+        is_request(&self.line)
+    }
+
+    /// What is worth knowing besides the request and its response.
+    pub(crate) fn remarks(&self) -> Vec<String> {
+        let mut servers: Vec<usize> = self.servers.iter().flatten().copied().collect();
+        servers.sort_unstable();
+        servers.dedup();
+        let names: Vec<String> = servers.iter().map(usize::to_string).collect();
+        let place = match &names[..] {
+            [] => None,
+            [one] => Some(format!("server {one}")),
+            _ => Some(format!("servers {}", names.join(", "))),
+        };
+        let times = self.servers.len() / servers.len().max(1);
+        let times = (times > 1).then(|| format!("{times} times"));
+        place
+            .into_iter()
+            .chain(times)
+            .chain(self.result.clone())
+            .collect()
+    }
+}
+
+fn is_request(line: &TraceLine) -> bool {
+    matches!(line.kind, LineKind::Request | LineKind::Keepalive)
+}
+
+/// Requests carry the name of their process, and results that of their client.
+fn same_process(a: &TraceLine, b: &TraceLine) -> bool {
+    a.actor.chars().next() == b.actor.chars().next()
+}
+
+/// The rows up to `end`: all that the client under test did, and what changed for its rivals.
+pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
+    let trace = &trace[..trace.partition_point(|line| line.time <= end)];
+    let under_test = |line: &TraceLine| line.actor.starts_with('A');
+    // A refusal matters only if it is the violation.
+    let last = trace.last().filter(|line| line.kind == LineKind::Refusal);
+    let results: Vec<&TraceLine> = (trace.iter().filter(|line| line.kind == LineKind::Result))
+        .chain(last)
+        .collect();
+    let belongs_to = |request: &TraceLine, result: &TraceLine| {
+        same_process(request, result)
+            && result
+                .invoked
+                .is_some_and(|start| (start..=result.time).contains(&request.time))
+    };
+    let relevant = |line: &&TraceLine| match line.kind {
+        LineKind::Keepalive => line.disturbed.is_some(),
+        LineKind::Request => {
+            under_test(line) || results.iter().any(|result| belongs_to(line, result))
+        }
+        LineKind::Refusal => under_test(line) || last == Some(line),
+        LineKind::Renewal => under_test(line),
+        LineKind::Result | LineKind::Event => true,
+    };
+    let mut rows: Vec<Row> = Vec::new();
+    for line in trace.iter().filter(relevant) {
+        let ends_operation = !is_request(line) && line.kind != LineKind::Event;
+        let open = |row: &&mut Row| row.result.is_none() && same_process(&row.line, line);
+        match rows.last_mut().filter(open) {
+            Some(row) if ends_operation && row.is_request() => {
+                row.result = Some(format!("{} {}", line.actor, line.text));
+            }
+            Some(row) if is_repeat(&row.line, line) => row.servers.push(line.server),
+            _ => rows.push(Row {
+                line: line.clone(),
+                result: None,
+                servers: vec![line.server],
+                cut_before: 0,
+            }),
+        }
+    }
+    shorten(rows)
+}
+
+fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
+    (&a.actor, &a.text, &a.response, a.disturbed.is_some())
+        == (&b.actor, &b.text, &b.response, b.disturbed.is_some())
+}
+
+/// Keeps the last rows, and the first few that show what was done to the client.
+fn shorten(rows: Vec<Row>) -> Vec<Row> {
+    let is_cause = |row: &Row| row.line.disturbed.is_some() || row.line.kind == LineKind::Event;
+    let tail = rows.len().saturating_sub(ROWS);
+    let (mut kept, mut cut) = (Vec::new(), 0);
+    for (nth, row) in rows.into_iter().enumerate() {
+        if nth >= tail || (is_cause(&row) && kept.len() < ROWS / 2) {
+            kept.push(Row {
+                cut_before: std::mem::take(&mut cut),
+                ..row
+            });
+        } else {
+            cut += 1;
+        }
+    }
+    kept
+}
+
+/// The rows as aligned text.
+pub(crate) fn text(rows: &[Row]) -> Vec<String> {
+    const COLUMN: usize = 40;
+    let requests = rows.iter().filter(|row| row.is_request());
+    let widths = requests.map(|row| row.line.text.chars().count());
+    let width = widths.max().unwrap_or(0).min(COLUMN);
+    let mut lines = Vec::new();
+    for row in rows {
+        if row.cut_before > 0 {
+            lines.push(format!("   ({} lines not shown)", row.cut_before));
+        }
+        let TraceLine {
+            actor,
+            text,
+            response,
+            disturbed,
+            ..
+        } = &row.line;
+        let remarks = row.remarks();
+        let remarks = (!remarks.is_empty()).then(|| format!("({})", remarks.join("; ")));
+        let response = response.as_ref().map(|response| format!("-> {response}"));
+        let rest: Vec<String> = [response, disturbed.clone(), remarks]
+            .into_iter()
+            .flatten()
+            .collect();
+        let line = format!("{actor:<2} {text:<width$}  {}", rest.join("  "));
+        lines.push(line.trim_end().to_owned());
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(time: i64, actor: &str, text: &str, response: &str) -> TraceLine {
+        let mut line = TraceLine::new(time, actor.into(), LineKind::Request, text.into());
+        line.response = Some(response.into());
+        line
+    }
+
+    fn result(invoked: i64, time: i64, actor: &str, kind: LineKind, text: &str) -> TraceLine {
+        let mut line = TraceLine::new(time, actor.into(), kind, text.into());
+        line.invoked = Some(invoked);
+        line
+    }
+
+    #[test]
+    fn refused_attempts_of_rivals_and_later_lines_are_left_out() {
+        let mut delayed = TraceLine::new(2, "A".into(), LineKind::Request, "DEL k".into());
+        delayed.disturbed = Some("delayed 1.6 s".into());
+        let trace = [
+            request(1, "A", "GET k", "\"a\""),
+            delayed,
+            request(4, "B", "SET k b NX", "nil"),
+            result(3, 5, "B", LineKind::Refusal, "is refused the lock"),
+            request(7, "B", "SET k b NX", "OK"),
+            result(6, 8, "B", LineKind::Result, "acquires the lock"),
+            request(9, "A", "DEL k", "1"),
+            request(20, "A", "PING", "PONG"),
+        ];
+        let wanted = [
+            "A  GET k       -> \"a\"",
+            "A  DEL k       delayed 1.6 s",
+            "B  SET k b NX  -> OK  (B acquires the lock)",
+            "A  DEL k       -> 1",
+        ];
+        assert_eq!(text(&excerpt(&trace, 10)), wanted);
+    }
+
+    #[test]
+    fn a_long_trace_keeps_its_disturbance_and_its_end() {
+        let mut trace: Vec<_> = (0..100)
+            .map(|n| request(n, "A", &format!("GET {n}"), "nil"))
+            .collect();
+        trace[5].disturbed = Some("response lost".into());
+        let lines = text(&excerpt(&trace, 100));
+        assert_eq!(lines[0].trim(), "(5 lines not shown)");
+        assert!(lines[1].ends_with("response lost"), "{lines:?}");
+        assert_eq!(lines.len(), ROWS + 3);
+    }
+}

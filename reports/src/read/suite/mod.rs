@@ -1,0 +1,7 @@
+//! The files that `fencepost test` writes: `test.json`, and a `trace.jsonl` in each case's folder.
+
+mod results;
+mod trace;
+
+pub use self::results::{CaseResult, CaseStatus, Failure, RESULTS_FILE, Recorded, Results};
+pub use self::trace::{LineKind, TRACE_FILE, TraceLine, read_trace};

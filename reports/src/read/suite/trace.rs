@@ -1,0 +1,86 @@
+//! `trace.jsonl`: the requests and events of one case, in order of time.
+
+use std::path::Path;
+
+use fencepost_history::words;
+use serde::{Deserialize, Serialize};
+
+use crate::error::ReportError;
+
+pub const TRACE_FILE: &str = "trace.jsonl";
+
+words! {
+    #[non_exhaustive]
+    LineKind {
+        /// A request to a server, with its response.
+        Request = "request",
+        /// A request that keeps a session alive.
+        Keepalive = "keepalive",
+        /// The result of an operation, other than a refusal.
+        Result = "result",
+        /// An acquire found the lock busy.
+        Refusal = "refusal",
+        /// The result of a renewal that the worker started by itself.
+        Renewal = "renewal",
+        /// A fault, or a client's report that it lost the lock.
+        Event = "event",
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TraceLine {
+    /// Nanoseconds since the case began, as in its history.
+    pub time: i64,
+    /// `A` is worker 0, `B` worker 1, and so on. `A2` is the second client of worker 0.
+    pub actor: String,
+    pub kind: LineKind,
+    /// A request, or a sentence whose subject is the actor.
+    pub text: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<String>,
+    /// What the proxy did to it, such as `delayed 1.6 s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disturbed: Option<String>,
+    /// Which server got the request, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<usize>,
+    /// When the operation began whose result this is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invoked: Option<i64>,
+}
+
+impl TraceLine {
+    pub fn new(time: i64, actor: String, kind: LineKind, text: String) -> TraceLine {
+        TraceLine {
+            time,
+            actor,
+            kind,
+            text,
+            response: None,
+            disturbed: None,
+            server: None,
+            invoked: None,
+        }
+    }
+}
+
+/// Reads the trace of a case's folder.
+///
+/// # Errors
+/// If it is missing or malformed.
+pub fn read_trace(dir: &Path) -> Result<Vec<TraceLine>, ReportError> {
+    let path = dir.join(TRACE_FILE);
+    let text = std::fs::read_to_string(&path).map_err(|source| ReportError::Read {
+        path: path.clone(),
+        source,
+    })?;
+    let parse = |(line, text): (u64, &str)| {
+        serde_json::from_str(text).map_err(|e| ReportError::Malformed {
+            path: path.clone(),
+            line,
+            reason: e.to_string(),
+        })
+    };
+    (1..).zip(text.lines()).map(parse).collect()
+}
