@@ -13,6 +13,7 @@ from typing import Any, Callable, Optional
 
 from .lines import Lines
 from .lock import Held, NoEffect
+from .monitor import Monitor
 
 
 @dataclass(frozen=True)
@@ -23,15 +24,19 @@ class Rules:
     deadline_check: bool
     margin: Optional[float]
     retry: float
+    self_renewing: bool = False
+    cancellable: bool = False
 
     @staticmethod
-    def of(params: Mapping[str, Any]) -> Rules:
+    def of(params: Mapping[str, Any], promises: Mapping[str, Any]) -> Rules:
         margin = params.get("margin_ms")
         return Rules(
             watchdog=params.get("watchdog", True),
             deadline_check=params.get("deadline_check", True),
             margin=None if margin is None else margin / 1000,
             retry=params.get("retry_ms", 20) / 1000,
+            self_renewing=bool(promises.get("self_renewing")),
+            cancellable=bool(promises.get("cancellable")),
         )
 
 
@@ -40,11 +45,14 @@ class Grant:
         self.held, self.rules = held, rules
         self.renew = renew if rules.watchdog and held.ttl is not None else None
         self.depth = 1
+        self.first = self
+        """The outermost grant of a re-entrant hold."""
+        self.monitor: Optional[Monitor] = None
         self.extend(sent)
 
     def extend(self, sent: float) -> None:
         """The lease counts from the sending of what was answered ok, and is over for us a little before its end."""
-        ttl = math.inf if self.held.ttl is None else self.held.ttl
+        ttl = math.inf if self.held.ttl is None or self.rules.self_renewing else self.held.ttl
         margin = self.rules.margin if self.rules.margin is not None else ttl * 0.05 + 0.01
         self.deadline = math.inf if math.isinf(ttl) else sent + ttl - margin
         self.renew_after(sent)
@@ -75,6 +83,7 @@ class Grants:
         before = self.live.get(grant.held.owner)
         if before is not None:  # taken once more by its holder
             grant.depth += before.depth
+            grant.first = before.first
         self.live[grant.held.owner] = grant
         if min(grant.renew_at, grant.deadline) < self.wakes:
             self.changed.notify()
@@ -87,10 +96,24 @@ class Grants:
             if grant.depth == 0:
                 del self.live[owner]
 
-    def lose(self, owner: str, reason: str) -> None:
+    def lose(self, owner: str, reason: str, after: Optional[int] = None) -> None:
         grant = self.live.pop(owner, None)
         if grant is not None:
-            self.lines.say(event="lost", reason=reason, after=self.lines.last_read, **grant.claim())
+            after = self.lines.last_read if after is None else after
+            self.lines.say(event="lost", reason=reason, after=after, **grant.claim())
+
+    def is_live(self, grant: Grant) -> bool:
+        """Whether its hold continues. A later hold may have the same owner."""
+        current = self.live.get(grant.held.owner)
+        return current is not None and current.first is grant.first
+
+    def lose_grant(self, grant: Grant, reason: str, after: Optional[int] = None) -> None:
+        if self.is_live(grant):
+            self.lose(grant.held.owner, reason, after)
+
+    def monitor(self, grant: Grant, is_held: Callable[[], bool], after: int) -> None:
+        grant.monitor = Monitor(self.lines, is_held, lambda at: self.lose_grant(grant, "is_held is false", at), after)
+        grant.monitor.start(lambda: self.live.get(grant.held.owner) is grant)
 
     def sweep(self) -> None:
         for owner, grant in list(self.live.items()):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from threading import Event
 from typing import Any, Callable, ClassVar, Optional
 
 
@@ -28,14 +29,15 @@ class Setup:
     client: int
     seed: int
     lose: Callable[[str], None] = field(repr=False)
-    """To be called, from any thread, once the service told that what this client holds is over: with the reason."""
+    """To be called, from any thread, once the service told that what this client holds is over: with the reason.
+    This ends every grant of the client. To end only one, call `Acquire.lose`."""
 
     def address(self, server: int = 0) -> tuple[str, int]:
         host, port = self.endpoints[server].rsplit(":", 1)
         return host.strip("[]"), int(port)
 
 
-def _nothing() -> None:
+def _nothing(*_: object) -> None:
     pass
 
 
@@ -56,6 +58,11 @@ class Acquire:
     """To be called for each message of the service about the queue."""
     stamp: Callable[[], None] = _nothing
     """To be called where the lease counts from now on, not from this call: right before the request that proves it."""
+    lose: Callable[[str], None] = _nothing
+    """Reports, from any thread and with a reason, that the grant from this call is lost. Other grants are not affected,
+    and a call after the release is ignored."""
+    cancelled: Event = field(default_factory=Event, compare=False, repr=False)
+    """Set when the acquire is cancelled. That happens only if the lock promises `cancellable`."""
 
 
 @dataclass
@@ -74,7 +81,11 @@ class Held:
 
 class Lock:
     """One caller of a lock service. acquire and release are called one after another, on a thread of its own; renew
-    on another thread, at a third of the lease."""
+    on another thread, at a third of the lease.
+
+    If `promises` has `"self_renewing": True`, the library does the renewing and the waiting. The kit then calls acquire
+    once, never calls renew, and keeps no deadline. It learns of a loss from `Acquire.lose`, `Setup.lose` or `is_held`.
+    """
 
     promises: ClassVar[Mapping[str, Any]] = {}
     """What this lock promises otherwise than its service: `{"shared": True}` (docs/guides/adding-a-system.md has the words)."""
@@ -94,12 +105,24 @@ class Lock:
         """Whether it was still held; None where the lock does not say."""
         raise NotImplementedError
 
+    def is_held(self, held: Held) -> bool:
+        """Whether a self-renewing library believes that it holds the grant. The kit calls this from other threads:
+        before each claim and store access, and every 50 ms. Omit it if the library reports a loss by callback."""
+        raise NotImplementedError
+
+    def cancel(self, ask: Acquire) -> None:
+        """Interrupts the call of acquire that was given `ask`, if the lock promises `cancellable`. It runs on another
+        thread. The acquire then returns None, or its grant if that came first."""
+
     def close(self) -> None:
         """The run is over."""
 
 
 class AsyncLock:
-    """As Lock, for a library of coroutines. All clients of a worker share one event loop."""
+    """As Lock, for a library of coroutines. All clients of a worker share one event loop.
+
+    If `promises` has `"cancellable": True`, the kit cancels an acquire by cancelling its task.
+    """
 
     promises: ClassVar[Mapping[str, Any]] = {}
 
@@ -113,6 +136,9 @@ class AsyncLock:
         raise NotImplementedError
 
     async def release(self, held: Held) -> Optional[bool]:
+        raise NotImplementedError
+
+    async def is_held(self, held: Held) -> bool:
         raise NotImplementedError
 
     async def close(self) -> None:

@@ -12,9 +12,10 @@ from threading import Event, Thread
 from typing import Any, NoReturn, Union
 
 from .client import Client
-from .grants import Grants, Rules
+from .grants import Grant, Grants, Rules
 from .lines import Lines
 from .lock import AsyncLock, Lock, Setup
+from .monitor import refresh
 from .settle import settled
 from .witness import Witness
 
@@ -47,6 +48,10 @@ class Worker:
             if "go" in r:
                 self.stopped.pop(r["go"]).set()
                 continue
+            if "cancel" in r:
+                for client in self.clients:
+                    client.cancel(r["cancel"])
+                continue
             self.lines.last_read = r["id"]
             self.handle(r)
 
@@ -54,24 +59,33 @@ class Worker:
         if r["op"] == "ping":
             with self.lines.lock:
                 self.grants.sweep()
-                claims = [grant.claim() for grant in self.grants.live.values()]
-                self.lines.say(id=r["id"], type="ok", value={"claims": claims})
+                grants = list(self.grants.live.values())
+                if any(grant.monitor is not None for grant in grants):
+                    Thread(target=self.ping, args=(r["id"], grants), daemon=True).start()
+                else:
+                    self.ping(r["id"], grants)
         elif r["op"] == "init":
             self.lines.say(id=r["id"], **self.init(r))
         elif r["op"] == "close":
             Thread(target=self.close, args=(r["id"],), daemon=True).start()
         elif r.get("client") in range(len(self.clients)):
-            client = self.clients[r["client"]]
-            client.calls.submit(client.answer, r)
+            self.clients[r["client"]].submit(r)
         else:
             self.lines.say(id=r["id"], type="fail", error=f"{r['op']}: no client {r.get('client')} here")
+
+    def ping(self, id: int, grants: list[Grant]) -> None:
+        refresh([grant.monitor for grant in grants if grant.monitor is not None], id)
+        with self.lines.lock:
+            live = filter(self.grants.is_live, grants)
+            claims = [grant.claim() for grant in live if grant.monitor is None or grant.monitor.confirmed >= id]
+            self.lines.say(id=id, type="ok", value={"claims": claims})
 
     def init(self, r: Request) -> dict[str, Any]:
         if r["protocol"] != 1:
             return {"type": "fail", "error": f"protocol {r['protocol']} was asked for; this worker speaks 1"}
         if r["store"]["kind"] not in ("witness", "none"):
             return {"type": "fail", "error": f"store {r['store']['kind']}: this worker writes to witness or none"}
-        rules = Rules.of(r["system"]["params"])
+        rules = Rules.of(r["system"]["params"], self.make.promises)
         try:
             self.clients = [self.client(r, rules, n) for n in range(r["clients"])]
         except Exception as e:
