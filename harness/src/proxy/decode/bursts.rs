@@ -4,10 +4,19 @@
 
 use super::{Decoder, Purpose, Request, Response, UNDECODED};
 
-#[derive(Default)]
 pub(super) struct Bursts {
     requests: u64,
     awaiting_response: bool,
+}
+
+impl Bursts {
+    /// Takes over a connection whose last request had this id.
+    pub(super) fn after(last_id: u64) -> Self {
+        Bursts {
+            requests: last_id,
+            awaiting_response: false,
+        }
+    }
 }
 
 impl Decoder for Bursts {

@@ -1,0 +1,49 @@
+//! Picks the protocol of a connection from the client's first bytes.
+
+use super::input::KEPT;
+use super::{Protocol, resp};
+
+pub(super) enum Sniffed {
+    Undecided,
+    Unknown,
+    Known(Box<dyn Protocol>),
+}
+
+/// The words that can start a connection in HTTP or as an inline Redis command. Lower-case `get`
+/// and `set` are absent because memcached uses them.
+const FIRST_WORDS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS LOCK UNLOCK PRI \
+    AUTH HELLO CLIENT SELECT PING INFO SET SETNX DEL EXISTS INCR EVAL EVALSHA SCRIPT MULTI WATCH \
+    SUBSCRIBE PSUBSCRIBE EXPIRE PEXPIRE hello client select ping multi";
+
+pub(super) fn sniff(bytes: &[u8]) -> Sniffed {
+    match bytes {
+        [] | [b'*'] => Sniffed::Undecided,
+        [b'*', b'1'..=b'9', ..] => known::<resp::Resp>(),
+        _ => sniff_text(bytes),
+    }
+}
+
+fn known<P: Protocol + Default + 'static>() -> Sniffed {
+    Sniffed::Known(Box::<P>::default())
+}
+
+fn sniff_text(bytes: &[u8]) -> Sniffed {
+    let word = bytes.split(u8::is_ascii_whitespace).next().unwrap_or(bytes);
+    let is_possible = |known: &str| {
+        known.as_bytes() == word || (word == bytes && known.as_bytes().starts_with(word))
+    };
+    if !FIRST_WORDS.split(' ').any(is_possible) {
+        return Sniffed::Unknown;
+    }
+    let Some(end) = memchr::memchr(b'\n', &bytes[..bytes.len().min(KEPT)]) else {
+        return if bytes.len() < KEPT {
+            Sniffed::Undecided
+        } else {
+            Sniffed::Unknown
+        };
+    };
+    match bytes[..end].trim_ascii_end().rsplit(|b| *b == b' ').next() {
+        Some(b"HTTP/1.1" | b"HTTP/1.0" | b"HTTP/2.0") => Sniffed::Unknown,
+        _ => known::<resp::Resp>(),
+    }
+}

@@ -1,0 +1,99 @@
+//! Makes short, single-line texts from the bytes of a message.
+
+use std::fmt::Write as _;
+use std::ops::Range;
+
+pub(super) const COMMAND_WIDTH: usize = 80;
+pub(super) const REQUEST_WIDTH: usize = 120;
+pub(super) const RESPONSE_WIDTH: usize = 60;
+const ARGUMENT_WIDTH: usize = 40;
+
+/// Finds the name of a test case's lock, such as `fp2a7b6020-0155` or `fp2a7b6020-probe`.
+pub(super) fn find_lock_name(bytes: &[u8]) -> Option<Range<usize>> {
+    memchr::memmem::find_iter(bytes, b"fp").find_map(|start| {
+        let run = |from: usize, class: fn(&u8) -> bool| {
+            from + bytes[from..]
+                .iter()
+                .take(16)
+                .take_while(|b| class(b))
+                .count()
+        };
+        let dash = run(start + 2, u8::is_ascii_hexdigit);
+        if dash < start + 6 || bytes.get(dash) != Some(&b'-') {
+            return None;
+        }
+        let end = run(dash + 1, u8::is_ascii_digit);
+        if bytes[dash..].starts_with(b"-probe") {
+            return Some(start..dash + "-probe".len());
+        }
+        (end > dash + 1).then_some(start..end)
+    })
+}
+
+/// Escapes control characters and bytes that are not UTF-8.
+pub(super) fn escape(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if character.is_ascii_control() {
+                let _ = write!(text, "{}", (character as u8).escape_ascii());
+            } else if character.is_control() || matches!(character, '\u{2028}'..='\u{202e}') {
+                text.extend(character.escape_unicode());
+            } else {
+                text.push(character);
+            }
+        }
+        let _ = write!(text, "{}", chunk.invalid().escape_ascii());
+    }
+    text
+}
+
+/// Shortens `text` to `width` characters. A lock name is never cut out.
+pub(super) fn shorten(text: &str, width: usize) -> String {
+    let head = |count| match text.char_indices().nth(count) {
+        Some((end, _)) => &text[..end],
+        None => text,
+    };
+    if head(width).len() == text.len() {
+        return text.into();
+    }
+    let start = head(width.saturating_sub(1));
+    match find_lock_name(text.as_bytes()) {
+        Some(name) if name.end > start.len() => {
+            let more = if name.end < text.len() { "…" } else { "" };
+            let start = head(width.saturating_sub(name.len() + 2));
+            format!("{start}…{}{more}", &text[name])
+        }
+        _ => format!("{start}…"),
+    }
+}
+
+/// One line of at most `width` characters.
+pub(super) fn line(text: &str, width: usize) -> String {
+    shorten(&escape(text.trim().as_bytes()), width)
+}
+
+/// The bytes as text, without the credentials that can be recognised in free text.
+pub(super) fn redacted(bytes: &[u8]) -> String {
+    escape(&super::redact::redact(bytes))
+}
+
+/// A key, value or other argument of a request.
+pub(super) fn argument(bytes: &[u8]) -> String {
+    if bytes.is_empty() {
+        return "\"\"".into();
+    }
+    shorten(&redacted(bytes), ARGUMENT_WIDTH)
+}
+
+/// Adds an item to a list of at most a few kilobytes. A full list still accepts its first lock
+/// name.
+pub(super) fn append(list: &mut String, separator: &str, item: &str) {
+    let has_name = |text: &str| find_lock_name(text.as_bytes()).is_some();
+    if list.len() < 4 * REQUEST_WIDTH || (has_name(item) && !has_name(list)) {
+        if !list.is_empty() {
+            list.push_str(separator);
+        }
+        list.push_str(&shorten(item, 2 * REQUEST_WIDTH));
+    }
+}
