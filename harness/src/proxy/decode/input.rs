@@ -71,3 +71,46 @@ impl<'a> Input<'a> {
         Ok(std::mem::take(&mut self.partial.kept))
     }
 }
+
+/// The value of a big-endian unsigned integer.
+pub(super) fn big_endian(bytes: &[u8]) -> usize {
+    bytes
+        .iter()
+        .fold(0, |value, byte| value << 8 | usize::from(*byte))
+}
+
+/// Reads the big-endian fields of a message, whose end may have been skipped.
+pub(super) struct Fields<'a>(pub &'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(super) fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
+    }
+
+    pub(super) fn u16(&mut self) -> Option<usize> {
+        self.take(2).map(big_endian)
+    }
+
+    pub(super) fn i32(&mut self) -> Option<i32> {
+        self.take(4).map(|bytes| big_endian(bytes) as i32)
+    }
+
+    /// As much as was kept of a string that follows its length. A negative length means null.
+    pub(super) fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
+        let length = usize::try_from(self.i32()?).ok();
+        Some(length.and_then(|length| self.take(length.min(self.0.len()))))
+    }
+
+    /// A string that follows its length. Null is returned as empty.
+    pub(super) fn string(&mut self) -> Option<&'a [u8]> {
+        self.nullable().map(Option::unwrap_or_default)
+    }
+
+    /// As much as was kept of a string that ends with a zero byte.
+    pub(super) fn c_string(&mut self) -> &'a [u8] {
+        let end = memchr::memchr(0, self.0).unwrap_or(self.0.len());
+        let string = &self.0[..end];
+        self.0 = self.0.get(end + 1..).unwrap_or_default();
+        string
+    }
+}

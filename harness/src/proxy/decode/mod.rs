@@ -2,14 +2,23 @@
 //!
 //! A decoder only observes. The proxy forwards every byte whether or not it was understood.
 
+mod body;
 mod bursts;
+mod grpc;
+mod http;
+mod http2;
 mod input;
+mod postgres;
+mod protobuf;
 mod redact;
 mod resp;
 mod sniff;
+mod sql;
 #[cfg(test)]
 mod tests;
 mod text;
+mod websocket;
+mod zookeeper;
 
 use bursts::Bursts;
 use input::{Input, Partial, Stop};
@@ -171,6 +180,14 @@ impl Decoder for Detecting {
     }
 
     fn responses(&mut self, bytes: &[u8]) -> Vec<Response> {
+        if let State::Sniffing(seen) = &mut self.state
+            && let Some(protocol) = sniff::sniff_server(bytes)
+        {
+            let seen = std::mem::take(seen);
+            self.state = State::Known(protocol);
+            self.output.read_start = 0;
+            self.requests(&seen);
+        }
         let stop = match &mut self.state {
             State::Unknown(bursts) => return bursts.responses(bytes),
             State::Sniffing(_) => Stop::Undecodable,

@@ -1,7 +1,7 @@
 //! Picks the protocol of a connection from the client's first bytes.
 
 use super::input::KEPT;
-use super::{Protocol, resp};
+use super::{Protocol, grpc, http, postgres, resp, zookeeper};
 
 pub(super) enum Sniffed {
     Undecided,
@@ -19,7 +19,26 @@ pub(super) fn sniff(bytes: &[u8]) -> Sniffed {
     match bytes {
         [] | [b'*'] => Sniffed::Undecided,
         [b'*', b'1'..=b'9', ..] => known::<resp::Resp>(),
+        [0, ..] => sniff_binary(bytes),
         _ => sniff_text(bytes),
+    }
+}
+
+/// An HTTP/2 server may send its SETTINGS frame before the client has sent anything.
+pub(super) fn sniff_server(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
+    matches!(bytes, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]).then(|| Box::<grpc::Grpc>::default() as _)
+}
+
+/// PostgreSQL and ZooKeeper both start with a length and a protocol version.
+fn sniff_binary(bytes: &[u8]) -> Sniffed {
+    match bytes {
+        [0, 0, _, _, 0, 3, 0, _, ..] | [0, 0, 0, _, 0x04, 0xd2, 0x16, 0x2e..=0x30, ..] => {
+            known::<postgres::Postgres>()
+        }
+        // The session password is empty or has 16 bytes, and the read-only flag is optional.
+        [0, 0, 0, 28 | 29 | 44 | 45, 0, 0, 0, 0, ..] => known::<zookeeper::ZooKeeper>(),
+        [0] | [0, 0, ..] if bytes.len() < 8 => Sniffed::Undecided,
+        _ => Sniffed::Unknown,
     }
 }
 
@@ -43,7 +62,8 @@ fn sniff_text(bytes: &[u8]) -> Sniffed {
         };
     };
     match bytes[..end].trim_ascii_end().rsplit(|b| *b == b' ').next() {
-        Some(b"HTTP/1.1" | b"HTTP/1.0" | b"HTTP/2.0") => Sniffed::Unknown,
+        Some(b"HTTP/1.1" | b"HTTP/1.0") => known::<http::Http>(),
+        Some(b"HTTP/2.0") => known::<grpc::Grpc>(),
         _ => known::<resp::Resp>(),
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
+use super::redact::{HIDDEN, redact};
+
 pub(super) const COMMAND_WIDTH: usize = 80;
 pub(super) const REQUEST_WIDTH: usize = 120;
 pub(super) const RESPONSE_WIDTH: usize = 60;
@@ -75,7 +77,7 @@ pub(super) fn line(text: &str, width: usize) -> String {
 
 /// The bytes as text, without the credentials that can be recognised in free text.
 pub(super) fn redacted(bytes: &[u8]) -> String {
-    escape(&super::redact::redact(bytes))
+    escape(&redact(bytes))
 }
 
 /// A key, value or other argument of a request.
@@ -95,5 +97,18 @@ pub(super) fn append(list: &mut String, separator: &str, item: &str) {
             list.push_str(separator);
         }
         list.push_str(&shorten(item, 2 * REQUEST_WIDTH));
+    }
+}
+
+/// Whether the bytes are UTF-8 without control characters.
+pub(super) fn is_printable(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| !text.contains(char::is_control))
+}
+
+/// Stands in for bytes that may contain credentials. Only a lock name in them is shown.
+pub(super) fn hidden(bytes: &[u8]) -> String {
+    match find_lock_name(bytes) {
+        Some(name) => format!("{HIDDEN} {}", escape(&bytes[name])),
+        None => HIDDEN.into(),
     }
 }

@@ -2,7 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod grpc;
+mod http;
+mod postgres;
 mod resp;
+mod zookeeper;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -132,7 +136,7 @@ fn offsets(turns: &[Turn]) -> Vec<usize> {
 
 #[test]
 fn unknown_protocols_are_bursts() {
-    for first in [&b"\x16\x03\x01\x02\x00"[..], b"get k", b"\0\0\0\x01x"] {
+    for first in [&b"\x16\x03\x01\x02\x00"[..], b"get k", b"\0\x01\0\x01x"] {
         check(
             &[client(first), server("ok")],
             &["1 [bytes] 5 bytes", "1 -> 2 bytes"],

@@ -1,0 +1,296 @@
+//! The PostgreSQL protocol, version 3.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::input::{Fields, Input, Stop, big_endian, require};
+use super::sql::Statement;
+use super::{MAX_PENDING, Output, Protocol, Purpose, text};
+
+const CANCEL_REQUEST: i32 = 80_877_102;
+const SSL_REQUEST: i32 = 80_877_103;
+const GSS_REQUEST: i32 = 80_877_104;
+
+/// Prepared statements that are remembered. Others are shown as `EXECUTE`.
+const MAX_STATEMENTS: usize = 4096;
+
+/// The type of the messages before startup, which have no type byte.
+const UNTYPED: u8 = 0;
+
+#[derive(Default)]
+struct Parser {
+    start: u64,
+    /// The type and the length of the body that comes next.
+    header: Option<(u8, usize)>,
+}
+
+impl Parser {
+    /// Returns the type and the body of a message. `types` lists the valid types, if it has one.
+    fn next(&mut self, input: &mut Input, types: &[u8]) -> Result<(u8, Vec<u8>), Stop> {
+        let (kind, length) = match self.header {
+            Some(header) => header,
+            None => {
+                self.start = input.position();
+                let width = usize::from(!types.is_empty());
+                let header = input.block(width + 4)?;
+                let kind = if types.is_empty() { UNTYPED } else { header[0] };
+                require(types.is_empty() || types.contains(&kind))?;
+                let length = big_endian(&header[width..]).checked_sub(4);
+                *self.header.insert((kind, length.ok_or(Stop::Undecodable)?))
+            }
+        };
+        let body = input.block(length)?;
+        self.header = None;
+        Ok((kind, body))
+    }
+}
+
+/// The messages of the extended protocol since the last Sync or Flush.
+#[derive(Default)]
+struct Batch {
+    start: u64,
+    messages: usize,
+    command: String,
+    text: String,
+    secret: bool,
+}
+
+impl Batch {
+    fn add(&mut self, statement: &Statement, parameters: &str) {
+        text::append(&mut self.command, "; ", &statement.command);
+        text::append(
+            &mut self.text,
+            "; ",
+            &format!("{}{parameters}", statement.text),
+        );
+        self.secret |= statement.secret;
+    }
+}
+
+#[derive(Default)]
+struct Pending {
+    /// `None` once the response has been reported.
+    id: Option<u64>,
+    /// After a Flush, the messages that are still unanswered. Otherwise ReadyForQuery ends it.
+    unanswered: Option<usize>,
+    secret: bool,
+    first_row: Option<String>,
+    tag: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Postgres {
+    requests: Parser,
+    responses: Parser,
+    started: bool,
+    /// The request for encryption that the server answers with a single byte.
+    negotiation: Option<u64>,
+    statements: HashMap<String, Statement>,
+    batch: Batch,
+    pending: VecDeque<Pending>,
+}
+
+impl Protocol for Postgres {
+    fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        let types: &[u8] = if self.started { b"BCDEFHPQSXcdfp" } else { b"" };
+        let (kind, body) = self.requests.next(input, types)?;
+        require(self.pending.len() < MAX_PENDING)?;
+        let (start, mut fields) = (self.requests.start, Fields(&body));
+        if self.batch.messages == 0 {
+            self.batch.start = start;
+        }
+        match kind {
+            UNTYPED => self.startup(fields.i32().ok_or(Stop::Undecodable)?, output),
+            b'Q' => {
+                self.batch.add(&Statement::new(fields.c_string()), "");
+                self.end_batch(None, output);
+            }
+            b'F' => {
+                self.batch.add(&Statement::new(b"FUNCTION CALL"), "");
+                self.end_batch(None, output);
+            }
+            b'P' | b'B' | b'D' | b'E' | b'C' => self.extend_batch(kind, fields),
+            b'S' => {
+                // A Sync on its own commits what was executed before a Flush.
+                if self.batch.messages == 0 {
+                    self.batch.add(&Statement::new(b"SYNC"), "");
+                }
+                self.end_batch(None, output);
+            }
+            b'H' if self.batch.messages > 0 => self.end_batch(Some(self.batch.messages), output),
+            b'X' => _ = output.request(start, Purpose::Operation, "TERMINATE", "TERMINATE"),
+            b'p' => _ = output.request(start, Purpose::Handshake, "PASSWORD", "PASSWORD"),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn server(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        if self.negotiation.is_some() {
+            let answer = input.block(1)?;
+            output.response(self.negotiation.take(), &text::escape(&answer));
+            return require(answer == b"N");
+        }
+        let (kind, body) = self.responses.next(input, b"123ACDEGHIKNRSTVWZcdnstv")?;
+        let mut fields = Fields(&body);
+        match (kind, self.pending.front_mut()) {
+            (b'A', _) => {
+                fields.i32();
+                let (channel, payload) = (fields.c_string(), fields.c_string());
+                output.response(
+                    None,
+                    &format!(
+                        "NOTIFY {} {}",
+                        text::argument(channel),
+                        text::argument(payload)
+                    ),
+                );
+            }
+            (b'E', None) => output.response(None, &describe_error(fields, false)),
+            // A fatal error is not followed by ReadyForQuery, so every error is reported at once.
+            (b'E', Some(pending)) => {
+                output.response(pending.id.take(), &describe_error(fields, pending.secret))
+            }
+            (b'D', Some(pending)) if pending.first_row.is_none() => {
+                pending.first_row = Some(format!("({})", describe_values(fields, pending.secret)));
+            }
+            (b'Z', _) => {
+                // After an error, the server skips everything up to the next Sync.
+                while self
+                    .pending
+                    .pop_front_if(|p| p.unanswered.is_some())
+                    .is_some()
+                {}
+                self.finish(output);
+            }
+            (b'1' | b'2' | b'3' | b'T' | b'n' | b'C' | b'I' | b's', Some(pending)) => {
+                if kind == b'C' {
+                    pending.tag = Some(text::argument(fields.c_string()));
+                }
+                pending.unanswered = pending.unanswered.map(|count| count - 1);
+                if pending.unanswered == Some(0) {
+                    self.finish(output);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Postgres {
+    fn startup(&mut self, code: i32, output: &mut Output) {
+        let mut report =
+            |purpose, name| Some(output.request(self.requests.start, purpose, name, name));
+        match code {
+            SSL_REQUEST | GSS_REQUEST => self.negotiation = report(Purpose::Handshake, "ENCRYPT"),
+            CANCEL_REQUEST => _ = report(Purpose::Operation, "CANCEL"),
+            _ => {
+                self.started = true;
+                let id = report(Purpose::Handshake, "STARTUP");
+                self.pending.push_back(Pending {
+                    id,
+                    ..Pending::default()
+                });
+            }
+        }
+    }
+
+    fn extend_batch(&mut self, kind: u8, mut fields: Fields) {
+        self.batch.messages += 1;
+        // The server, too, ignores all but the first 63 bytes of a name.
+        let name = |bytes: &[u8]| text::escape(&bytes[..bytes.len().min(63)]);
+        match kind {
+            b'P' => {
+                let name = name(fields.c_string());
+                self.statements.remove(&name);
+                if self.statements.len() < MAX_STATEMENTS {
+                    self.statements
+                        .insert(name, Statement::new(fields.c_string()));
+                }
+            }
+            b'C' if fields.take(1) == Some(b"S") => {
+                drop(self.statements.remove(&name(fields.c_string())))
+            }
+            b'B' => {
+                let _portal = fields.c_string();
+                let known = self.statements.get(&name(fields.c_string())).cloned();
+                let statement = known.unwrap_or_else(|| Statement {
+                    secret: true,
+                    ..Statement::new(b"EXECUTE")
+                });
+                let _formats = fields.u16().and_then(|count| fields.take(2 * count));
+                let mut parameters = describe_values(fields, statement.secret);
+                if !parameters.is_empty() {
+                    parameters = format!(" [{parameters}]");
+                }
+                self.batch.add(&statement, &parameters);
+            }
+            b'E' if self.batch.command.is_empty() => {
+                self.batch.add(&Statement::new(b"EXECUTE"), "")
+            }
+            _ => {}
+        }
+    }
+
+    fn end_batch(&mut self, unanswered: Option<usize>, output: &mut Output) {
+        let batch = std::mem::take(&mut self.batch);
+        let (purpose, command, text) = match &*batch.text {
+            // Drivers cache prepared statements, so whether they prepare one varies between runs.
+            "" if batch.messages > 0 => (Purpose::Handshake, "PREPARE", "PREPARE"),
+            "" => (Purpose::Keepalive, "EMPTY QUERY", "EMPTY QUERY"),
+            "SELECT 1" | "select 1" => (Purpose::Keepalive, "SELECT 1", "SELECT 1"),
+            text => (Purpose::Operation, &*batch.command, text),
+        };
+        let id = Some(output.request(batch.start, purpose, command, text));
+        self.pending.push_back(Pending {
+            id,
+            unanswered,
+            secret: batch.secret,
+            ..Pending::default()
+        });
+    }
+
+    fn finish(&mut self, output: &mut Output) {
+        if let Some(pending) = self.pending.pop_front().filter(|p| p.id.is_some()) {
+            output.response(
+                pending.id,
+                pending.first_row.or(pending.tag).as_deref().unwrap_or("OK"),
+            );
+        }
+    }
+}
+
+/// The parameters of a Bind, or the columns of a row.
+fn describe_values(mut fields: Fields, secret: bool) -> String {
+    let mut list = String::new();
+    let count = fields.u16().unwrap_or_default();
+    for value in std::iter::from_fn(|| fields.nullable()).take(count) {
+        // The types are not tracked, so a binary value is recognised by its length.
+        let shown = match value {
+            None => "NULL".into(),
+            Some(bytes) if secret => text::hidden(bytes),
+            Some(bytes) if text::is_printable(bytes) => text::argument(bytes),
+            Some([0]) => "f".into(),
+            Some([1]) => "t".into(),
+            Some(bytes @ [_, _]) => (big_endian(bytes) as i16).to_string(),
+            Some(bytes @ [_, _, _, _]) => (big_endian(bytes) as i32).to_string(),
+            Some(bytes) if bytes.len() == 8 => (big_endian(bytes) as i64).to_string(),
+            Some(bytes) => text::argument(bytes),
+        };
+        text::append(&mut list, ", ", &shown);
+    }
+    list
+}
+
+/// A message can quote the statement, so it is left out if the statement is secret.
+fn describe_error(mut fields: Fields, secret: bool) -> String {
+    let (mut code, mut message) = (String::new(), String::new());
+    while let [kind, value @ ..] = fields.c_string() {
+        match kind {
+            b'C' => code = text::argument(value),
+            b'M' if !secret => message = text::redacted(value),
+            _ => {}
+        }
+    }
+    format!("ERROR {code} {message}")
+}

@@ -1,0 +1,89 @@
+//! Summarises a protobuf message without its schema.
+
+use super::input::Fields;
+use super::text;
+
+const MAX_DEPTH: usize = 8;
+/// Shorter runs of printable bytes in binary data are likely to be accidents.
+const SHORTEST_RUN: usize = 6;
+
+enum Field<'a> {
+    Integer(u64, u64),
+    Bytes(&'a [u8]),
+}
+
+/// The distinct strings at any depth, then the outermost integers as `#field=value`.
+pub(super) fn describe(message: &[u8]) -> String {
+    let mut list = String::new();
+    add_strings(message, 0, &mut list);
+    for field in parse(message).unwrap_or_default() {
+        if let Field::Integer(number, value) = field {
+            // etcd prints lease ids in hexadecimal, also in the keys of locks.
+            let item = if value > u32::MAX.into() {
+                format!("#{number}=0x{value:x}")
+            } else {
+                format!("#{number}={value}")
+            };
+            text::append(&mut list, " ", &item);
+        }
+    }
+    list
+}
+
+/// Whether a boolean field of the outermost message is set.
+pub(super) fn is_set(message: &[u8], number: u64) -> Option<bool> {
+    Some(
+        parse(message)?
+            .iter()
+            .any(|field| matches!(field, Field::Integer(n, 1) if *n == number)),
+    )
+}
+
+fn add_strings(bytes: &[u8], depth: usize, list: &mut String) {
+    if depth > 0 && text::is_printable(bytes) {
+        add_string(bytes, list);
+    } else if depth < MAX_DEPTH
+        && let Some(fields) = parse(bytes)
+    {
+        for field in fields {
+            if let Field::Bytes(bytes) = field {
+                add_strings(bytes, depth + 1, list);
+            }
+        }
+    } else {
+        let runs = bytes.split(|byte| !(b' '..=b'~').contains(byte));
+        runs.filter(|run| run.len() >= SHORTEST_RUN)
+            .for_each(|run| add_string(run, list));
+    }
+}
+
+fn add_string(bytes: &[u8], list: &mut String) {
+    let string = text::shorten(&text::redacted(bytes), 56);
+    if !string.is_empty() && !list.split(' ').any(|seen| seen == string) {
+        text::append(list, " ", &string);
+    }
+}
+
+fn parse(message: &[u8]) -> Option<Vec<Field<'_>>> {
+    let (mut input, mut fields) = (Fields(message), Vec::new());
+    while !input.0.is_empty() {
+        let key = varint(&mut input).filter(|key| key >> 3 > 0)?;
+        match key & 7 {
+            0 => fields.push(Field::Integer(key >> 3, varint(&mut input)?)),
+            1 => _ = input.take(8)?,
+            2 => {
+                let length = usize::try_from(varint(&mut input)?).ok()?;
+                fields.push(Field::Bytes(input.take(length)?));
+            }
+            5 => _ = input.take(4)?,
+            _ => return None,
+        }
+    }
+    Some(fields)
+}
+
+fn varint(input: &mut Fields) -> Option<u64> {
+    let length = 1 + input.0.iter().take(10).position(|byte| byte & 0x80 == 0)?;
+    let groups = input.take(length)?.iter().rev();
+    Some(groups.fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+}

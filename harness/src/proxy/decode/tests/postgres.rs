@@ -1,0 +1,176 @@
+use super::super::sql::Statement;
+use super::{LOCK, Turn, check, client, offsets, server};
+
+fn message(kind: char, body: impl AsRef<[u8]>) -> Vec<u8> {
+    let body = body.as_ref();
+    [
+        &[kind as u8][..],
+        &(body.len() as u32 + 4).to_be_bytes(),
+        body,
+    ]
+    .concat()
+}
+
+fn values(values: &[&[u8]]) -> Vec<u8> {
+    let each = values
+        .iter()
+        .flat_map(|value| [&(value.len() as u32).to_be_bytes(), *value].concat());
+    [0, values.len() as u8].into_iter().chain(each).collect()
+}
+
+fn execute(statement: &str, parameters: &[&[u8]]) -> Vec<u8> {
+    let bind = [
+        format!("\0{statement}\0\0\0").as_bytes(),
+        &values(parameters),
+        b"\0\0",
+    ]
+    .concat();
+    [message('B', bind), message('E', [0; 5])].concat()
+}
+
+fn ready(messages: &[Vec<u8>]) -> Turn {
+    server([messages.concat(), message('Z', "I")].concat())
+}
+
+const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
+
+#[track_caller]
+fn check_session(turns: &[Turn], expected: &[&str]) {
+    let startup = [
+        client(SSL_REQUEST),
+        server("N"),
+        client(b"\0\0\0\x10\0\x03\0\0user\0a\0\0"),
+        server(message('R', [0, 0, 0, 3])),
+        client(message('p', "pw\0")),
+        ready(&[message('R', [0; 4]), message('K', [7; 8])]),
+    ];
+    let lines = [
+        "1 handshake [ENCRYPT] ENCRYPT",
+        "1 -> N",
+        "2 handshake [STARTUP] STARTUP",
+        "3 handshake [PASSWORD] PASSWORD",
+        "2 -> OK",
+    ];
+    check(&[&startup, turns].concat(), &[&lines, expected].concat());
+}
+
+#[test]
+fn an_encrypted_connection_is_bursts() {
+    check(
+        &[client(SSL_REQUEST), server("S"), client("\x16\x03\x01")],
+        &[
+            "1 handshake [ENCRYPT] ENCRYPT",
+            "1 -> S",
+            "2 [bytes] 3 bytes",
+        ],
+    );
+}
+
+#[test]
+fn simple_queries_show_a_tag_or_an_error() {
+    check_session(
+        &[
+            client(message(
+                'Q',
+                format!("DELETE FROM t\n WHERE k = '{LOCK}';\0"),
+            )),
+            ready(&[
+                message('C', "DELETE 1\0"),
+                message('A', "1234locks\0free\0"),
+            ]),
+            client(message('Q', "COMMIT\0")),
+            ready(&[message('E', "SERROR\0C40001\0Mconflict\0\0")]),
+            server(message('E', "SFATAL\0C57P01\0Mbye\0\0")),
+        ],
+        &[
+            "4 [DELETE FROM t WHERE k = ?] DELETE FROM t WHERE k = 'LOCK'",
+            "* -> NOTIFY locks free",
+            "4 -> DELETE 1",
+            "5 [COMMIT] COMMIT",
+            "5 -> ERROR 40001 conflict",
+            "* -> ERROR 57P01 bye",
+        ],
+    );
+}
+
+#[test]
+fn an_extended_query_is_one_request() {
+    let run = [
+        execute("s", &[LOCK.as_bytes(), &(-5i64).to_be_bytes()]),
+        message('S', ""),
+    ]
+    .concat();
+    check_session(
+        &[
+            client(
+                [
+                    message('P', "s\0SELECT f($1, $2)\0\0\0"),
+                    message('D', "Ss\0"),
+                    message('H', ""),
+                ]
+                .concat(),
+            ),
+            server([message('1', ""), message('t', ""), message('T', "")].concat()),
+            client(&run),
+            ready(&[
+                message('2', ""),
+                message('D', values(&[&[1], b"7"])),
+                message('D', values(&[b"f"])),
+                message('C', "SELECT 2\0"),
+            ]),
+        ],
+        &[
+            "4 handshake [PREPARE] PREPARE",
+            "4 -> OK",
+            "5 [SELECT f(?, ?)] SELECT f($1, $2) [LOCK, -5]",
+            "5 -> (t, 7)",
+        ],
+    );
+    assert_eq!(
+        offsets(&[client(b"\0\0\0\x09\0\x03\0\0\0"), client(run.repeat(2))]),
+        [0, run.len()]
+    );
+}
+
+#[test]
+fn passwords_are_hidden() {
+    check_session(
+        &[
+            client(message('Q', "ALTER ROLE a PASSWORD E'p\\'w'\0")),
+            ready(&[message('E', "C42601\0Mnear pw\0\0")]),
+            client(
+                [
+                    message('P', "\0UPDATE u SET password = $1\0\0\0"),
+                    execute("", &[b"pw"]),
+                    message('S', ""),
+                ]
+                .concat(),
+            ),
+        ],
+        &[
+            "4 [ALTER ROLE a PASSWORD ?] ALTER ROLE a PASSWORD '***'",
+            "4 -> ERROR 42601",
+            "5 [UPDATE u SET password = ?] UPDATE u SET password = $1 [***]",
+        ],
+    );
+}
+
+#[test]
+fn the_command_does_not_depend_on_values() {
+    for value in [
+        "12",
+        " -12",
+        "1.5e3",
+        "$1",
+        "'it''s'",
+        "$a$ ' $a$",
+        "/* 1 */ ''",
+        "\"fp2a7b6020-0155\"",
+        "lock_0155",
+    ] {
+        assert_eq!(
+            Statement::new(format!("SELECT md5({value}) -- x").as_bytes()).command,
+            "SELECT md5(?)"
+        );
+    }
+}
