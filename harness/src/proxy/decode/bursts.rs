@@ -2,7 +2,7 @@
 //!
 //! The contents are not shown, because an unknown protocol may carry credentials anywhere.
 
-use super::{Decoder, Purpose, Request, Response, UNDECODED};
+use super::message::{Decoder, Purpose, Request, Response, UNDECODED};
 
 pub(super) struct Bursts {
     requests: u64,

@@ -4,7 +4,9 @@ use std::collections::{HashMap, VecDeque};
 
 use super::http2::{Event, Frames, Headers};
 use super::input::{Input, Partial, Stop, big_endian, require};
-use super::{Output, Protocol, Purpose, protobuf, text};
+use super::message::Purpose;
+use super::protocol::{Output, Protocol};
+use super::{protobuf, text};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const MAX_STREAMS: usize = 1024;

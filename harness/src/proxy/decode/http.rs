@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 
 use super::input::{Input, KEPT, Stop, keep, require};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::websocket::WebSocket;
-use super::{MAX_PENDING, Output, Protocol, Purpose, body, text};
+use super::{body, text};
 
 const MAX_HEADERS: usize = 128;
 const TARGET_WIDTH: usize = 70;

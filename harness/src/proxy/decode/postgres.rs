@@ -3,8 +3,10 @@
 use std::collections::{HashMap, VecDeque};
 
 use super::input::{Fields, Input, Stop, big_endian, require};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::sql::Statement;
-use super::{MAX_PENDING, Output, Protocol, Purpose, text};
+use super::text;
 
 const CANCEL_REQUEST: i32 = 80_877_102;
 const SSL_REQUEST: i32 = 80_877_103;

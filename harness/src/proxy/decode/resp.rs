@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 
 use super::input::{Input, Stop, require};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::redact::HIDDEN;
-use super::{MAX_PENDING, Output, Protocol, Purpose, text};
+use super::text;
 
 /// Scalars that are kept of one message.
 const MAX_SCALARS: usize = 32;

@@ -1,7 +1,8 @@
 //! Picks the protocol of a connection from the client's first bytes.
 
 use super::input::KEPT;
-use super::{Protocol, grpc, http, postgres, resp, zookeeper};
+use super::protocol::Protocol;
+use super::{grpc, http, postgres, resp, zookeeper};
 
 pub(super) enum Sniffed {
     Undecided,

@@ -6,7 +6,9 @@ use std::collections::VecDeque;
 
 use super::body::{self, Object};
 use super::input::{Input, Stop, big_endian, keep, require};
-use super::{MAX_PENDING, Output, Protocol, Purpose, text};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
+use super::text;
 
 const FINAL: u8 = 0x80;
 const MASKED: u8 = 0x80;

@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 
 use super::input::{Fields, Input, Stop, big_endian, require};
-use super::{MAX_PENDING, Output, Protocol, Purpose, text};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
+use super::text;
 
 const WATCH_EVENT_XID: i32 = -1;
 /// Far above the server's default limit of 1 MB.

@@ -11,7 +11,8 @@ mod zookeeper;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Purpose, UNDECODED, text};
+use super::message::{Purpose, UNDECODED};
+use super::text;
 
 const LOCK: &str = "fp2a7b6020-0155";
 

@@ -1,0 +1,48 @@
+//! What a decoder reports, and its interface.
+
+/// The command of every request of an unknown protocol.
+pub(crate) const UNDECODED: &str = "bytes";
+
+/// What a request is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It can be part of a lock operation.
+    Operation,
+    /// It keeps a session alive, and is sent on a timer.
+    Keepalive,
+    /// It sets up the connection. It is never disturbed or shown.
+    Handshake,
+}
+
+/// A request from the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    /// Unique on its connection.
+    pub id: u64,
+    /// Where it starts in the bytes that were passed to the decoder, or 0 if it started earlier.
+    pub offset: usize,
+    /// What identifies it across runs, such as `SET`. It contains no lock name, owner or time.
+    pub command: String,
+    /// One line for the trace, without credentials.
+    pub text: String,
+    pub purpose: Purpose,
+}
+
+/// A message from the server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Response {
+    /// The [`Request::id`] that it answers, or `None` for a notification.
+    pub request: Option<u64>,
+    /// One line for the trace, without credentials.
+    pub text: String,
+}
+
+/// The state of one connection. Each method is called with the bytes of one read.
+pub(crate) trait Decoder: Send {
+    /// The requests that these bytes identify. A request is reported no later than with its last
+    /// byte, so that the proxy can hold it before the server acts on it.
+    fn requests(&mut self, bytes: &[u8]) -> Vec<Request>;
+
+    /// The responses that these bytes complete.
+    fn responses(&mut self, bytes: &[u8]) -> Vec<Response>;
+}

@@ -1,0 +1,51 @@
+//! The interface of a known protocol.
+
+use super::input::{Input, Stop};
+use super::message::{Purpose, Request, Response};
+use super::text;
+
+/// Unanswered requests that a protocol tracks before it gives up on the connection.
+pub(super) const MAX_PENDING: usize = 1 << 16;
+
+/// The state machine of a known protocol. Each call consumes one piece of a stream, such as a
+/// header or a body. If the piece is incomplete, the next call must ask for the same piece.
+pub(super) trait Protocol: Send {
+    fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop>;
+    fn server(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop>;
+}
+
+/// Collects what a protocol finds in one read, and limits the length of its texts.
+#[derive(Default)]
+pub(super) struct Output {
+    pub last_id: u64,
+    /// The position of the read in the client's stream.
+    pub read_start: u64,
+    pub requests: Vec<Request>,
+    pub responses: Vec<Response>,
+}
+
+impl Output {
+    /// Reports a request that starts at position `start` of the client's stream. Returns its id.
+    pub(super) fn request(
+        &mut self,
+        start: u64,
+        purpose: Purpose,
+        command: &str,
+        text: &str,
+    ) -> u64 {
+        self.last_id += 1;
+        self.requests.push(Request {
+            id: self.last_id,
+            offset: start.saturating_sub(self.read_start) as usize,
+            command: text::line(command, text::COMMAND_WIDTH),
+            text: text::line(text, text::REQUEST_WIDTH),
+            purpose,
+        });
+        self.last_id
+    }
+
+    pub(super) fn response(&mut self, request: Option<u64>, text: &str) {
+        let text = text::line(text, text::RESPONSE_WIDTH);
+        self.responses.push(Response { request, text });
+    }
+}
