@@ -117,9 +117,12 @@ fn close(talk: &mut Talk) -> Result<(), Wrong> {
 /// After a crash a lock stays to the end of its lease.
 fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
     let mut talk = Talk::with(3, started, terms.timeout);
-    let asked = greet(terms, &mut talk, 3).and_then(|_| talk.say(Op::Acquire(lock)));
+    let asked = greet(terms, &mut talk, 3).and_then(|_| {
+        let number = talk.ask(Op::Acquire(lock));
+        Ok((number, talk.answer_unless_blocked(number)?))
+    });
     match asked {
-        Ok((_, Answer::Fail(_))) => Found::Right("the lock stays to the end of its lease".into()),
+        Ok((_, None | Some(Answer::Fail(_)))) => Found::Right("the lock stays to the end of its lease".into()),
         Ok((number, _)) => Found::Wrong(talk.wrong(
             number,
             "the worker before it ended without `close`, which must free nothing: locks stay to their leases, as in a crash",

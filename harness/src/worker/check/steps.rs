@@ -216,7 +216,15 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         return Ok(skipped);
     }
     let (_, _, hold) = b.take("busy")?;
-    let (number, answer) = b.talk.say(b.lock(1, "busy", 100))?;
+    let number = b.talk.ask(b.lock(1, "busy", 100));
+    let Some(answer) = b.talk.answer_unless_blocked(number)? else {
+        b.free(hold)?;
+        let Answer::Granted(granted) = b.talk.answer(number)? else {
+            return Err(b.talk.wrong(number, "was refused long after its `wait_ms`"));
+        };
+        b.free(hold_of(1, "busy", &granted))?;
+        return skipped("its acquire ignores `wait_ms` and blocks until the lock is free");
+    };
     match answer {
         Answer::Fail(why) if Refusal::Busy.is(&why) => {}
         Answer::Granted(_) => return Err(b.talk.wrong(number, "two clients hold one lock")),

@@ -16,6 +16,8 @@ use crate::record::Stamp;
 /// How long a pipe is waited for at a time.
 const SLICE: u16 = 20;
 
+const NO_ANSWER: &str = "no answer";
+
 /// A worker's process.
 pub(crate) struct Started {
     pub link: Link,
@@ -133,10 +135,25 @@ impl Talk {
                 return Ok(answer);
             }
             if Instant::now() > until {
-                let why = format!("no answer within {} ms", limit.as_millis());
+                let why = format!("{NO_ANSWER} within {} ms", limit.as_millis());
                 return Err(self.wrong(number, why));
             }
             self.hear().map_err(|why| self.wrong(number, why))?;
+        }
+    }
+
+    /// The response to an acquire of a held lock, or `None` if the acquire keeps blocking while
+    /// the worker answers pings.
+    ///
+    /// # Errors
+    /// As [`answer`](Self::answer).
+    pub(crate) fn answer_unless_blocked(&mut self, number: usize) -> Result<Option<Answer>, Wrong> {
+        match self.answer(number) {
+            Ok(answer) => Ok(Some(answer)),
+            Err(wrong) if wrong.why.starts_with(NO_ANSWER) => {
+                self.say(Op::Ping).map(|_| None).map_err(|_| wrong)
+            }
+            Err(wrong) => Err(wrong),
         }
     }
 

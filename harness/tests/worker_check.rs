@@ -1,0 +1,40 @@
+#![allow(clippy::unwrap_used)]
+//! What `worker-check` must accept.
+
+mod common;
+
+use self::common::*;
+
+#[test]
+fn an_acquire_that_blocks_until_the_lock_is_free_is_not_wrong() {
+    if !have(&["python3"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let worker = "
+import dataclasses, runpy, sys
+import fencepost_worker as kit
+run = kit.run
+def blocking(lock):
+    class Blocking(lock):
+        def acquire(self, ask):
+            while not (held := super().acquire(dataclasses.replace(ask, wait=1.0))):
+                ask.stamp()
+            return held
+    run(Blocking)
+kit.run = blocking
+runpy.run_path(sys.argv[1], run_name='__main__')
+";
+    std::fs::write(dir.path().join("lock.py"), worker).unwrap();
+    let kit = repo("workloads/kits/python");
+    let out = command(
+        dir.path(),
+        "worker-check --timeout 3s -- python3 -B lock.py",
+    )
+    .arg(kit.join("raftlock_http.py"))
+    .env("PYTHONPATH", kit)
+    .output()
+    .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("skipped  busy"), "{}", told(&out));
+}
