@@ -151,7 +151,11 @@ pub(super) async fn operation(
         disturb(stage, &running, step.disturbance, before_healing).await?;
         running.mark = mark;
     }
-    if operation != Operation::Wait && !steps.is_empty() {
+    // In these cases A must find the lock free.
+    let left_free = |step: &Step| {
+        operation == Operation::Wait || step.disturbance == Disturbance::InterleaveCycle
+    };
+    if steps.last().is_some_and(|step| !left_free(step)) {
         stage.contend(&[B, C]);
     }
     running.proceed(stage, is_trapped).await;
@@ -186,6 +190,13 @@ async fn disturb(
         stage.contenders_tried(stage.leases(0.5)).await;
     }
     match disturbance {
+        InterleaveCycle => {
+            stage.contend(&[]);
+            if let Some(rival) = [B, C].into_iter().find(|rival| stage.holds(*rival)) {
+                stage.release(rival);
+                stage.returned(rival, SLACK).await;
+            }
+        }
         DelayPastLease | DelayResponse => {
             stage
                 .until(stage.lock.expiry().mul_f64(1.7), Stage::rival_holds)

@@ -23,6 +23,7 @@ words! {
     #[derive(PartialOrd, Ord)]
     Disturbance {
         Interleave = "interleave",
+        InterleaveCycle = "interleave-cycle",
         KillBefore = "kill-before",
         KillAfter = "kill-after",
         DelayPastLease = "delay-past-lease",
@@ -123,6 +124,7 @@ impl Disturbance {
     fn describe(self) -> &'static str {
         match self {
             Self::Interleave => "is held while a rival acts",
+            Self::InterleaveCycle => "is held while a rival acquires and releases the lock",
             Self::KillBefore => "never arrives, because A is killed",
             Self::KillAfter => "is applied, and then A is killed",
             Self::DelayPastLease => "is delayed past the lease",
@@ -282,6 +284,8 @@ pub(crate) fn disturbed(
         // During a wait the holder releases the lock instead, which can lose a wake-up.
         Disturbance::Interleave if operation == Operation::Wait => true,
         _ if step.number <= covered => false,
+        // It makes what an earlier request has read stale, although the lock is free again.
+        Disturbance::InterleaveCycle => step.number > 1 && acquires,
         Disturbance::KillBefore => step.number > 1 || !acquires,
         // After any other response, this is the same as a kill before the next request.
         Disturbance::KillAfter => step.number == requests.len(),
@@ -375,7 +379,7 @@ mod tests {
             &requests(&["GET", "DEL"]),
             &[],
         ));
-        assert_eq!(cases.len(), 2 * Disturbance::ALL.len() - 2);
+        assert_eq!(cases.len(), 2 * Disturbance::ALL.len() - 4);
         assert!(cases.contains(&"release/2/delay-past-lease".into()));
         assert!(!cases.contains(&"release/1/kill-after".into()));
         assert!(!cases.contains(&"release/2/outage".into()));
