@@ -13,12 +13,16 @@ use fencepost_workloads::worker::worker_blocking;
 use super::process::{block_on, fail};
 use crate::host::relay;
 use crate::host::swarm::{Brief, agent, task};
+use crate::proxy;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Part {
     /// Carry connections out of a run's own network
     #[command(hide = true)]
     Relay,
+    /// Measure the time that the proxy of `fencepost test` adds to a request
+    #[command(hide = true)]
+    ProxyLatency,
     /// Carry out a run's part on one engine of a swarm (a run starts it;
     /// docs/guides/many-machines.md)
     #[command(hide = true)]
@@ -94,6 +98,13 @@ pub(crate) enum Node {
 pub(crate) fn main(part: Part) -> ExitCode {
     match part {
         Part::Relay => ended(relay::serve().map_err(|e| format!("relay: {e}"))),
+        Part::ProxyLatency => block_on(async {
+            ended(proxy::latency::medians().await.map(|[direct, proxied]| {
+                let added = proxied.saturating_sub(direct);
+                println!("median round trip: {direct:.0?} direct, {proxied:.0?} through the proxy, {added:.0?} added");
+            }))
+        })
+        .unwrap_or_else(|code| code),
         Part::Agent { run, role } => {
             let done = match role {
                 Role::Keep { subnet } => block_on(task::keep(&run, subnet)),

@@ -5,6 +5,7 @@ mod alias;
 mod capture;
 mod connection;
 mod decode;
+pub(crate) mod latency;
 #[cfg(test)]
 mod tests;
 
