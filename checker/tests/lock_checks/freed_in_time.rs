@@ -113,7 +113,7 @@ fn writers_are_not_refused_once_a_dead_readers_lease_is_over() {
         s.answers(
             "freed-in-time.orphan",
             Violated,
-            "refused 2 times in 1.010 s",
+            "stayed unavailable for 1.010 s",
         );
     }
     assert_eq!(writers(dead_reader(), &[2999, 4000]).found(CHECK), 0);

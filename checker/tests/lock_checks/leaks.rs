@@ -33,7 +33,7 @@ fn refused_between(holder: fn(i64) -> u64) -> Script {
 #[test]
 fn a_session_lock_that_only_its_leaker_can_enter_is_a_leak() {
     let leaked = refused_between(|_| 0);
-    leaked.answers(LEAK, Violated, "lock \"L0\" was refused 12 times");
+    leaked.answers(LEAK, Violated, "lock \"L0\" stayed unavailable for");
     leaked.violates("freed-in-time").unknown(ORPHAN);
     refused_between(|i| i as u64 % 2).clean().holds(LEAK);
 }

@@ -57,3 +57,10 @@ fn the_final_read_may_be_an_event_of_the_controller() {
     end(r#"{"final":true,"value":"1"}"#).holds(CHECK);
     end(r#"{"final":true,"value":null}"#).violates(CHECK);
 }
+
+#[test]
+fn an_update_that_is_overwritten_and_missing_at_the_end_counts_once() {
+    let s = script().grant(0, "a", 1).wr(0, "a", 1, "v1", "v0").ok(0);
+    let s = s.wr(0, "a", 1, "v2", "v0").ok(0).last("v2");
+    assert_eq!(answer(&s, CHECK).count, 1);
+}

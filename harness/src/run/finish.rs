@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use fencepost_history::body::{self, Body, Call};
-use fencepost_history::{EventType, F, Status, Value};
+use fencepost_history::{EventType, F, Refusal, Status, Value};
 use fencepost_reports::Pass;
 use fencepost_workloads::protocol::Item;
 use fencepost_workloads::stores::store::{Home, StoreAdmin};
@@ -69,6 +69,7 @@ pub(crate) async fn finish(
     if verdict.exit_code != 0
         && let Some((error, n)) = figures.most_frequent_error()
         && !verdict.reason.contains(error)
+        && !Refusal::ALL.iter().any(|refusal| refusal.is(error))
     {
         warnings.push(format!(
             "the most frequent error of the workers, {n} times: {error}"

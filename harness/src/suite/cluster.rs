@@ -189,7 +189,7 @@ async fn start_witness(
     let (own, store_log) = (own.display().to_string(), log.display().to_string());
     let command = [
         &own,
-        "witness",
+        witness::KIND.name,
         "--listen",
         "127.0.0.1:0",
         "--log",

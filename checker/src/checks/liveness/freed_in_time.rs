@@ -133,9 +133,8 @@ fn refused(fold: &Fold, name: &str, streak: &Streak) -> Finding {
         let what = format!("lock {name:?} was still refused");
         overdue(fold, &what, v, deadline, last.response.time)
     } else {
-        let times = plural(streak.count, "time");
         let span = seconds(last.response.time - streak.start);
-        let reason = format!("lock {name:?} was refused {times} in {span} although nobody held it");
+        let reason = format!("lock {name:?} stayed unavailable for {span} although nobody held it");
         vacated(fold, reason, v)
     };
     // The first refusal belongs in the trace only if it follows the hold that the trace shows.

@@ -329,7 +329,8 @@ impl Check for LostUpdate {
             ))
         };
         let (findings, gone) = (self.findings, self.gone);
-        let count = findings.count + gone.count;
+        // An update that another overwrote is also missing at the end, and must count only once.
+        let count = findings.count.max(gone.count);
         let best = if findings.is_empty() { gone } else { findings };
         let mut result = best.conclude(self.updates, otherwise);
         result.count = count;
