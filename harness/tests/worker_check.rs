@@ -17,6 +17,7 @@ import fencepost_worker as kit
 run = kit.run
 def blocking(lock):
     class Blocking(lock):
+        promises = {'shared': False, 'semaphore': False}
         def acquire(self, ask):
             while not (held := super().acquire(dataclasses.replace(ask, wait=1.0))):
                 ask.stamp()
