@@ -1,0 +1,121 @@
+"""Locks for the tests of `fencepost test`. The argument names one: a correct lock, or its bug."""
+
+import fcntl
+import os
+import secrets
+import socket
+import sys
+import threading
+
+from fencepost_worker import Held, Lock, run
+
+BUG = sys.argv[1]
+IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
+
+
+class Redis(Lock):
+    def __init__(self, setup):
+        super().__init__(setup)
+        self.local = threading.local()
+
+    def call(self, *words):
+        """Sends one command on this thread's connection, and returns the response or None."""
+        if getattr(self.local, "stream", None) is None:
+            self.local.stream = socket.create_connection(self.setup.address(), self.setup.timeout).makefile("rwb")
+        stream, self.local.stream = self.local.stream, None
+        stream.write((f"*{len(words)}\r\n" + "".join(f"${len(str(w))}\r\n{w}\r\n" for w in words)).encode())
+        stream.flush()
+        line = stream.readline().decode().strip()
+        if not line or line.startswith("-"):
+            raise ConnectionError(line)
+        if line.startswith("$") and line != "$-1":
+            line = "+" + stream.readline().decode().strip()
+        self.local.stream = stream
+        return None if line in ("$-1", ":0") else line[1:]
+
+    def value(self, owner):
+        return os.getpid() if BUG == "owner-per-process" else owner
+
+    def take(self, key, value, ms):
+        if BUG == "get-then-set":
+            return not self.call("GET", key) and self.call("SET", key, value, "PX", ms)
+        if BUG == "separate-expire":
+            return self.call("SETNX", key, value) and self.call("PEXPIRE", key, ms)
+        if BUG == "whole-seconds":
+            return self.call("SET", key, value, "NX", "EX", ms // 1000)
+        return self.call("SET", key, value, "NX", "PX", ms)
+
+    def acquire(self, ask):
+        owner = secrets.token_hex(8)
+        try:
+            taken = self.take(ask.key, self.value(owner), round(ask.ttl * 1000))
+        except OSError:
+            if BUG == "cleanup-after-error":
+                self.call("DEL", ask.key)
+            raise
+        return Held(owner, ttl=ask.ttl) if taken else None
+
+    def renew(self, held):
+        ms = round(held.ttl * 1000)
+        if BUG == "unchecked-renewal":
+            return bool(self.call("PEXPIRE", held.key, ms))
+        if BUG == "get-then-expire":
+            return self.call("GET", held.key) == held.owner and bool(self.call("PEXPIRE", held.key, ms))
+        try:
+            script = IF_OWNER.format("'pexpire',KEYS[1],ARGV[2]")
+            return bool(self.call("EVAL", script, 1, held.key, self.value(held.owner), ms))
+        except OSError:
+            if BUG == "swallowed-renewal-error":
+                return True
+            raise
+
+    def release(self, held):
+        if BUG == "get-then-delete":
+            return self.call("GET", held.key) == held.owner and bool(self.call("DEL", held.key))
+        return bool(self.call("EVAL", IF_OWNER.format("'del',KEYS[1]"), 1, held.key, self.value(held.owner)))
+
+
+class Flock(Lock):
+    def acquire(self, ask):
+        descriptor = os.open(ask.key, os.O_CREAT | os.O_RDWR)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            os.close(descriptor)
+            return None
+        return Held(secrets.token_hex(8), handle=[descriptor])
+
+    def release(self, held):
+        if not held.handle:
+            return False
+        os.close(held.handle.pop())
+        return True
+
+
+class LockFile(Lock):
+    """The file outlives a holder that crashes."""
+
+    def acquire(self, ask):
+        try:
+            os.close(os.open(ask.key, os.O_CREAT | os.O_EXCL))
+        except FileExistsError:
+            return None
+        return Held(secrets.token_hex(8))
+
+    def release(self, held):
+        os.unlink(held.key)
+
+
+REDIS = [
+    "correct",
+    "get-then-set",
+    "separate-expire",
+    "whole-seconds",
+    "cleanup-after-error",
+    "owner-per-process",
+    "unchecked-renewal",
+    "get-then-expire",
+    "swallowed-renewal-error",
+    "get-then-delete",
+]
+run({**dict.fromkeys(REDIS, Redis), "flock": Flock, "lock-file": LockFile}[BUG])
