@@ -20,8 +20,9 @@ use std::path::Path;
 pub use self::error::ReportError;
 pub use self::explain::headline::Lines;
 pub use self::explain::{headline, risk};
+use self::pages::files::{write, write_run};
+use self::pages::matrix;
 pub use self::pages::{junit, picture, riskmap, shelf, suite, summary, track_record};
-use self::pages::{matrix, report};
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};
 pub use self::read::scan::outage::{Outage, Outages};
@@ -46,9 +47,7 @@ pub fn render(folder: &Path) -> Result<Lines, ReportError> {
 /// As [`render`].
 pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
     let run = read::Run::load(folder, pass)?;
-    write(folder, "report.html", &report::page(&run)?)?;
-    write(folder, "summary.md", &summary::summary(&run)?)?;
-    write(folder, "junit.xml", &junit::junit(&run)?)?;
+    write_run(folder, &run)?;
     Ok(Lines::of(&run))
 }
 
@@ -58,11 +57,6 @@ pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
 /// Only when `folder` cannot be read at all.
 pub fn headline(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
     Ok(Lines::of(&read::Run::load(folder, pass)?))
-}
-
-fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {
-    let path = folder.join(name);
-    std::fs::write(&path, text).map_err(|source| ReportError::Write { path, source })
 }
 
 /// Writes `matrix.html` beside the `matrix.json` of `folder`: services × faults,

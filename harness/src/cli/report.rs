@@ -1,28 +1,41 @@
 //! `fencepost report`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_reports::ReportError;
+use fencepost_reports::suite::{self, RESULTS_FILE, Results};
 
 use super::process::fail;
 use super::show;
 
-/// Write a run's report.html, summary.md and junit.xml again
+/// Write the report.html, summary.md and junit.xml of a run or a test again
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A run folder
+    /// The folder of a run or a test
     #[arg(default_value = "runs/latest")]
     folder: PathBuf,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    match fencepost_reports::render(&args.folder) {
-        Ok(said) => {
-            show::headline(&said);
+    match write(&args.folder) {
+        Ok(()) => {
             println!("{}", show::near(&args.folder.join("report.html")));
             ExitCode::SUCCESS
         }
         Err(e) => fail(exit::USAGE, e),
     }
+}
+
+/// Writes the reports, and prints their headline.
+fn write(folder: &Path) -> Result<(), ReportError> {
+    if folder.join(RESULTS_FILE).is_file() {
+        let results = Results::read(folder)?;
+        suite::write_reports(folder, &results)?;
+        println!("{}", suite::text(folder, &results));
+    } else {
+        show::headline(&fencepost_reports::render(folder)?);
+    }
+    Ok(())
 }

@@ -59,7 +59,7 @@ pub fn xml(report: &Report) -> Result<String, ReportError> {
     Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
 }
 
-fn error(name: &str, class: &str, message: &str) -> TestCase {
+pub(super) fn error(name: &str, class: &str, message: &str) -> TestCase {
     let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
     status.set_message(safe(message));
     let mut case = TestCase::new(name, status);
@@ -117,6 +117,6 @@ fn told(check: &Check) -> String {
 }
 
 /// Characters that no XML file may hold, and those that turn text around, are escaped.
-fn safe(text: &str) -> String {
+pub(super) fn safe(text: &str) -> String {
     fencepost_history::printable(&clip(text, 4_000)).into_owned()
 }

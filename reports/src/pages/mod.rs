@@ -1,6 +1,7 @@
 //! Stage 4: lays out the HTML, Markdown and JUnit files.
 
 mod comparison;
+pub(crate) mod files;
 pub mod junit;
 mod link;
 pub(crate) mod matrix;

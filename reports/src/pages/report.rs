@@ -13,6 +13,7 @@ use crate::words::{Tone, clip, count, span};
 /// Sentences about the report itself; what they are about is listed again where it stands.
 const MAX_NOTES: usize = 40;
 pub(crate) const CSS: &str = include_str!("../../assets/report.css");
+pub(crate) const COPY_AND_SAVE_JS: &str = include_str!("../../assets/report.js");
 const JS: &str = concat!(
     include_str!("../../assets/report.js"),
     include_str!("../../assets/whole.js")
@@ -157,7 +158,11 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let applied = scan.faults.iter().filter(|f| f.applied()).count();
     let known = scan.faults.len() as u64 + scan.more_faults;
     facts.push(("faults applied", format!("{applied} of {}", count(known))));
-    facts.extend(run.seed().map(|seed| ("seed", seed)));
+    if run.is_case {
+        facts.push(("clients A to D", "workers 0 to 3".into()));
+    } else {
+        facts.extend(run.seed().map(|seed| ("seed", seed)));
+    }
     if let Some(code) = run.verdicts.as_ref().map(|v| v.outcome.exit_code()) {
         facts.push(("exit code", code.to_string()));
     }

@@ -148,6 +148,9 @@ fn row(check: &Check) -> String {
 fn figures(run: &Run) -> Vec<String> {
     let figures = &run.figures;
     let mut lines = Vec::new();
+    if run.is_case {
+        return lines;
+    }
     if figures.achieved_rate > 0.0 {
         let target = figures
             .target_rate

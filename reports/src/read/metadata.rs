@@ -74,9 +74,20 @@ impl Run {
 
     /// The command line that made the run, ready for a POSIX shell.
     pub fn command(&self) -> Option<String> {
-        let words: Vec<String> = self.facts.command.iter().map(|w| quote(w)).collect();
-        (!words.is_empty()).then(|| words.join(" "))
+        Some(shell_line(&self.facts.command)).filter(|line| !line.is_empty())
     }
+}
+
+/// A command, ready for a POSIX shell.
+pub(crate) fn shell_line(words: &[String]) -> String {
+    let words: Vec<String> = words.iter().map(|word| quote(word)).collect();
+    words.join(" ")
+}
+
+/// What follows `--` in a command line of Fencepost.
+pub(crate) fn worker_command(command: &[String]) -> Option<String> {
+    let start = command.iter().position(|word| word == "--")? + 1;
+    Some(shell_line(&command[start..])).filter(|line| !line.is_empty())
 }
 
 /// `word` as one shell word.

@@ -47,7 +47,10 @@ impl Run {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
         }
-        let mut run = Run::default();
+        let mut run = Run {
+            is_case: folder.join(suite::TRACE_FILE).is_file(),
+            ..Run::default()
+        };
         if let Some((json, text)) = run.json(folder, "run.json") {
             let odd = RunFile::parse(&text).err();
             run.notes
@@ -72,6 +75,7 @@ impl Run {
             story.steps.extend(cause);
             story.steps.sort_by_key(|s| (s.time, s.index));
         }
+        run.name_actors();
         run.focus = focus::choose(&run);
         run.context = run.read_context(&history);
         run.contradiction = run.contradicted(&history);
@@ -94,11 +98,32 @@ impl Run {
         self.verdicts = Some(Answers::of(file));
     }
 
+    /// Gives the clients of a test case the names that they have in its trace.
+    fn name_actors(&mut self) {
+        if !self.is_case {
+            return;
+        }
+        let checks = self.verdicts.iter_mut().flat_map(|v| &mut v.checks);
+        let of_checks = checks.flat_map(|check| {
+            let steps = check.result.story.iter_mut().map(|step| &mut step.text);
+            steps.chain([&mut check.result.reason])
+        });
+        let steps = self.story.iter_mut().flat_map(|story| &mut story.steps);
+        for text in of_checks.chain(steps.map(|step| &mut step.text)) {
+            *text = suite::actors::with_actor_names(text);
+        }
+    }
+
     fn note_store(&mut self, folder: &Path) {
         let log = &self.store.log;
         if !folder.join("store.jsonl").exists() {
-            self.notes
-                .push("There is no store.jsonl in this folder.".into());
+            // Most cases of a test use no store.
+            if self.is_case {
+                self.facts.store.kind.clear();
+            } else {
+                self.notes
+                    .push("There is no store.jsonl in this folder.".into());
+            }
         } else if let Some(what) = &log.malformed {
             self.notes.push(format!(
                 "The store's log is read only as far as this: {what}."

@@ -21,6 +21,8 @@ pub struct Run {
     pub facts: RunFile,
     /// The resolved scenario in it, whose type is the harness's.
     pub scenario: serde_json::Value,
+    /// Whether the folder is one case of `fencepost test`, which has no load.
+    pub(crate) is_case: bool,
     pub verdicts: Option<Answers>,
     pub scan: Scan,
     pub store: Store,

@@ -45,6 +45,14 @@ pub(crate) enum What {
         from: Place,
         to: Place,
     },
+    /// A request to the lock service. Its `outcome` is written below the arrow.
+    Request {
+        from: Place,
+        answered: bool,
+        outcome: String,
+    },
+    /// Stands for rows that are not drawn.
+    Gap,
     /// Something that happens in one place.
     Note(Place),
     /// A client stops, or goes on.
@@ -68,6 +76,14 @@ impl Row {
     }
 }
 
+/// The heading of a client's lane.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Client {
+    /// Such as `A`.
+    pub name: String,
+    pub caption: String,
+}
+
 /// One client's hold of the lock, in rows.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Hold {
@@ -82,7 +98,7 @@ pub(crate) struct Hold {
 /// The figure before it is drawn.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sequence {
-    pub clients: Vec<String>,
+    pub clients: Vec<Client>,
     pub service: String,
     pub store: Option<String>,
     pub rows: Vec<Row>,

@@ -9,6 +9,8 @@ use crate::words::{clip, seconds};
 
 const TOP: f64 = 58.0;
 const ROW: f64 = 40.0;
+/// The height of a row that has text below its arrow too.
+const TALL_ROW: f64 = 54.0;
 /// Width of a character of the labels.
 const CHAR: f64 = 6.7;
 
@@ -33,6 +35,7 @@ struct Pen<'a> {
     /// Room for the times, or only for the numbers of steps.
     gutter: f64,
     narrow: bool,
+    row_height: f64,
     out: String,
 }
 
@@ -45,14 +48,17 @@ pub(crate) fn draw(
     linked: &dyn Fn(u64) -> bool,
 ) -> String {
     let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
+    let has_requests = (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
+    let row_height = if has_requests { TALL_ROW } else { ROW };
     let mut pen = Pen {
         it,
         width,
         gutter,
         narrow,
+        row_height,
         out: String::new(),
     };
-    let height = TOP + ROW * it.rows.len() as f64 + 14.0;
+    let height = TOP + row_height * it.rows.len() as f64 + 14.0;
     pen.lanes(height);
     pen.holds(height);
     pen.gaps(height);
@@ -62,7 +68,7 @@ pub(crate) fn draw(
     let id = if narrow { "narrow" } else { "wide" };
     format!(
         "<svg class=\"sq {id}\" xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"group\" \
-         aria-label=\"Sequence of the story between its clients, the lock service and the store\"><style>{STYLE}</style>\
+         aria-label=\"Sequence diagram of the violation\"><style>{STYLE}</style>\
          <rect class=\"bg\" width=\"{width}\" height=\"{height}\"/>{}</svg>",
         pen.out
     )
@@ -90,7 +96,7 @@ impl Pen<'_> {
     }
 
     fn y(&self, row: usize) -> f64 {
-        TOP + ROW * (row as f64 + 0.5) + 6.0
+        TOP + self.row_height * (row as f64 + 0.5) + 6.0
     }
 
     /// Where a moment lies between the rows.
@@ -101,9 +107,9 @@ impl Pen<'_> {
 
     fn lanes(&mut self, height: f64) {
         let mut heads: Vec<(Place, String, String)> = Vec::new();
-        for (n, name) in self.it.clients.iter().enumerate() {
-            let letter = char::from(b'A' + (n % 26) as u8);
-            heads.push((Place::Client(n), format!("Client {letter}"), name.clone()));
+        for (n, client) in self.it.clients.iter().enumerate() {
+            let title = format!("Client {}", client.name);
+            heads.push((Place::Client(n), title, client.caption.clone()));
         }
         let service = if self.narrow { "Lock" } else { "Lock service" };
         heads.push((Place::Service, service.into(), self.it.service.clone()));
@@ -196,8 +202,9 @@ impl Pen<'_> {
             false => self.add(format_args!("<g class=\"{tone}\">")),
         }
         self.add(format_args!(
-            "<title>event {index}, at {}</title>",
-            seconds(row.at.time)
+            "<title>{}: {}</title>",
+            seconds(row.at.time),
+            esc(&row.text)
         ));
         if let Some(step) = step {
             let x = if self.narrow { 10.0 } else { 12.0 };
@@ -216,6 +223,10 @@ impl Pen<'_> {
         let middle = match row.what {
             What::Call { from, to, answered } => self.arrow((from, to), y, answered, row.tone),
             What::Answer { from, to } => self.arrow((from, to), y, false, row.tone),
+            What::Request { from, answered, .. } => {
+                self.arrow((from, Place::Service), y, answered, row.tone)
+            }
+            What::Gap => self.gutter,
             What::Note(place) => {
                 let x = self.x(place);
                 self.add(format_args!(
@@ -225,8 +236,12 @@ impl Pen<'_> {
             }
             What::Stops(client) | What::GoesOn(client) => self.x(Place::Client(client)),
         };
-        match row.what {
+        match &row.what {
             What::Call { .. } | What::Answer { .. } => self.label(&row.text, middle, y - 8.0),
+            What::Request { outcome, .. } => {
+                self.label(&row.text, middle, y - 8.0);
+                self.label(outcome, middle, y + 17.0);
+            }
             // Beside the line, which goes on behind.
             _ => {
                 let width = row.text.chars().count() as f64 * CHAR;

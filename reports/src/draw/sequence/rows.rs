@@ -4,9 +4,10 @@ use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
 use fencepost_checker::verdict::{Culprit, Role};
 use fencepost_history::{FaultKind, Refusal};
 
-use super::model::{Hold, Place, Row, Sequence, Tone, Weight, What};
+use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
+use crate::read::suite::actors::actor;
 use crate::words::{about, clip, targets};
 
 /// Rows that a slide can hold, and clients beside each other.
@@ -59,7 +60,7 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let store = rows.iter().any(|r| touches(r, Place::Store));
     Some(Sequence {
         holds: holds.collect(),
-        clients: it.clients.iter().map(|(_, name)| name.clone()).collect(),
+        clients: it.clients.iter().map(|(_, lane)| lane.clone()).collect(),
         service: match run.facts.system.name.as_str() {
             "" => "lock service".into(),
             name => clip(name, 24),
@@ -87,13 +88,13 @@ fn touches(row: &Row, place: Place) -> bool {
     match row.what {
         What::Call { from, to, .. } | What::Answer { from, to } => from == place || to == place,
         What::Note(at) => at == place,
-        What::Stops(_) | What::GoesOn(_) => false,
+        _ => false,
     }
 }
 
 /// Processes of the story and their names: those that evidence points at, in the order in which
 /// they come.
-fn clients(run: &Run) -> Vec<(u64, String)> {
+fn clients(run: &Run) -> Vec<(u64, Client)> {
     let close = &run.scan.close;
     let mut clients: Vec<(u64, Who)> = Vec::new();
     for act in close.acts.iter().filter(|a| close.tells(a)) {
@@ -111,13 +112,18 @@ fn clients(run: &Run) -> Vec<(u64, String)> {
     let mut workers: Vec<_> = clients.iter().map(|(_, who)| who.worker).collect();
     workers.sort_unstable();
     let apart = workers.windows(2).all(|w| w[0] != w[1]);
-    let name = |who: Who| if apart { who.whole() } else { who }.to_string();
-    clients.into_iter().map(|(p, who)| (p, name(who))).collect()
+    let lane = |((process, who), letter): ((u64, Who), char)| {
+        let name = actor(who).filter(|_| run.is_case);
+        let name = name.unwrap_or(letter.into());
+        let caption = if apart { who.whole() } else { who }.to_string();
+        (process, Client { name, caption })
+    };
+    clients.into_iter().zip('A'..).map(lane).collect()
 }
 
 struct Excerpt<'a> {
     run: &'a Run,
-    clients: Vec<(u64, String)>,
+    clients: Vec<(u64, Client)>,
     first: u64,
     last: u64,
 }
@@ -312,7 +318,7 @@ impl Excerpt<'_> {
 
     /// The earliest possible expiry of a lease that its client had not released by then.
     fn lease_end(&self, g: &Grant) -> Option<Row> {
-        let client = self.client(g.process, None)?;
+        let name = &self.clients[self.client(g.process, None)?].1.name;
         let expiry = g
             .earliest_expiry()
             .filter(|time| g.release.is_none_or(|r| *time < r.time))?;
@@ -329,7 +335,7 @@ impl Excerpt<'_> {
                 time: expiry,
             },
             what: What::Note(Place::Service),
-            text: format!("earliest possible expiry for {}", letter(client)),
+            text: format!("earliest possible expiry for client {name}"),
             tone: Tone::Unsure,
             weight: Weight::Story,
         })
@@ -377,7 +383,7 @@ impl Excerpt<'_> {
                 weight,
             });
         };
-        let hit = |(p, _): &(u64, String)| of(*p).is_some_and(|w| fault.workers.contains(&w));
+        let hit = |(p, _): &(u64, Client)| of(*p).is_some_and(|w| fault.workers.contains(&w));
         if !fault.workers.is_empty() && !self.clients.iter().any(hit) {
             return;
         }
@@ -430,11 +436,6 @@ fn refused(why: &str) -> String {
         other if other.contains(' ') => "an error".to_owned(),
         other => clip(other, 40),
     }
-}
-
-/// `client A`.
-fn letter(client: usize) -> String {
-    format!("client {}", char::from(b'A' + (client % 26) as u8))
 }
 
 /// A call and its answer share a row where nothing lies between them.

@@ -2,13 +2,13 @@
 
 use fencepost_checker::fold::{Fault, Grant, Stamp};
 use fencepost_checker::verdict::Role;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, names};
 
 use super::phrases::{name_pair, token};
 use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::read::store::Late as Store;
-use crate::words::{about, quoted, seconds};
+use crate::words::{about, clip, quoted, seconds};
 
 /// The late write of the reported violation.
 pub struct Late<'a> {
@@ -120,6 +120,9 @@ pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
     let span = fault.span();
     let length = span.map(|(from, to)| about(to.map_or(last, |t| t.time) - from.time));
     let length = length.map_or(String::new(), |l| format!(" for {l}"));
+    if let Some(name) = fault.fault.strip_prefix(names::PROXY) {
+        return format!("was disturbed{length} ({})", clip(name, 30));
+    }
     match fault.kind {
         Some(FaultKind::Pause) => format!("was paused{length}"),
         Some(FaultKind::Cut) => format!("was partitioned{length}"),

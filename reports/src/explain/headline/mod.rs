@@ -19,6 +19,7 @@ use self::remedy::Remedy;
 use crate::read::Run;
 use crate::read::cause::Cause;
 use crate::read::scan::receipts::Told;
+use crate::read::suite::actors::with_actor_names;
 use crate::read::verdict::Check;
 use crate::words::{Tone, about, clip, count, of as so_many, plainly, seconds};
 
@@ -47,6 +48,10 @@ impl Headline {
 /// What this run says of its lock.
 pub fn of(run: &Run) -> Headline {
     let mut line = told(run);
+    if run.is_case {
+        line.what = with_actor_names(&line.what);
+        line.how = with_actor_names(&line.how);
+    }
     line.what = fencepost_history::printable(&line.what).into_owned();
     line.how = fencepost_history::printable(&line.how).into_owned();
     line

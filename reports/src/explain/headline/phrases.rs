@@ -1,7 +1,7 @@
 //! Phrases that several kinds of headline share.
 
 use fencepost_checker::fold::Who;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, names};
 
 use crate::read::scan::receipts::Told;
 use crate::words::{about, clip, list, of};
@@ -41,6 +41,9 @@ pub(super) fn fault_list<'a>(faults: impl Iterator<Item = &'a Told>) -> Option<S
 
 fn fault_name(fault: &Told) -> String {
     let target = clip(&fault.aim(), 50);
+    if let Some(name) = fault.name().strip_prefix(names::PROXY) {
+        return format!("a disturbance ({}) of {target}", clip(name, 30));
+    }
     match fault.fault.kind {
         Some(FaultKind::Pause) => format!("a pause of {target}"),
         Some(FaultKind::Kill) => format!("a crash of {target}"),

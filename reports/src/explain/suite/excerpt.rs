@@ -1,6 +1,9 @@
 //! Picks the lines of a trace that lead to a violation.
 
+use fencepost_history::printable;
+
 use crate::read::suite::{LineKind, TraceLine};
+use crate::words::of;
 
 /// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
 const ROWS: usize = 14;
@@ -11,6 +14,8 @@ pub(crate) struct Row {
     pub line: TraceLine,
     /// The result of the operation that ended with this request.
     pub result: Option<String>,
+    /// The time of that result, or else of the line.
+    pub end: i64,
     /// The servers of the equal lines that it stands for.
     pub servers: Vec<Option<usize>>,
     /// Rows that were cut just before this one.
@@ -22,8 +27,17 @@ impl Row {
         is_request(&self.line)
     }
 
+    /// What follows the request: its response after `arrow`, its disturbance, and remarks.
+    pub(crate) fn outcome(&self, arrow: &str) -> String {
+        let response = (self.line.response.as_ref()).map(|text| format!("{arrow} {text}"));
+        let remarks = self.remarks();
+        let remarks = (!remarks.is_empty()).then(|| format!("({})", remarks.join("; ")));
+        let parts = [response, self.line.disturbed.clone(), remarks];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("  ")
+    }
+
     /// What is worth knowing besides the request and its response.
-    pub(crate) fn remarks(&self) -> Vec<String> {
+    fn remarks(&self) -> Vec<String> {
         let mut servers: Vec<usize> = self.servers.iter().flatten().copied().collect();
         servers.sort_unstable();
         servers.dedup();
@@ -83,11 +97,13 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
         match rows.last_mut().filter(open) {
             Some(row) if ends_operation && row.is_request() => {
                 row.result = Some(format!("{} {}", line.actor, line.text));
+                row.end = line.time;
             }
             Some(row) if is_repeat(&row.line, line) => row.servers.push(line.server),
             _ => rows.push(Row {
                 line: line.clone(),
                 result: None,
+                end: line.time,
                 servers: vec![line.server],
                 cut_before: 0,
             }),
@@ -119,33 +135,36 @@ fn shorten(rows: Vec<Row>) -> Vec<Row> {
     kept
 }
 
-/// The rows as aligned text.
-pub(crate) fn text(rows: &[Row]) -> Vec<String> {
-    const COLUMN: usize = 40;
-    let requests = rows.iter().filter(|row| row.is_request());
-    let widths = requests.map(|row| row.line.text.chars().count());
-    let width = widths.max().unwrap_or(0).min(COLUMN);
+/// The rows as aligned text. If a row is wider than `width`, its outcome gets a line of its own.
+pub(crate) fn text(rows: &[Row], width: usize) -> Vec<String> {
+    let length = |text: &str| text.chars().count();
+    let cells: Vec<(String, String)> = (rows.iter())
+        .map(|row| {
+            let request = format!("{:<2} {}", row.line.actor, row.line.text);
+            let outcome = row.outcome("->");
+            (printable(&request).into(), printable(&outcome).into())
+        })
+        .collect();
+    let column = (cells.iter().filter(|(_, outcome)| !outcome.is_empty()))
+        .map(|(request, _)| length(request))
+        .filter(|request| *request <= width / 2)
+        .max()
+        .unwrap_or(0);
     let mut lines = Vec::new();
-    for row in rows {
+    for (row, (request, outcome)) in rows.iter().zip(cells) {
         if row.cut_before > 0 {
-            lines.push(format!("   ({} lines not shown)", row.cut_before));
+            lines.push(format!("   ({} not shown)", of(row.cut_before, "line")));
         }
-        let TraceLine {
-            actor,
-            text,
-            response,
-            disturbed,
-            ..
-        } = &row.line;
-        let remarks = row.remarks();
-        let remarks = (!remarks.is_empty()).then(|| format!("({})", remarks.join("; ")));
-        let response = response.as_ref().map(|response| format!("-> {response}"));
-        let rest: Vec<String> = [response, disturbed.clone(), remarks]
+        let aligned = format!("{request:<column$}  {outcome}");
+        let compact = format!("{request}  {outcome}");
+        match [aligned, compact]
             .into_iter()
-            .flatten()
-            .collect();
-        let line = format!("{actor:<2} {text:<width$}  {}", rest.join("  "));
-        lines.push(line.trim_end().to_owned());
+            .find(|line| length(line) <= width)
+        {
+            _ if outcome.is_empty() => lines.push(request),
+            Some(line) => lines.push(line),
+            None => lines.extend([request, format!("     {outcome}")]),
+        }
     }
     lines
 }
@@ -186,7 +205,7 @@ mod tests {
             "B  SET k b NX  -> OK  (B acquires the lock)",
             "A  DEL k       -> 1",
         ];
-        assert_eq!(text(&excerpt(&trace, 10)), wanted);
+        assert_eq!(text(&excerpt(&trace, 10), 80), wanted);
     }
 
     #[test]
@@ -195,7 +214,7 @@ mod tests {
             .map(|n| request(n, "A", &format!("GET {n}"), "nil"))
             .collect();
         trace[5].disturbed = Some("response lost".into());
-        let lines = text(&excerpt(&trace, 100));
+        let lines = text(&excerpt(&trace, 100), 80);
         assert_eq!(lines[0].trim(), "(5 lines not shown)");
         assert!(lines[1].ends_with("response lost"), "{lines:?}");
         assert_eq!(lines.len(), ROWS + 3);

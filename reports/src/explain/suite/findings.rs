@@ -3,9 +3,15 @@
 use std::path::Path;
 
 use fencepost_checker::checks::{self, plural};
+use fencepost_checker::exit;
 
-use super::excerpt::{Row, excerpt};
-use crate::read::suite::{CaseResult, CaseStatus, Failure, Results, read_trace};
+use super::excerpt::{self, Row, excerpt};
+use crate::read::metadata::shell_line;
+use crate::read::suite::{CaseResult, CaseStatus, Failure, Recorded, Results, read_trace};
+use crate::words::{Tone, of};
+
+/// Case names that are listed before the rest is only counted.
+const NAMED: usize = 3;
 
 /// The cases that fail in the same way.
 pub(crate) struct Finding<'a> {
@@ -15,7 +21,40 @@ pub(crate) struct Finding<'a> {
     pub others: Vec<&'a CaseResult>,
 }
 
-impl Finding<'_> {
+impl<'a> Finding<'a> {
+    /// The finding of one case, if the case failed.
+    pub(crate) fn of(case: &'a CaseResult) -> Option<Finding<'a>> {
+        let failure = case.failure.as_ref()?;
+        (case.status == CaseStatus::Failed).then_some(Finding {
+            case,
+            failure,
+            others: Vec::new(),
+        })
+    }
+
+    /// The name of the violated check, and its reason.
+    pub(crate) fn explanation(&self) -> String {
+        let reason = self.failure.explanation.trim_end_matches('.');
+        format!("{}: {reason}.", self.failure.check)
+    }
+
+    pub(crate) fn other_ids(&self) -> Vec<&'a str> {
+        self.others.iter().map(|case| &*case.id).collect()
+    }
+
+    pub(crate) fn repeat(&self) -> String {
+        shell_line(&self.case.repeat)
+    }
+
+    /// The excerpt of its trace as lines of text, or one line that says why there is none.
+    pub(crate) fn trace(&self, test: &Path, width: usize) -> Vec<String> {
+        match self.rows(test) {
+            Ok(rows) if rows.is_empty() => vec!["The trace is empty.".into()],
+            Ok(rows) => excerpt::text(&rows, width),
+            Err(why) => vec![format!("The trace is not available: {why}")],
+        }
+    }
+
     pub(crate) fn headline(&self) -> &'static str {
         headline(&self.failure.check)
     }
@@ -47,32 +86,67 @@ pub(crate) fn headline(check: &str) -> &'static str {
 /// the same method of the lock.
 pub(crate) fn findings(results: &Results) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding<'_>> = Vec::new();
-    for case in results.with_status(CaseStatus::Failed) {
-        let Some(failure) = &case.failure else {
-            continue;
-        };
+    for new in results.cases.iter().filter_map(Finding::of) {
         let same = |known: &&mut Finding<'_>| {
-            known.headline() == headline(&failure.check) && known.failure.method == failure.method
+            known.headline() == new.headline() && known.failure.method == new.failure.method
         };
         match findings.iter_mut().find(same) {
-            Some(known) => known.others.push(case),
-            None => findings.push(Finding {
-                case,
-                failure,
-                others: Vec::new(),
-            }),
+            Some(known) => known.others.push(new.case),
+            None => findings.push(new),
         }
     }
     findings
 }
 
-/// The cases with this status, grouped by their reason.
-pub(crate) fn by_reason(results: &Results, status: CaseStatus) -> Vec<(&str, Vec<&str>)> {
-    group(
-        results
-            .with_status(status)
-            .map(|case| (&*case.reason, &*case.id)),
-    )
+/// The cases that neither passed nor failed, grouped by their status and reason.
+pub(crate) fn without_verdict(results: &Results) -> Vec<(CaseStatus, &str, Vec<&str>)> {
+    let by_reason = |status| {
+        let cases = results.with_status(status);
+        let groups = group(cases.map(|case| (&*case.reason, &*case.id)));
+        (groups.into_iter()).map(move |(reason, ids)| (status, reason, ids))
+    };
+    let statuses = [
+        CaseStatus::NotApplicable,
+        CaseStatus::NotReached,
+        CaseStatus::Unknown,
+        CaseStatus::Error,
+    ];
+    statuses.into_iter().flat_map(by_reason).collect()
+}
+
+pub(crate) fn label(status: CaseStatus) -> &'static str {
+    match status {
+        CaseStatus::Passed => "Passed",
+        CaseStatus::Failed => "Failed",
+        CaseStatus::NotReached => "Not reached",
+        CaseStatus::NotApplicable => "Not applicable",
+        CaseStatus::Unknown => "Unknown",
+        CaseStatus::Error => "Error",
+    }
+}
+
+/// `a, b, c and 5 more`.
+pub(crate) fn some_of(ids: &[&str]) -> String {
+    match ids.split_at_checked(NAMED) {
+        Some((named, rest @ [_, _, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
+        _ => ids.join(", "),
+    }
+}
+
+/// The requests of an operation, with repetitions counted: `SET (12 times), GET`.
+pub(crate) fn requests(operation: &Recorded) -> String {
+    let runs = operation.requests.chunk_by(|a, b| a == b);
+    let runs: Vec<String> = runs
+        .map(|run| match run {
+            [one] => one.clone(),
+            _ => format!("{} ({} times)", run[0], run.len()),
+        })
+        .collect();
+    if runs.is_empty() {
+        "none".into()
+    } else {
+        runs.join(", ")
+    }
 }
 
 /// Each distinct note, with the cases that have it.
@@ -106,16 +180,55 @@ pub(crate) fn lock(results: &Results) -> String {
     format!("The lock has {lease} and {token} fencing token.")
 }
 
-/// The last line of a test: its outcome and the counts of its cases.
-pub(crate) fn outcome(results: &Results) -> String {
-    use fencepost_checker::exit;
-    let word = match results.exit_code() {
-        exit::OK => "PASS",
-        exit::VIOLATED => "FAIL",
-        exit::INTERRUPTED => "INTERRUPTED",
-        exit::HARNESS => "ERROR",
-        _ => "INCONCLUSIVE",
-    };
+/// The outcome of a test in one word.
+pub(crate) fn status(results: &Results) -> (&'static str, Tone) {
+    match results.exit_code() {
+        exit::OK => ("PASS", Tone::Good),
+        exit::VIOLATED => ("FAIL", Tone::Bad),
+        exit::INTERRUPTED => ("INTERRUPTED", Tone::Unsure),
+        exit::HARNESS => ("ERROR", Tone::Bad),
+        _ => ("INCONCLUSIVE", Tone::Unsure),
+    }
+}
+
+/// The outcome of a test in one sentence.
+pub(crate) fn verdict(results: &Results) -> String {
+    let count = |status| of(results.with_status(status).count(), "case");
+    match (results.exit_code(), &findings(results)[..]) {
+        (exit::OK, _) => format!("No bug was found in {}.", count(CaseStatus::Passed)),
+        (exit::VIOLATED, [only]) => only.headline().into(),
+        (exit::VIOLATED, []) => format!("The lock failed {}.", count(CaseStatus::Failed)),
+        (exit::VIOLATED, all) => format!("The lock failed in {} different ways.", all.len()),
+        (exit::INTERRUPTED, _) => "The test was interrupted.".into(),
+        (exit::HARNESS, _) => "The test could not be completed.".into(),
+        _ => "The test was inconclusive.".into(),
+    }
+}
+
+/// What is wrong with the test as a whole, apart from its findings.
+pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
+    if let Some(failure) = &results.failure {
+        return Some(format!("Error: {failure}"));
+    }
+    let count = |status| results.with_status(status).count();
+    Some(match results.exit_code() {
+        _ if results.interrupted => "The test was interrupted before all cases had run.".into(),
+        exit::OK | exit::VIOLATED => return None,
+        exit::HARNESS => format!(
+            "{} ended with an error.",
+            of(count(CaseStatus::Error), "case")
+        ),
+        exit::NOT_APPLIED => "More cases were not reached than passed.".into(),
+        _ if count(CaseStatus::Passed) == 0 => "No case passed.".into(),
+        _ => format!(
+            "{} showed neither a violation nor a working lock.",
+            of(count(CaseStatus::Unknown), "case")
+        ),
+    })
+}
+
+/// How many cases ended in each way.
+pub(crate) fn counts(results: &Results) -> String {
     let counts = CaseStatus::ALL.iter().filter_map(|status| {
         let count = results.with_status(*status).count();
         let name = match status {
@@ -126,7 +239,7 @@ pub(crate) fn outcome(results: &Results) -> String {
     });
     let cases = plural(results.cases.len() as u64, "case");
     format!(
-        "{word}  {cases} in {:.0} s: {}.",
+        "{cases} in {:.0} s: {}.",
         results.seconds,
         counts.collect::<Vec<_>>().join(", ")
     )

@@ -22,6 +22,9 @@ const MAX_POINTS: i64 = 160;
 const MAX_NODES: u32 = 12;
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    if run.is_case {
+        return Ok(None);
+    }
     let mut all = Figures::new(run);
     let (fences, note) = fences(run);
     all.add("Fencing tokens", note, &fences, Scale::Near)?;

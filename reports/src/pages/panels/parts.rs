@@ -39,6 +39,9 @@ struct Row {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    if run.is_case {
+        return Ok(None);
+    }
     let parts = run.scan.parts.all();
     let rows: Vec<Row> = parts
         .iter()

@@ -54,6 +54,9 @@ struct Row {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
+    if run.is_case {
+        return Ok(None);
+    }
     let all = &run.scan.latencies;
     if all.series.is_empty() {
         return Ok(None);

@@ -1,5 +1,8 @@
 //! The outputs of `fencepost test`.
 
+mod html;
+mod junit;
+mod markdown;
 mod text;
 
 use std::path::Path;
@@ -8,7 +11,7 @@ pub use self::text::text;
 use crate::error::ReportError;
 pub use crate::read::suite::*;
 
-/// Writes `test.json` into the folder of a test.
+/// Writes `test.json` and the reports into the folder of a test.
 ///
 /// # Errors
 /// If a file cannot be written.
@@ -16,5 +19,17 @@ pub fn write(dir: &Path, results: &Results) -> Result<(), ReportError> {
     let path = dir.join(RESULTS_FILE);
     let json = serde_json::to_vec_pretty(results).map_err(std::io::Error::from);
     json.and_then(|json| std::fs::write(&path, json))
-        .map_err(|source| ReportError::Write { path, source })
+        .map_err(|source| ReportError::Write { path, source })?;
+    write_reports(dir, results)
+}
+
+/// Writes `summary.md`, `junit.xml` and `report.html` into the folder of a test, and the report of
+/// a run into the case folder of each finding.
+///
+/// # Errors
+/// If a file of the test's own folder cannot be written.
+pub fn write_reports(dir: &Path, results: &Results) -> Result<(), ReportError> {
+    super::files::write(dir, "summary.md", &markdown::summary(dir, results)?)?;
+    super::files::write(dir, "junit.xml", &junit::junit(dir, results)?)?;
+    super::files::write(dir, "report.html", &html::page(dir, results)?)
 }

@@ -2,45 +2,27 @@
 
 use std::path::Path;
 
-use crate::explain::suite::excerpt;
-use crate::explain::suite::findings::{self, Finding};
-use crate::read::metadata::quote;
+use fencepost_history::printable;
+
+use crate::explain::suite::findings::{self, Finding, some_of};
 use crate::read::suite::{CaseStatus, Results};
+use crate::words::of;
 
 /// Prose is wrapped at this width. Requests and commands are never wrapped.
 const WIDTH: usize = 80;
 
-/// Case names that are listed before the rest is only counted.
-const NAMED: usize = 3;
-
 /// What the test covered, then its findings, and last its outcome. `dir` is the test's folder.
 pub fn text(dir: &Path, results: &Results) -> String {
-    let mut lines = wrap("", &findings::lock(results));
-    let recorded = results
-        .operations
-        .iter()
-        .filter(|op| !op.requests.is_empty());
-    let recorded: Vec<String> = recorded
-        .map(|op| format!("{} {}", op.operation, op.requests.len()))
-        .collect();
-    if !recorded.is_empty() {
-        lines.extend(wrap("Requests: ", &recorded.join(", ")));
-    }
-    for (label, status) in [
-        ("Not applicable: ", CaseStatus::NotApplicable),
-        ("Not reached: ", CaseStatus::NotReached),
-        ("Unknown: ", CaseStatus::Unknown),
-        ("Error: ", CaseStatus::Error),
-    ] {
-        for (reason, ids) in findings::by_reason(results, status) {
-            lines.extend(wrap(label, &format!("{}, because {reason}", some_of(&ids))));
-        }
-    }
     let findings = findings::findings(results);
-    // A finding needs the screen, and the notes are in the report.
+    let mut lines = wrap("", &findings::lock(results));
+    // A finding needs the screen, and the report has the coverage and the notes.
     if findings.is_empty() {
-        for (note, _) in findings::notes(results) {
-            lines.extend(wrap("Note: ", note));
+        lines.extend(coverage(results));
+    }
+    for (status, reason, ids) in findings::without_verdict(results) {
+        if status != CaseStatus::NotApplicable {
+            let label = format!("{}: ", findings::label(status));
+            lines.extend(wrap(&label, &format!("{} ({reason})", some_of(&ids))));
         }
     }
     for finding in &findings {
@@ -48,48 +30,87 @@ pub fn text(dir: &Path, results: &Results) -> String {
         lines.extend(of_finding(dir, finding));
     }
     lines.push(String::new());
-    lines.extend(results.failure.iter().flat_map(|why| wrap("Error: ", why)));
-    lines.push(findings::outcome(results));
+    // The first findings may have scrolled out of view.
+    if findings.len() > 1 {
+        lines.push(format!("{} findings:", findings.len()));
+        lines.extend(findings.iter().flat_map(|finding| title("  ", finding)));
+    }
+    lines.extend(
+        findings::why_no_verdict(results)
+            .iter()
+            .flat_map(|why| wrap("", why)),
+    );
+    let (status, _) = findings::status(results);
+    lines.extend(wrap(&format!("{status}  "), &findings::counts(results)));
+    let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
     lines.join("\n")
 }
 
-pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
-    let mut lines = vec![format!(
-        "FAIL  {}   {}",
-        finding.case.id,
-        finding.headline()
-    )];
-    lines.extend(wrap("  ", &finding.case.description));
-    let trace = finding
-        .rows(dir)
-        .map_or_else(|why| vec![why], |rows| excerpt::text(&rows));
-    lines.extend(trace.iter().map(|line| format!("    {line}")));
-    let failure = finding.failure;
-    lines.extend(wrap(
-        "  ",
-        &format!("{}: {}", failure.check, failure.explanation),
-    ));
-    let others: Vec<&str> = finding.others.iter().map(|case| &*case.id).collect();
-    if !others.is_empty() {
-        lines.extend(wrap("  Also fails: ", &some_of(&others)));
+fn coverage(results: &Results) -> Vec<String> {
+    let recorded = (results.operations.iter())
+        .filter(|op| !op.requests.is_empty())
+        .map(|op| format!("{} {}", op.operation, op.requests.len()));
+    let mut lines = wrap_list("Requests: ", recorded.collect());
+    let groups = findings::without_verdict(results).into_iter();
+    let skipped = groups.filter(|(status, ..)| *status == CaseStatus::NotApplicable);
+    let skipped: Vec<String> = skipped
+        .map(|(_, reason, ids)| match ids[..] {
+            [id] => format!("{id} ({reason})"),
+            _ => format!("{} ({reason})", of(ids.len(), "case")),
+        })
+        .collect();
+    if !skipped.is_empty() {
+        lines.extend(wrap("Not applicable: ", &skipped.join(", ")));
     }
-    let repeat: Vec<String> = finding.case.repeat.iter().map(|word| quote(word)).collect();
-    lines.push(format!("Repeat: {}", repeat.join(" ")));
+    for (note, _) in findings::notes(results) {
+        lines.extend(wrap("Note: ", note));
+    }
     lines
 }
 
-fn some_of(ids: &[&str]) -> String {
-    match ids.split_at_checked(NAMED) {
-        Some((named, rest @ [_, _, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
-        _ => ids.join(", "),
+pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
+    const INDENT: &str = "    ";
+    let mut lines = title("FAIL  ", finding);
+    lines.extend(wrap("  ", &finding.case.description));
+    let trace = finding.trace(dir, WIDTH - INDENT.len());
+    lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
+    lines.extend(wrap("  ", &finding.explanation()));
+    if !finding.others.is_empty() {
+        lines.extend(wrap("  Also fails: ", &some_of(&finding.other_ids())));
+    }
+    lines.push(format!("Repeat: {}", finding.repeat()));
+    lines
+}
+
+/// The name of the case and the headline, on one line if they fit.
+fn title(label: &str, finding: &Finding<'_>) -> Vec<String> {
+    let (id, headline) = (&finding.case.id, finding.headline());
+    let line = format!("{label}{id}   {headline}");
+    if line.chars().count() <= WIDTH {
+        vec![line]
+    } else {
+        vec![format!("{label}{id}"), format!("      {headline}")]
     }
 }
 
 /// Wraps `text` at word boundaries after `label`.
 fn wrap(label: &str, text: &str) -> Vec<String> {
+    fill(label, text.split_whitespace())
+}
+
+/// Wraps a comma-separated list between its items. An empty list gives no line.
+fn wrap_list(label: &str, mut items: Vec<String>) -> Vec<String> {
+    let Some((_, others)) = items.split_last_mut() else {
+        return Vec::new();
+    };
+    others.iter_mut().for_each(|item| item.push(','));
+    fill(label, items.iter().map(String::as_str))
+}
+
+fn fill<'a>(label: &str, words: impl Iterator<Item = &'a str>) -> Vec<String> {
     let indent = " ".repeat(label.len().min(label.len() - label.trim_start().len() + 2));
     let (mut lines, mut line, mut is_empty) = (Vec::new(), label.to_owned(), true);
-    for word in text.split_whitespace() {
+    for word in words {
         if !is_empty && line.chars().count() + 1 + word.chars().count() > WIDTH {
             lines.push(std::mem::replace(&mut line, indent.clone()));
         } else if !is_empty {

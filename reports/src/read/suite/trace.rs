@@ -9,6 +9,11 @@ use crate::error::ReportError;
 
 pub const TRACE_FILE: &str = "trace.jsonl";
 
+/// The texts of the events that stop and resume a process.
+pub(crate) const PAUSED: &str = "is paused";
+pub(crate) const RESUMED: &str = "is resumed";
+pub(crate) const KILLED: &str = "is killed";
+
 words! {
     #[non_exhaustive]
     LineKind {

@@ -1,0 +1,93 @@
+//! Turns the excerpt of a test case's trace into a sequence diagram.
+
+use fencepost_checker::fold::{Grant, Stamp};
+
+use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
+use crate::explain::suite::excerpt;
+use crate::read::suite::actors::actor;
+use crate::read::suite::trace::{KILLED, PAUSED, RESUMED};
+use crate::words::of;
+
+/// One lane for each process that appears in `rows`, and one for the servers of `service`.
+pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -> Sequence {
+    let (start, end) = match (rows.first(), rows.last()) {
+        (Some(first), Some(last)) => (first.end, last.end),
+        _ => (0, 0),
+    };
+    let visible = |g: &&Grant| g.ok.time <= end && g.certain_until().max(believed(g)) >= start;
+    let grants: Vec<(char, &Grant)> = (grants.iter().filter(visible))
+        .filter_map(|g| Some((process(&actor(g.who)?), g)))
+        .collect();
+    let mut lanes: Vec<char> = (rows.iter().map(|row| process(&row.line.actor)))
+        .chain(grants.iter().map(|(name, _)| *name))
+        .collect();
+    lanes.sort_unstable();
+    lanes.dedup();
+    let lane = |name: char| lanes.partition_point(|known| *known < name);
+    let clients = lanes.iter().map(|name| Client {
+        name: name.to_string(),
+        caption: if *name == 'A' { "under test" } else { "rival" }.into(),
+    });
+    let holds = grants.iter().map(|(name, g)| Hold {
+        client: lane(*name),
+        from: g.ok,
+        until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
+        believed: believed(g),
+        fence: g.fence,
+    });
+    let drawn = rows.iter().flat_map(|row| {
+        let gap = (row.cut_before > 0).then(|| {
+            let text = format!("({} not shown)", of(row.cut_before, "line"));
+            at(row.line.time, What::Gap, text, Tone::Plain)
+        });
+        gap.into_iter()
+            .chain([draw(row, lane(process(&row.line.actor)))])
+    });
+    Sequence {
+        clients: clients.collect(),
+        service: service.into(),
+        store: None,
+        rows: drawn.collect(),
+        holds: holds.collect(),
+        left_out: 0,
+    }
+}
+
+fn believed(grant: &Grant) -> i64 {
+    grant.end.map_or(grant.believed.time, |(_, at)| at.time)
+}
+
+/// `A` for both `A` and `A2`, because requests are attributed to processes.
+fn process(actor: &str) -> char {
+    actor.chars().next().unwrap_or('?')
+}
+
+fn draw(row: &excerpt::Row, lane: usize) -> Row {
+    let line = &row.line;
+    if !row.is_request() {
+        let what = match line.text.as_str() {
+            PAUSED | KILLED => What::Stops(lane),
+            RESUMED => What::GoesOn(lane),
+            _ => What::Note(Place::Client(lane)),
+        };
+        let text = format!("{} {}", line.actor, line.text);
+        return at(row.end, what, text, Tone::Plain);
+    }
+    let what = What::Request {
+        from: Place::Client(lane),
+        answered: line.response.is_some() && line.disturbed.is_none(),
+        outcome: row.outcome("→"),
+    };
+    let tone = line.disturbed.as_ref().map_or(Tone::Plain, |_| Tone::Bad);
+    at(row.end, what, line.text.clone(), tone)
+}
+
+fn at(time: i64, what: What, text: String, tone: Tone) -> Row {
+    Row {
+        at: Stamp { index: 0, time },
+        what,
+        text,
+        tone,
+        weight: Weight::Story,
+    }
+}

@@ -1,0 +1,19 @@
+//! Writes pages into a folder.
+
+use std::path::Path;
+
+use super::{junit, report, summary};
+use crate::error::ReportError;
+use crate::read::Run;
+
+/// Writes the three reports of a run into its folder.
+pub(crate) fn write_run(folder: &Path, run: &Run) -> Result<(), ReportError> {
+    write(folder, "report.html", &report::page(run)?)?;
+    write(folder, "summary.md", &summary::summary(run)?)?;
+    write(folder, "junit.xml", &junit::junit(run)?)
+}
+
+pub(crate) fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {
+    let path = folder.join(name);
+    std::fs::write(&path, text).map_err(|source| ReportError::Write { path, source })
+}

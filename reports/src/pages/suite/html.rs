@@ -1,0 +1,97 @@
+//! `report.html` of a test.
+
+use std::path::Path;
+
+use askama::Template;
+
+use crate::ReportError;
+use crate::draw::sequence;
+use crate::explain::headline::remedy;
+use crate::explain::suite::findings::{self, Finding};
+use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
+use crate::pages::{files, link};
+use crate::read::metadata::{shell_line, worker_command};
+use crate::read::suite::{CaseStatus, Results};
+use crate::read::{Pass, Run};
+use crate::words::Tone;
+
+#[derive(Template)]
+#[template(path = "test.html")]
+struct Page<'a> {
+    css: &'static str,
+    js: &'static str,
+    results: &'a Results,
+    worker: String,
+    command: String,
+    status: &'static str,
+    tone: Tone,
+    sections: Vec<Section<'a>>,
+}
+
+struct Section<'a> {
+    finding: Finding<'a>,
+    /// The diagram for wide and for narrow screens. It is empty if the trace cannot be read.
+    diagrams: String,
+    trace: String,
+    remedy: Option<&'static str>,
+    /// The link to the report of the case, or why there is none.
+    report: Result<String, String>,
+}
+
+/// Also writes the report of each finding's case, to which the page links.
+pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError> {
+    let (status, tone) = findings::status(results);
+    let findings = findings::findings(results).into_iter();
+    let page = Page {
+        css: CSS,
+        js: COPY_AND_SAVE_JS,
+        results,
+        worker: worker_command(&results.command).unwrap_or("The built-in client".into()),
+        command: shell_line(&results.command),
+        status,
+        tone,
+        sections: findings.map(|f| section(dir, results, f)).collect(),
+    };
+    Ok(shown(page.render()?))
+}
+
+fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'a> {
+    let run = write_case_report(dir, &finding);
+    let grants = run.as_ref().map_or(&[][..], |run| &run.scan.close.grants);
+    let rows = finding.rows(dir).unwrap_or_default();
+    let diagram = sequence::requests(&rows, grants, &results.lock.name);
+    let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
+    let diagrams = (!rows.is_empty()).then(|| draw(false) + &draw(true));
+    let remedy = (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run));
+    Section {
+        diagrams: diagrams.unwrap_or_default(),
+        trace: finding.trace(dir, 120).join("\n"),
+        remedy: remedy.map(|remedy| remedy.text),
+        report: run.map(|_| link::report(finding.case.folder.as_deref().unwrap_or_default())),
+        finding,
+    }
+}
+
+fn write_case_report(dir: &Path, finding: &Finding<'_>) -> Result<Run, String> {
+    let folder = finding.case.dir(dir).ok_or("the case has no folder")?;
+    let run = Run::load(&folder, Pass::default()).map_err(|e| e.to_string())?;
+    files::write_run(&folder, &run).map_err(|e| e.to_string())?;
+    Ok(run)
+}
+
+impl Page<'_> {
+    /// The number of the finding that a case belongs to.
+    fn finding_of(&self, id: &str) -> Option<usize> {
+        let has = |s: &Section<'_>| s.finding.case.id == id || s.finding.other_ids().contains(&id);
+        self.sections.iter().position(has).map(|n| n + 1)
+    }
+}
+
+fn class(status: &CaseStatus) -> &'static str {
+    match status {
+        CaseStatus::Passed => Tone::Good.class(),
+        CaseStatus::Failed | CaseStatus::Error => Tone::Bad.class(),
+        CaseStatus::NotApplicable => "idle",
+        _ => Tone::Unsure.class(),
+    }
+}

@@ -1,0 +1,35 @@
+//! `summary.md` of a test.
+
+use std::path::Path;
+
+use askama::Template;
+use fencepost_history::printable;
+
+use crate::ReportError;
+use crate::explain::suite::findings::{self, Finding};
+use crate::pages::summary::md;
+use crate::read::metadata::shell_line;
+use crate::read::suite::Results;
+
+#[derive(Template)]
+#[template(path = "test.md", escape = "none")]
+struct Summary<'a> {
+    dir: &'a Path,
+    results: &'a Results,
+    findings: Vec<Finding<'a>>,
+}
+
+pub(super) fn summary(dir: &Path, results: &Results) -> Result<String, ReportError> {
+    let findings = findings::findings(results);
+    let summary = Summary {
+        dir,
+        results,
+        findings,
+    };
+    Ok(summary.render()?)
+}
+
+/// One line of an indented code block. Unlike a fenced block, no text can end it.
+fn code(line: &str) -> String {
+    format!("    {}", printable(line).replace('\n', "\\n"))
+}
