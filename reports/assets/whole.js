@@ -57,7 +57,7 @@
 
   function say(i) {
     const what = run.op.what[i], f = what & 7, answer = (what >> 3) & 3, late = (what >> 5) & 3;
-    const fence = fenceOf(i), how = late === 2 ? "accepted too late" : late === 1 ? "refused: its fence is stale"
+    const fence = fenceOf(i), how = late === 2 ? "accepted too late" : late === 1 ? "rejected: its token is stale"
       : run.op.length[i] === NONE ? "never answered" : ["ok", "refused", "outcome unknown"][answer];
     const index = run.op.index[i], events = run.op.answer[i] === NONE ? `${index}` : `${index} and ${index + run.op.answer[i]}`;
     return `${WORDS[f]} by ${run.lanes[what >> 8]} on ${run.locks[run.op.lock[i]] || "the lock"}${fence && `, fence ${fence}`}: ${how}, `

@@ -120,10 +120,10 @@ pub(crate) fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
         Some(Outcome::Malformed) => ("The history is malformed", Tone::Bad),
         Some(Outcome::HarnessFailure) => ("The harness failed", Tone::Bad),
         Some(Outcome::Interrupted) => ("Interrupted", Tone::Unsure),
-        Some(Outcome::FaultNotApplied) => ("A fault did not take hold", Tone::Unsure),
+        Some(Outcome::FaultNotApplied) => ("A fault did not take effect", Tone::Unsure),
         Some(Outcome::NotSeen) => ("An expected violation was not seen", Tone::Bad),
-        Some(Outcome::Unknown) => ("Nothing can be said", Tone::Unsure),
-        None => ("Not judged yet", Tone::Unsure),
+        Some(Outcome::Unknown) => ("Inconclusive", Tone::Unsure),
+        None => ("Not checked yet", Tone::Unsure),
     }
 }
 

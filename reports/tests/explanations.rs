@@ -109,10 +109,30 @@ impl History {
         (0..8).fold(self, |h, _| h.wait(5_000).request(1).push(busy.clone()))
     }
 
+    /// Removes the fencing tokens.
+    fn tokenless(mut self) -> Self {
+        for value in self
+            .events
+            .iter_mut()
+            .filter_map(|e| e["value"].as_object_mut())
+        {
+            value.remove("fence");
+        }
+        self
+    }
+
     fn report(self) -> Report {
+        self.report_with(json!({}))
+    }
+
+    /// With these additional fields in `run.json`.
+    fn report_with(self, fields: Value) -> Report {
         let folder = tempfile::tempdir().unwrap();
-        let run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
+        let mut run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
             "system": {"name": "redis", "lease": true, "fence": true}});
+        run.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
         let history: String = self.events.iter().map(|e| format!("{e}\n")).collect();
         std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
         std::fs::write(folder.path().join("history.jsonl"), history).unwrap();
@@ -304,6 +324,7 @@ fn a_leak_is_attributed_to_the_last_holder() {
     let released = start().acquire(0).release(0).acquire(2).release(2);
     let how = released.refusals().report().lines.how;
     assert_has(&how, "Worker 2 had released lock \"L\"");
+    assert_has(&how, "or a later unsuccessful acquire");
 }
 
 #[test]
@@ -324,4 +345,70 @@ fn the_end_of_a_lease_is_presented_as_a_bound_with_old_and_new_verdict_files() {
         new.marked(),
         ["write, token 33: accepted after token 34 (too late)"]
     );
+}
+
+#[test]
+fn a_semaphore_is_not_described_as_a_mutex_and_its_violation_has_the_time_of_the_last_grant() {
+    let semaphore = |mut history: History| {
+        for event in history.events.iter_mut().filter(|e| e["f"] == "acquire") {
+            (event["value"]["mode"], event["value"]["permits"]) = (json!("semaphore"), json!(2));
+        }
+        history
+            .report_with(json!({"mode": "semaphore", "permits": 2}))
+            .lines
+    };
+    let lines = semaphore(start().acquire(0).acquire(1).acquire(2));
+    assert_eq!(lines.what, "A semaphore had more holders than permits.");
+    assert_has(&lines.how, "At 0.060 s");
+}
+
+#[test]
+fn a_release_that_only_reports_success_is_not_said_to_have_freed_the_lock() {
+    let history = start().acquire(0).wait(11_000).acquire(1).release(1);
+    let lines = history.release(0).report().lines;
+    assert_has(&lines.what, "A release reported success");
+    assert_has(&lines.remedy, "return null");
+}
+
+#[test]
+fn a_missing_token_is_not_described_as_a_token_that_did_not_increase() {
+    let history = start().acquire(0).release(0).tokenless();
+    let report = history.report_with(json!({"foreign_worker": true, "fence_declared": true}));
+    assert_has(&report.lines.what, "A grant had no fencing token");
+}
+
+#[test]
+fn the_first_lines_name_the_worker_and_say_that_it_has_no_token() {
+    let history = start().acquire(0).release(0).acquire(1).release(1);
+    let report = history.tokenless().report_with(json!({
+        "foreign_worker": true, "store": {"kind": "witness", "fenced": true},
+        "command": ["fencepost", "run", "x", "--worker", "python3 lock.py"]}));
+    assert_has(&report.lines.what, "The lock has no fencing token.");
+    assert_has(
+        &report.html,
+        "worker python3 lock.py, store that has no fencing tokens to check",
+    );
+    assert_has(&report.html, "checks did not apply.");
+}
+
+#[test]
+fn a_waived_lost_update_is_explained_in_the_headline() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = example::Example::kleppmann("L0");
+    run.write(folder.path());
+    let mut verdict = run.verdict();
+    let no_token = fencepost_checker::judge::NO_TOKEN;
+    verdict["warnings"] = json!([format!("{no_token}, so lost-update is waived")]);
+    std::fs::write(folder.path().join("verdict.json"), verdict.to_string()).unwrap();
+    assert_has(&render(folder.path()).lines.how, "lost-update is waived");
+}
+
+#[test]
+fn a_double_grant_to_a_users_worker_names_the_library_too_and_its_trace_has_the_pause() {
+    let history = start().acquire(0).inject("pause", &["worker:0"], json!({}));
+    let report = history
+        .acquire(1)
+        .report_with(json!({"foreign_worker": true}));
+    assert_has(&report.lines.what, "the lock (library or service) granted");
+    assert_has(&report.html, "pause of worker 0 takes effect");
 }

@@ -177,7 +177,7 @@ fn fences_are_those_of_the_lock_in_their_order() {
     assert_eq!(points.len(), grants.len());
     for ((x, text), (at, fence)) in points.iter().zip(grants) {
         assert!(
-            (x - at).abs() < 1e-4 && *text == format!("fence {fence}"),
+            (x - at).abs() < 1e-4 && *text == format!("token {fence}"),
             "{x} {text}: {at} {fence}"
         );
     }
@@ -194,10 +194,10 @@ fn the_longest_queue_is_as_long_as_the_calls_that_were_open_at_once() {
     };
     let most = acquires().map(|c| at_once(c.asked)).max().unwrap();
     assert_eq!(
-        read.note("Clients that wait for a lock"),
+        read.note("Waiting clients"),
         format!("at most {most} at once")
     );
-    let shown = read.points("Clients that wait for a lock");
+    let shown = read.points("Waiting clients");
     let shown = shown.iter().filter_map(|(_, text)| value(text, "waiting:"));
     assert_eq!(shown.fold(0.0, f64::max), most as f64);
 }
@@ -207,11 +207,11 @@ fn the_longest_queue_is_as_long_as_the_calls_that_were_open_at_once() {
 fn an_overlap_lasts_while_both_use_the_lock() {
     let read = read();
     assert_eq!(
-        read.points("Two clients at once"),
+        read.points("Overlapping holders"),
         [(8.1, "overlap 550 ms".to_owned())]
     );
     assert!(
-        read.note("Two clients at once")
+        read.note("Overlapping holders")
             .starts_with("1 after the first")
     );
 }
@@ -233,7 +233,7 @@ fn a_recovery_runs_from_the_healing_to_the_next_grant() {
         .windows(2)
         .filter(|w| w[1] >= s(6_255) && w[0] <= s(8_760));
     let longest = gaps.map(|w| w[1] - w[0]).fold(0.0, f64::max);
-    let points = read.points("Until a lock was granted again");
+    let points = read.points("Time to the next grant");
     assert_eq!(points.len(), 1);
     let (x, text) = &points[0];
     assert!((x - s(8_740)).abs() < 1e-4);
@@ -252,10 +252,10 @@ fn a_recovery_runs_from_the_healing_to_the_next_grant() {
 #[test]
 fn who_leads_is_as_the_controller_saw_it() {
     let read = read();
-    let note = read.note("Who leads");
+    let note = read.note("Leader");
     assert_eq!(
         note,
-        "blue; it changed 1 time; nobody was seen to lead for 150 ms"
+        "the leader is blue and changed 1 time; no leader was observed for 150 ms"
     );
     for bar in [
         "node 0 leads, 0.401 s to 7.000 s",

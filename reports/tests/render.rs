@@ -150,7 +150,7 @@ fn any_part_may_be_missing() {
     }
     let empty = tempfile::tempdir().unwrap();
     fencepost_reports::render(empty.path()).unwrap();
-    assert!(rendered(empty.path(), "summary.md").contains("Not judged yet"));
+    assert!(rendered(empty.path(), "summary.md").contains("Not checked yet"));
     assert!(rendered(empty.path(), "junit.xml").contains("errors=\"1\""));
 }
 
@@ -170,7 +170,7 @@ fn a_torn_history_is_shown_up_to_its_end() {
     fencepost_reports::render(folder.path()).unwrap();
     let html = rendered(folder.path(), "report.html");
     assert!(html.contains("About the history"), "{}", &html[..3000]);
-    assert!(html.contains("last line of store.jsonl is torn"));
+    assert!(html.contains("last line of store.jsonl is incomplete"));
     assert!(html.contains("run.json is not valid JSON"));
 }
 
@@ -200,7 +200,7 @@ fn a_matrix_links_each_run() {
     std::fs::write(folder.path().join("matrix.json"), matrix).unwrap();
     fencepost_reports::render_matrix(folder.path()).unwrap();
     let html = rendered(folder.path(), "matrix.html");
-    assert!(html.contains("1 of 3 runs came out"));
+    assert!(html.contains("1 of 3 runs had the expected outcome"));
     assert!(html.contains("href=\"./redis/pause/report.html\""));
     assert!(!html.contains("<etcd>"));
     assert!(html.contains("not run"));

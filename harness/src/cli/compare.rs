@@ -10,12 +10,12 @@ use fencepost_checker::verdict::Verdict;
 use super::process::fail;
 use crate::batch::{Results, Row, folder, noise, table};
 
-/// Show runs, gates or matrices side by side, and what differs by more than noise
+/// Compare runs, gates or matrices, and show the differences that exceed noise
 ///
-/// Runs are paired by scenario, service and settings; where these differ between all of them, that
-/// is what is compared. What is called worse or better differs by more than 10 %, and by more than
-/// noise: by exact tests (Mann and Whitney's on figures, Fisher's on violations) that are wrong in
-/// at most one of 100 comparisons where nothing differs.
+/// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
+/// is the subject of the comparison. A result is called better or worse only if it differs by more
+/// than 10% and passes an exact test (Mann-Whitney for figures, Fisher for violations) with a false
+/// positive rate of at most 1%.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Run folders, folders of `fencepost ci` or `fencepost matrix`, or their JSON files
@@ -34,7 +34,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     println!("{}", table::beside(&all));
     for (n, rows) in all.iter().enumerate().skip(1) {
-        println!("{} beside 1:", n + 1);
+        println!("{} compared with 1:", n + 1);
         beside(&all[0], rows);
     }
     ExitCode::SUCCESS
@@ -48,7 +48,7 @@ fn read(path: &Path) -> Result<Vec<Row>, String> {
     match inside.iter().find(|file| file.exists()) {
         Some(file) => Results::rows_of(file),
         None if path.is_dir() => Err(format!(
-            "{} holds neither a run nor results of many",
+            "{} is not the folder of a run, a gate or a matrix",
             path.display()
         )),
         None => Results::rows_of(path),
@@ -62,12 +62,12 @@ fn beside(first: &[Row], other: &[Row]) {
             continue;
         };
         if k * of != was * n {
-            println!("  {check}: violated in {k} of {n}, in 1 in {was} of {of}");
+            println!("  {check}: violated in {k} of {n} runs, compared with {was} of {of}");
         }
     }
     let compared = noise::compare(first, other, true);
     if compared.is_empty() {
-        println!("  no scenario is in both");
+        println!("  they have no scenario in common");
     }
     for c in compared {
         println!("  {}: {}", c.metric, c.said());

@@ -34,12 +34,12 @@ impl Why {
     /// Between "this" and "that".
     fn words(self) -> &'static str {
         match self {
-            Why::Over => "was over before this began:",
-            Why::Fence => "has the older fence, so it belongs before:",
-            Why::Store => "was taken by the store before:",
-            Why::Unseen => "had not read this, so it belongs before:",
-            Why::First => "was granted first, so it must be over before:",
-            Why::Meanwhile => "was granted while this still stood:",
+            Why::Over => "ended before this began:",
+            Why::Fence => "has the lower token, so it must precede:",
+            Why::Store => "was accepted by the store before:",
+            Why::Unseen => "did not see this write, so it must precede:",
+            Why::First => "was granted first, so it must end before:",
+            Why::Meanwhile => "was granted while this was still valid:",
         }
     }
 }

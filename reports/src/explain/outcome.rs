@@ -29,7 +29,7 @@ pub(crate) fn outcome(run: &Run) -> (String, Tone) {
 /// What was found, in one or two sentences.
 pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
-        return "No verdict.json was found: judge this folder with `fencepost check`.".into();
+        return "No verdict.json was found: check this folder with `fencepost check`.".into();
     };
     let mut sentences = Vec::new();
     let failure = run.facts.failure.as_deref().unwrap_or_default();
@@ -45,7 +45,7 @@ pub(crate) fn finding(run: &Run) -> String {
             .reason
             .split_once(':')
             .unwrap_or((&verdicts.reason, ""));
-        sentences.push(format!("Decided by {check}."));
+        sentences.push(format!("The outcome was determined by {check}."));
     }
     sentences.push(tally(verdicts));
     sentences.join(" ")
@@ -62,20 +62,22 @@ fn tally(verdicts: &Answers) -> String {
     let left = names(&|c| violated(c) && c.result.expected == Expected::Any);
     let unmet = names(&|c| !violated(c) && !c.as_expected());
     let held = names(&|c| c.result.verdict == Verdict::Holds && c.as_expected());
-    let unknown = names(&|c| c.result.verdict == Verdict::Unknown && c.as_expected());
+    let open = |c: &Check| c.result.verdict == Verdict::Unknown && c.as_expected();
+    let unknown = names(&|c| open(c) && c.result.applicable);
+    let inapplicable = names(&|c| open(c) && !c.result.applicable);
     let mut parts = Vec::new();
     if !bad.is_empty() {
-        parts.push(format!("Violated, and should not be: {}.", list(&bad)));
+        parts.push(format!("Unexpected violations: {}.", list(&bad)));
     }
     if !unmet.is_empty() {
-        parts.push(format!("Not what the scenario demands: {}.", list(&unmet)));
+        parts.push(format!(
+            "Checks without the expected result: {}.",
+            list(&unmet)
+        ));
     }
     for (checks, why) in [
-        (
-            shown,
-            "which this scenario is there to show: the run passes",
-        ),
-        (left, "which this scenario does not judge"),
+        (shown, "as this scenario expects"),
+        (left, "which does not fail this run"),
     ] {
         if !checks.is_empty() {
             let verb = if checks.len() == 1 { "was" } else { "were" };
@@ -83,15 +85,20 @@ fn tally(verdicts: &Answers) -> String {
         }
     }
     if !held.is_empty() {
-        let verb = if held.len() == 1 { "holds" } else { "hold" };
-        parts.push(format!("{} {verb}.", of(held.len(), "check")));
+        parts.push(format!("{} passed.", of(held.len(), "check")));
     }
     if !unknown.is_empty() {
         let few = of(unknown.len(), "check");
-        parts.push(format!("{few} had too little to judge."));
+        parts.push(format!("{few} had too little evidence for a result."));
+    }
+    if !inapplicable.is_empty() {
+        parts.push(format!(
+            "{} did not apply.",
+            of(inapplicable.len(), "check")
+        ));
     }
     if parts.is_empty() {
-        parts.push("No check gave an answer.".into());
+        parts.push("No check has a result.".into());
     }
     parts.join(" ")
 }

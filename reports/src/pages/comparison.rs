@@ -1,6 +1,7 @@
 //! Which lock when: the runs of a matrix, a line a service, as a design review asks.
 
 use fencepost_checker::checks::{self};
+use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::run::Facts;
 
@@ -9,7 +10,7 @@ use crate::read::batch::row::{Came, Row};
 use crate::words::{ms, span};
 
 /// What a lock promises; a violation of any other check is a limit of leases, or of the store.
-const PROMISED: [&str; 6] = [
+pub(super) const PROMISED: [&str; 6] = [
     checks::DOUBLE_HOLDER_SERVICE,
     checks::FENCE_MONOTONIC,
     checks::OWNER_ONLY,
@@ -32,6 +33,29 @@ pub(crate) fn broken(row: &Row) -> Vec<&str> {
 pub(crate) fn kept(row: &Row) -> bool {
     let held = |name: &&str| row.checks.get(*name).is_some_and(|a| *a == Verdict::Holds);
     row.outcome == Came::WELL && broken(row).is_empty() && PROMISED.iter().any(held)
+}
+
+/// The name of a matrix column in words.
+pub(crate) fn fault_label(column: &str) -> &str {
+    match column {
+        "none" => "no fault",
+        "pause" => "client paused",
+        "cut" => "client partitioned",
+        "kill" => "client killed",
+        "packets" => "degraded network",
+        "down" => "service down",
+        "leader" => "leader killed",
+        "partition" => "minority partitioned",
+        other => other,
+    }
+}
+
+/// A mark for the latencies of a run that fell more than 1% short of its target rate.
+pub(crate) fn overload_mark(row: &Row) -> &'static str {
+    match (row.figures.throughput, row.figures.target_rate) {
+        (Some(achieved), Some(target)) if achieved < 0.99 * target => " †",
+        _ => "",
+    }
 }
 
 /// One service.
@@ -68,9 +92,10 @@ fn choice(rows: &[Row], system: &str) -> Choice {
         .or_else(|| mine().find(|r| r.figures.outage_ms.is_none()));
     let latency = calm.and_then(|r| {
         Some(format!(
-            "{} / {}",
+            "{} / {}{}",
             ms(r.figures.acquire_p50_ms?),
-            ms(r.figures.acquire_p99_ms?)
+            ms(r.figures.acquire_p99_ms?),
+            overload_mark(r)
         ))
     });
     let longest = mine().filter_map(|r| Some((r.figures.outage_ms?, &r.planned.fault)));
@@ -79,6 +104,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
         .filter_map(|r| r.figures.version.as_deref())
         .next()
         .unwrap_or_default();
+    let tokenless = mine().any(|r| r.undemanded.iter().any(|why| why.starts_with(NO_TOKEN)));
     let mut it = Choice {
         system: format!("{system} {version}").trim_end().to_owned(),
         latency: latency.unwrap_or_else(|| "–".into()),
@@ -86,10 +112,10 @@ fn choice(rows: &[Row], system: &str) -> Choice {
         breaks: Vec::new(),
         unsure: Vec::new(),
         outage: longest.map_or("–".into(), |(ms, fault)| {
-            format!("{} ({fault})", span((ms * 1e6) as i64))
+            format!("{} ({})", span((ms * 1e6) as i64), fault_label(fault))
         }),
         needs: mine()
-            .find_map(|r| Some(needs(r.promises.as_ref()?, r.servers)))
+            .find_map(|r| Some(needs(r.promises.as_ref()?, r.servers, tokenless)))
             .unwrap_or_default(),
     };
     for row in mine().filter(|r| r.outcome != Came::UNFIT) {
@@ -118,31 +144,32 @@ fn choice(rows: &[Row], system: &str) -> Choice {
 }
 
 /// What has to be there beside the service for its lock to protect anything.
-fn needs(facts: &Facts, servers: Option<u64>) -> Vec<String> {
+fn needs(facts: &Facts, servers: Option<u64>, tokenless: bool) -> Vec<String> {
+    let fence = facts.fence && !tokenless;
     let mut all = Vec::new();
     if let Some(n) = servers.filter(|n| *n > 1) {
         all.push(format!("{n} servers"));
     }
     let so = [
         (
-            facts.lease && facts.fence,
-            "a store that checks fencing tokens, for clients that stop past their lease",
+            facts.lease && fence,
+            "a store that checks fencing tokens, in case a client is paused past its lease",
         ),
         (
-            facts.lease && !facts.fence,
-            "work that bears two holders now and then: it has leases and no fencing tokens",
+            facts.lease && !fence,
+            "work that tolerates an occasional second holder, because the lock has no fencing tokens",
         ),
         (
             facts.ends_with_connection,
-            "a connection that lives as long as the lock",
+            "a connection that stays open while the lock is held",
         ),
         (
             facts.asynchronous,
-            "work that bears a grant forgotten at a failover",
+            "work that tolerates the loss of a grant in a failover",
         ),
         (
             !facts.durable,
-            "a restart that comes later than a lease, or every grant synced to disk",
+            "a restart delay longer than a lease, or every grant synced to disk",
         ),
     ];
     all.extend(

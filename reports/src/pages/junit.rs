@@ -35,7 +35,7 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
             suite.add_test_case(error(
                 "verdict",
                 &class,
-                "no verdict.json: judge the folder with `fencepost check`",
+                "no verdict.json: check the folder with `fencepost check`",
             ));
         }
     }

@@ -10,11 +10,20 @@ use fencepost_checker::verdict::Verdict;
 use serde::Deserialize;
 
 use crate::ReportError;
-use crate::pages::comparison::{Choice, broken, choices, kept};
+use crate::pages::comparison::{Choice, broken, choices, fault_label, kept, overload_mark};
 use crate::pages::link;
 use crate::pages::report::CSS;
 use crate::read::batch::row::{Came, Row};
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
+
+/// The headings of [`Detail::figures`].
+const FIGURES: [&str; 5] = [
+    "Acquire p50",
+    "Acquire p99",
+    "Cycles/s",
+    "Outage",
+    "Heal to grant",
+];
 
 /// What `fencepost matrix` wrote.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -31,6 +40,7 @@ struct Page {
     faults: Vec<String>,
     lines: Vec<Line>,
     tally: String,
+    overloaded: bool,
     details: Vec<Detail>,
 }
 
@@ -94,19 +104,17 @@ pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let page = Page {
         css: CSS,
         headline: match (choices.iter().filter(whole).count(), choices.len()) {
-            (_, 0) => "No service was tried".into(),
-            (n, all) => format!(
-                "{n} of {} kept their promise in every run",
-                of(all, "service")
-            ),
+            (_, 0) => "No service was tested".into(),
+            (n, all) => format!("{n} of {} stayed safe in every run", of(all, "service")),
         },
         choices,
         lines: lines.collect(),
         faults,
         tally: format!(
-            "{good} of {} runs came out as their scenarios expect.",
+            "{good} of {} runs had the expected outcome.",
             matrix.rows.len() - unfit
         ),
+        overloaded: matrix.rows.iter().any(|row| !overload_mark(row).is_empty()),
         details: matrix.rows.iter().map(detail).collect(),
     };
     Ok(page.render()?)
@@ -145,13 +153,13 @@ fn said(row: &Row, kept: bool) -> String {
 fn cell(row: &Row) -> Cell {
     let kept = kept(row);
     let (tone, truth) = match (broken(row).as_slice(), kept) {
-        ([], true) => (Tone::Good, "kept".to_owned()),
-        ([], false) if row.outcome == Came::WELL => (Tone::Unsure, "not put to the test".into()),
+        ([], true) => (Tone::Good, "safe".to_owned()),
+        ([], false) if row.outcome == Came::WELL => (Tone::Unsure, "not exercised".into()),
         ([], false) => (
             outcome_of(row.outcome.judged()).1,
             row.outcome.name().replace('-', " "),
         ),
-        ([..], _) => (Tone::Bad, "broken".into()),
+        ([..], _) => (Tone::Bad, "unsafe".into()),
     };
     let outage = row
         .figures
@@ -170,11 +178,11 @@ fn cell(row: &Row) -> Cell {
 
 fn detail(row: &Row) -> Detail {
     let answers = |wanted: Verdict| row.checks.values().filter(|a| **a == wanted).count();
-    let time = |value: Option<f64>| value.map_or("–".into(), ms);
+    let time = |value: Option<f64>| value.map_or("–".into(), |v| ms(v) + overload_mark(row));
     let long = |value: Option<f64>| value.map_or("–".into(), |v| span((v * 1e6) as i64));
     Detail {
         system: row.planned.system.clone(),
-        fault: row.planned.fault.clone(),
+        fault: fault_label(&row.planned.fault).into(),
         scenario: label(row),
         href: link::report(&row.planned.run),
         class: outcome_of(row.outcome.judged()).1.class(),

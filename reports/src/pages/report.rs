@@ -115,7 +115,7 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
     Advice {
         title: match tone {
             Tone::Good => "What prevented it",
-            Tone::Unsure => "What to do now",
+            Tone::Unsure => "What to do next",
             _ => "What would have prevented it",
         },
         text: remedy.text,
@@ -128,10 +128,11 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
     }
 }
 
-/// `on redis 8.0.2, store that checks no fencing tokens, local host`.
+/// `on redis 8.0.2, store that does not check fencing tokens, local host`.
 pub(crate) fn subject(run: &Run) -> String {
     let mut parts = Vec::new();
     parts.extend(run.system().map(|s| format!("on {s}")));
+    parts.extend(run.worker().map(|w| format!("worker {}", clip(&w, 120))));
     if !run.facts.store.kind.is_empty() {
         let store = match run.facts.store.kind.as_str() {
             "witness" => "store".to_owned(),
@@ -139,8 +140,8 @@ pub(crate) fn subject(run: &Run) -> String {
         };
         let tokens = match run.facts.store.fenced {
             true if run.facts.system.fence => " that checks fencing tokens",
-            true => " that checks fencing tokens, of which this lock has none",
-            false => " that checks no fencing tokens",
+            true => " that has no fencing tokens to check",
+            false => " that does not check fencing tokens",
         };
         parts.push(store + tokens);
     }

@@ -116,9 +116,9 @@ fn headline(map: &Map) -> String {
         .reduce(f64::min);
     match least {
         Some(least) => {
-            format!("Stale writes began where a holder stopped for {least:.1} times its lease.")
+            format!("Stale writes began when a holder was paused for {least:.1} times its lease.")
         }
-        None if measured().next().is_some() => "No stopped holder's write came too late.".into(),
+        None if measured().next().is_some() => "No paused holder wrote too late.".into(),
         None => "Nothing was measured.".into(),
     }
 }
@@ -126,7 +126,7 @@ fn headline(map: &Map) -> String {
 fn shown_as(cell: &Cell) -> Shown {
     if cell.paused == 0 {
         let reason = match cell.reason.is_empty() {
-            true => "no holder was stopped".to_owned(),
+            true => "no holder was paused".to_owned(),
             false => clip(&cell.reason, 120),
         };
         return Shown {
@@ -182,12 +182,12 @@ mod tests {
             cells,
         };
         let html = page(&map).unwrap();
-        assert!(html.contains("stopped for 2.0 times its lease"));
+        assert!(html.contains("paused for 2.0 times its lease"));
         assert!(
             html.contains("80 %") && html.contains("4 of 5; 38 to 96 %"),
             "{html}"
         );
-        assert!(html.contains("no holder was stopped") && html.contains("./a/report.html"));
+        assert!(html.contains("no holder was paused") && html.contains("./a/report.html"));
         assert!(!html.contains("../b") && !html.contains("<redis>"));
         let read: Map = serde_json::from_str(&serde_json::to_string(&map).unwrap()).unwrap();
         assert_eq!(read, map);

@@ -2,12 +2,14 @@
 //! other.
 
 use askama::Template;
-use fencepost_checker::verdict::Outcome;
+use fencepost_checker::checks::STALE_FENCE_ACCEPTED;
+use fencepost_checker::verdict::{Outcome, Verdict};
 
 use crate::ReportError;
+use crate::pages::comparison::PROMISED;
 use crate::pages::link::escaped;
 use crate::pages::report::{CSS, shown};
-use crate::words::{clip, outcome_of};
+use crate::words::{Tone, clip, outcome_of};
 
 /// One run folder, as the list has it.
 #[derive(Clone, Debug, Default)]
@@ -112,7 +114,8 @@ pub struct Beside {
 struct Columns<'a> {
     css: &'static str,
     heads: Vec<Head<'a>>,
-    rows: Vec<Cells<'a>>,
+    different: Vec<Cells<'a>>,
+    equal: Vec<Cells<'a>>,
 }
 
 struct Head<'a> {
@@ -124,7 +127,6 @@ struct Head<'a> {
 
 struct Cells<'a> {
     name: &'a str,
-    differ: bool,
     all: &'a [String],
 }
 
@@ -133,8 +135,20 @@ struct Cells<'a> {
 /// # Errors
 /// When the template cannot be filled in.
 pub fn beside(it: &Beside) -> Result<String, ReportError> {
-    let heads = it.runs.iter().map(|run| {
-        let (said, tone) = outcome_of(run.outcome);
+    let is_broken = |column: usize| {
+        it.rows.iter().any(|(check, cells)| {
+            (PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED)
+                && cells
+                    .get(column)
+                    .is_some_and(|cell| cell == Verdict::Violated.name())
+        })
+    };
+    let heads = it.runs.iter().enumerate().map(|(column, run)| {
+        // A green tick on a run that lost data would be misread, even if its scenario expects that.
+        let (said, tone) = match outcome_of(run.outcome) {
+            (_, Tone::Good) if is_broken(column) => ("Broken, as expected", Tone::Plain),
+            outcome => outcome,
+        };
         Head {
             run,
             href: escaped(&run.path),
@@ -142,15 +156,14 @@ pub fn beside(it: &Beside) -> Result<String, ReportError> {
             outcome: format!("{} {said}", tone.mark()),
         }
     });
-    let rows = it.rows.iter().map(|(name, all)| Cells {
-        name,
-        differ: all.windows(2).any(|w| w[0] != w[1]),
-        all,
-    });
+    let rows = it.rows.iter().map(|(name, all)| Cells { name, all });
+    let (different, equal): (Vec<_>, Vec<_>) =
+        rows.partition(|row| row.all.windows(2).any(|w| w[0] != w[1]));
     let page = Columns {
         css: CSS,
         heads: heads.collect(),
-        rows: rows.collect(),
+        different,
+        equal,
     };
     Ok(shown(page.render()?))
 }
@@ -185,6 +198,24 @@ mod tests {
                 .unwrap()
                 .contains("<script")
         );
+    }
+
+    #[test]
+    fn a_run_that_lost_data_gets_no_tick_and_its_row_comes_first() {
+        let expected = |path| Listed {
+            outcome: Some(Outcome::AsExpected),
+            ..run(path, "")
+        };
+        let row =
+            |name: &str, first: &str| (name.to_owned(), vec![first.to_owned(), "holds".to_owned()]);
+        let it = Beside {
+            runs: vec![expected("unfenced"), expected("fenced")],
+            rows: vec![row("deadlock", "holds"), row("lost-update", "violated")],
+        };
+        let html = beside(&it).unwrap();
+        let at = |text: &str| html.find(text).unwrap();
+        assert!(at("● Broken, as expected") < at("✓ As expected"));
+        assert!(at("lost-update") < at("<details>") && at("<details>") < at("deadlock"));
     }
 
     #[test]

@@ -35,7 +35,7 @@ const MAX_INDEXES: usize = 8;
 {%- if !checks.is_empty() %}
 ### Verdicts
 
-| Check | Answer | Expected | Reason | Evidence (event indexes) |
+| Check | Result | Expected | Reason | Evidence (event indexes) |
 |---|---|---|---|---|
 {% for row in checks %}{{ row }}
 {% endfor %}{% endif %}
@@ -55,7 +55,7 @@ const MAX_INDEXES: usize = 8;
 {% for line in notes %}- {{ line }}
 {% endfor %}{% endif %}
 {%- if !command.is_empty() %}
-### Do it again
+### Repeat this run
 
     {{ command }}
 {% endif %}"
@@ -92,7 +92,7 @@ pub fn summary(run: &Run) -> Result<String, ReportError> {
         remedy: remedy.map_or(String::new(), |r| {
             let shown = r
                 .command(run)
-                .map(|c| format!(" Shown by <code>{}</code>.", md(&c)));
+                .map(|c| format!(" To see it, run <code>{}</code>.", md(&c)));
             md(r.text) + &shown.unwrap_or_default()
         }),
         mark: tone.mark(),
@@ -154,7 +154,7 @@ fn figures(run: &Run) -> Vec<String> {
     if figures.achieved_rate > 0.0 {
         let target = figures
             .target_rate
-            .map_or(String::new(), |t| format!(" of {} wanted", rate(t)));
+            .map_or(String::new(), |t| format!(" (target: {})", rate(t)));
         lines.push(format!(
             "{} lock cycles/s{target}; {} requests/s over {:.1} s",
             rate(figures.achieved_rate),
@@ -195,7 +195,7 @@ fn faults(run: &Run) -> Vec<String> {
             let status = f
                 .installed
                 .as_ref()
-                .map_or("no receipt", |s| s.status.name());
+                .map_or("not confirmed", |s| s.status.name());
             let healed = f.healed.as_ref().map_or("not healed", |s| s.status.name());
             let reason = f.installed.as_ref().and_then(|s| s.reason.as_deref());
             let reason = reason.map_or(String::new(), |r| format!(" ({r})"));

@@ -67,7 +67,9 @@ impl Cause<'_> {
         let done = seconds(self.act.answered.unwrap_or(op.invoke).time);
         let killed = self.killed.map(|(_, at)| seconds(at.time));
         let rest = match (op.f, self.act.answer == Answer::Ok, killed) {
-            (F::Release, true, _) => format!("had released lock {lock} by {done}"),
+            (F::Release, true, _) => format!(
+                "had released lock {lock} by {done}. The history does not show whether that release or a later unsuccessful acquire left the lock taken"
+            ),
             (F::Release, false, _) => {
                 format!("sent a release of lock {lock} at {at} and received no response")
             }

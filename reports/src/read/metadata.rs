@@ -72,6 +72,12 @@ impl Run {
             .or_else(|| words.next())
     }
 
+    /// The command of the worker under test, unless the built-in client was used.
+    pub(crate) fn worker(&self) -> Option<String> {
+        let given = self.option("--worker").map(String::from);
+        given.or_else(|| worker_command(&self.facts.command))
+    }
+
     /// The command line that made the run, ready for a POSIX shell.
     pub fn command(&self) -> Option<String> {
         Some(shell_line(&self.facts.command)).filter(|line| !line.is_empty())

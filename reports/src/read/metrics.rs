@@ -43,7 +43,7 @@ impl Figures {
         let share = self.achieved_rate / target;
         (share < 0.99 && self.achieved_rate > 0.0).then(|| {
             format!(
-                "The load fell short: {} lock cycles/s of {} wanted ({:.1} %).",
+                "The load reached only {} of the requested {} lock cycles/s ({:.1} %), so the latencies may reflect an overloaded machine or service.",
                 rate(self.achieved_rate),
                 rate(target),
                 share * 100.0

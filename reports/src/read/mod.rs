@@ -20,14 +20,14 @@ use std::path::Path;
 
 use fencepost_checker::Report;
 use fencepost_checker::checks::{self, is_modelled, pictured};
-use fencepost_checker::judge::history_of;
+use fencepost_checker::judge::{NO_TOKEN, history_of};
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::{Event, Process, RunFile, Status, names};
 
 use self::logs::Log;
 use self::metrics::Figures;
 pub use self::pass::Pass;
-pub(crate) use self::run::{Focus, Run};
+pub(crate) use self::run::{Focus, Run, Token};
 use self::scan::Asked;
 use self::trace::Story;
 use self::verdict::Answers;
@@ -75,6 +75,7 @@ impl Run {
             story.steps.extend(cause);
             story.steps.sort_by_key(|s| (s.time, s.index));
         }
+        trace::add_faults(&mut run);
         run.name_actors();
         run.focus = focus::choose(&run);
         run.context = run.read_context(&history);
@@ -92,9 +93,17 @@ impl Run {
         let (file, unreadable) = VerdictFile::salvage(file);
         let odd = |name: &String| format!("In verdict.json, {} is unreadable.", clip(name, 80));
         self.notes.extend(unreadable.iter().map(odd));
+        if let Some(warning) = file.warnings.iter().find(|w| w.starts_with(NO_TOKEN)) {
+            self.facts.system.fence = false;
+            self.token = if warning.contains(checks::LOST_UPDATE) {
+                Token::MissingAndWaived
+            } else {
+                Token::Missing
+            };
+        }
         let warnings = file.warnings.iter();
         self.notes
-            .extend(warnings.map(|w| format!("The checks warn: {w}.")));
+            .extend(warnings.map(|w| format!("Warning: {w}.")));
         self.verdicts = Some(Answers::of(file));
     }
 
@@ -126,11 +135,11 @@ impl Run {
             }
         } else if let Some(what) = &log.malformed {
             self.notes.push(format!(
-                "The store's log is read only as far as this: {what}."
+                "The store's log could be read only in part: {what}."
             ));
         } else if log.torn {
             self.notes.push(
-                "The last line of store.jsonl is torn: it was being written when the run stopped."
+                "The last line of store.jsonl is incomplete: it was being written when the run stopped."
                     .into(),
             );
         }
@@ -247,7 +256,7 @@ impl Run {
 
     fn note_status(&mut self) {
         match self.facts.status {
-            Status::Interrupted => self.notes.push("The run was interrupted; what it recorded until then is judged.".into()),
+            Status::Interrupted => self.notes.push("The run was interrupted; the checks cover what it had recorded.".into()),
             Status::Running => self.notes.push("run.json still says \"running\": the controller was stopped before the end of the run.".into()),
             _ => {}
         }

@@ -23,6 +23,7 @@ pub struct Run {
     pub scenario: serde_json::Value,
     /// Whether the folder is one case of `fencepost test`, which has no load.
     pub(crate) is_case: bool,
+    pub(crate) token: Token,
     pub verdicts: Option<Answers>,
     pub scan: Scan,
     pub store: Store,
@@ -41,6 +42,18 @@ pub struct Run {
     pub sibling_reports: BTreeMap<String, String>,
     /// What is missing, torn or left out: one sentence each.
     pub notes: Vec<String>,
+}
+
+/// What the grants showed about the lock's fencing token.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Token {
+    /// `run.json` describes it correctly.
+    #[default]
+    AsDescribed,
+    /// The worker returned no token.
+    Missing,
+    /// The worker returned no token, so `lost-update` was waived.
+    MissingAndWaived,
 }
 
 /// Which lock is shown first, when, and why. Times in nanoseconds since the run began.

@@ -2,6 +2,7 @@
 
 use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
 
+use super::Run;
 use super::events::line_of;
 use super::verdict::{Answers, Check};
 use crate::read::scan::Scan;
@@ -87,6 +88,34 @@ impl Story {
             evidence: told.result.evidence.clone(),
         })
     }
+}
+
+/// Adds the faults of the finding that took effect during its trace, unless a step mentions them.
+pub(super) fn add_faults(run: &mut Run) {
+    let starts: Vec<_> = (run.details().iter())
+        .flat_map(|details| details.faults.iter().map(|fault| fault.start))
+        .collect();
+    let Some(story) = &mut run.story else {
+        return;
+    };
+    let (Some(first), Some(last)) = (story.steps.first(), story.steps.last()) else {
+        return;
+    };
+    let during = first.time..=last.time;
+    for told in (run.scan.faults.iter()).filter(|told| starts.contains(&told.fault.start)) {
+        let Some(at) = told.fault.sure.filter(|at| during.contains(&at.time)) else {
+            continue;
+        };
+        let mentioned = |step: &Step| [told.fault.start.index, at.index].contains(&step.index);
+        if !story.steps.iter().any(mentioned) && story.steps.len() < MAX_STEPS {
+            story.steps.push(Step {
+                index: at.index,
+                time: at.time,
+                text: format!("{} takes effect", told.title()),
+            });
+        }
+    }
+    story.steps.sort_by_key(|step| (step.time, step.index));
 }
 
 /// The step for a stale release or renewal, which may come from a client outside the trace.

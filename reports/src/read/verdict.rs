@@ -27,6 +27,13 @@ impl Check {
         self.result.as_expected()
     }
 
+    /// When the violation was complete. The last step of a trace can be a later expiry, so it is
+    /// only the fallback for a finding without details.
+    pub(crate) fn time(&self) -> Option<i64> {
+        let at = self.result.details.at.map(|at| at.time);
+        at.or(self.result.story.last().map(|step| step.time))
+    }
+
     fn rank(&self) -> u8 {
         match (self.as_expected(), self.result.verdict) {
             (false, Verdict::Violated) => 0,

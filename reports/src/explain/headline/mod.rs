@@ -16,11 +16,11 @@ pub use self::late_write::Late;
 pub(crate) use self::late_write::suffered;
 use self::phrases::fault_list;
 use self::remedy::Remedy;
-use crate::read::Run;
 use crate::read::cause::Cause;
 use crate::read::scan::receipts::Told;
 use crate::read::suite::actors::with_actor_names;
 use crate::read::verdict::Check;
+use crate::read::{Run, Token};
 use crate::words::{Tone, about, clip, count, of as so_many, plainly, seconds};
 
 /// The first lines of a report.
@@ -48,6 +48,7 @@ impl Headline {
 /// What this run says of its lock.
 pub fn of(run: &Run) -> Headline {
     let mut line = told(run);
+    add_missing_token(&mut line, run);
     if run.is_case {
         line.what = with_actor_names(&line.what);
         line.how = with_actor_names(&line.how);
@@ -94,8 +95,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
         _ => None,
     };
     let mut how = account.unwrap_or_else(|| {
-        let at = check.result.story.last();
-        let when = at.map_or(String::new(), |s| format!("At {}: ", seconds(s.time)));
+        let when = (check.time()).map_or(String::new(), |time| format!("At {}: ", seconds(time)));
         sentence(&format!("{when}{}", clip(&check.result.reason, 400)))
     });
     if check.name.starts_with(checks::DOUBLE_HOLDER) {
@@ -108,6 +108,24 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     Headline {
         remedy: remedy::of(&check.name, run),
         ..Headline::new(Tone::Bad, broken(run, check), how)
+    }
+}
+
+fn is_semaphore(run: &Run) -> bool {
+    run.facts.permits.is_some_and(|permits| permits > 1)
+}
+
+/// States that the lock has no fencing token, and whether that excuses a lost update.
+fn add_missing_token(line: &mut Headline, run: &Run) {
+    if run.token == Token::AsDescribed {
+        return;
+    }
+    line.what.push_str(" The lock has no fencing token.");
+    if run.token == Token::MissingAndWaived && damage(run) {
+        line.how.push_str(
+            " Without a token, the store cannot reject a late write, so lost-update is waived and does not fail the run.",
+        );
+        line.remedy.get_or_insert(remedy::NO_FENCE);
     }
 }
 
@@ -163,12 +181,14 @@ fn saved(run: &Run, late: &Late<'_>) -> Headline {
 /// What the violation of this check means for the lock.
 fn broken(run: &Run, check: &Check) -> String {
     let service = match (run.facts.foreign_worker, run.facts.system.name.as_str()) {
-        (true, _) | (_, "") => "the lock service",
+        (true, _) => "the lock (library or service)",
+        (false, "") => "the lock service",
         (false, system) => system,
     };
     let details = &check.result.details;
     let role = details.operation.as_ref().map(|op| op.role);
     match check.name.as_str() {
+        checks::DOUBLE_HOLDER_SERVICE if is_semaphore(run) => "A semaphore had more holders than permits.".into(),
         checks::DOUBLE_HOLDER_SERVICE => {
             // A server that crashed before the first grant had nothing to lose.
             let faults = run.server_faults(details).filter(|(f, _)| f.after_grant || f.kind != Some(FaultKind::Kill));
@@ -184,21 +204,22 @@ fn broken(run: &Run, check: &Check) -> String {
         }
         checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault had delayed it.".into(),
         checks::DOUBLE_HOLDER_LIMIT => "A client still believed that it held a lock that another client had acquired: no lease can prevent that.".into(),
+        checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => "A grant had no fencing token, although the lock declares that it returns one.".into(),
         checks::FENCE_MONOTONIC => format!("The fencing tokens of {service} did not increase: a store that checks them cannot identify the current holder."),
         checks::OWNER_ONLY => {
-            let did = match role {
-                Some(Role::StaleRelease) => "released",
-                Some(Role::StaleRenewal) => "renewed",
-                _ => "released or renewed",
+            let call = match role {
+                Some(Role::StaleRelease) => "release",
+                Some(Role::StaleRenewal) => "renewal",
+                _ => "release or renewal",
             };
-            format!("A client {did} a lock that it did not hold, and {service} allowed it.")
+            format!("A {call} reported success although the client did not hold the lock.")
         }
         checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
         checks::STALE_FENCE_ACCEPTED => "The store accepted a write with an old fencing token after it had seen a newer one.".into(),
         checks::LOST_UPDATE => "Acknowledged updates were lost.".into(),
         checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.".into(),
         checks::LINEARIZABLE => format!("The responses of {service} contradict each other: no order of the calls explains them."),
-        checks::SERVERS_RUN_ON => format!("A server of {service} exited although no fault had killed it."),
+        checks::SERVERS_RUN_ON => "A server exited although no fault had killed it.".into(),
         checks::RETURNS_IN_TIME => "A call to the lock did not return in time, although its worker was responsive.".into(),
         checks::FREED_IN_TIME_WAKEUP => "A waiting client was granted a released lock too late.".into(),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN | checks::FREED_IN_TIME_LEAK => "A lock stayed unavailable although no client held it.".into(),
@@ -261,20 +282,23 @@ fn held(run: &Run) -> Headline {
     let scan = &run.scan;
     let faults = fault_list(scan.faults.iter().filter(|f| f.applied()));
     let through = faults.map_or("without any fault".into(), |names| {
-        format!("through {names}")
+        format!("despite {names}")
     });
     let safe = |name: &str| {
         let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
         checks.any(|c| c.name == name && c.result.verdict == Verdict::Holds)
     };
+    let exclusive = if is_semaphore(run) {
+        "The semaphore stayed within its permits"
+    } else {
+        "The lock preserved mutual exclusion"
+    };
     let what = match (
         safe(checks::DOUBLE_HOLDER_SERVICE),
         safe(checks::LOST_UPDATE),
     ) {
-        (true, true) => {
-            format!("The lock kept its clients apart {through}, and no update was lost.")
-        }
-        (true, false) => format!("The lock kept its clients apart {through}."),
+        (true, true) => format!("{exclusive} {through}, and no update was lost."),
+        (true, false) => format!("{exclusive} {through}."),
         (false, true) => format!("No update was lost {through}."),
         (false, false) => {
             format!(
@@ -336,7 +360,7 @@ impl Lines {
     pub fn of(run: &Run) -> Lines {
         let said = of(run);
         let remedy = said.remedy.map(|r| match r.command(run) {
-            Some(command) => format!("{} Shown by: {command}", r.text),
+            Some(command) => format!("{} To see it, run: {command}", r.text),
             None => r.text.to_owned(),
         });
         Lines {

@@ -41,7 +41,7 @@ pub(crate) const PROTECTED: Remedy = proved(
     "The store checks fencing tokens. A store that does not check them accepts the same write.",
     "kleppmann-pause",
 );
-const NO_FENCE: Remedy = proved(
+pub(super) const NO_FENCE: Remedy = proved(
     "No lease can prevent this. Use a lock that issues fencing tokens and a store that checks them.",
     "kleppmann-pause-fenced",
 );
@@ -69,6 +69,10 @@ const CLOCK: Remedy = proved(
 const OWNER: Remedy = proved(
     "Check the owner and release the lock in one atomic step on the server.",
     "delayed-unlock-checked",
+);
+const REPORT_RELEASE: Remedy = advised(
+    "Report a release as successful only if the server confirms that this client held the lock. If the result is \
+     unknown, return null.",
 );
 const RENEW_OWNER: Remedy =
     advised("Check the owner and extend the lease in one atomic step on the server.");
@@ -155,6 +159,8 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
     };
     let server_faults = || details.faults.iter().filter(|f| f.servers);
     match check {
+        // This check sees only the result of the call, not whether the lock was freed.
+        checks::OWNER_ONLY if role == Some(Role::StaleRelease) => Some(REPORT_RELEASE),
         _ if role == Some(Role::StaleRelease) => Some(OWNER),
         _ if role == Some(Role::StaleRenewal) => Some(RENEW_OWNER),
         _ if role == Some(Role::IgnoredRenewal) => Some(RENEW_IN_FULL),
@@ -164,6 +170,7 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run)
             .filter(Cause::crashed_without_lease)
             .map(|_| LEASE),
+        checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => None,
         checks::FENCE_MONOTONIC if server_faults().any(|f| f.after_grant) => Some(COUNTER),
         checks::FENCE_MONOTONIC if details.at.is_some() && details.faults.is_empty() => Some(COUNT),
         checks::DOUBLE_HOLDER_CLIENT => Some(DEADLINE),

@@ -31,25 +31,20 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let (queue, most) = waiting(run);
     if most > 0 {
         all.add(
-            "Clients that wait for a lock",
+            "Waiting clients",
             format!("at most {most} at once"),
             &queue,
             Scale::Count,
         )?;
     }
     let (overlaps, note) = overlaps(run);
-    all.add("Two clients at once", note, &overlaps, Scale::Latency)?;
+    all.add("Overlapping holders", note, &overlaps, Scale::Latency)?;
     let (back, note) = recoveries(run);
-    all.add(
-        "Until a lock was granted again",
-        note,
-        &back,
-        Scale::Latency,
-    )?;
+    all.add("Time to the next grant", note, &back, Scale::Latency)?;
     let (clocks, note) = clocks(run);
     all.add("Clocks", note, &clocks, Scale::Near)?;
     if let Some((rows, note)) = leaders(run) {
-        all.rows("Who leads", note, &rows);
+        all.rows("Leader", note, &rows);
     }
     all.html()
 }
@@ -63,7 +58,7 @@ fn fences(run: &Run) -> (Curves, String) {
     let mut highest = 0;
     let mut curves = Curves {
         steps: true,
-        names: ["fence", "", "", "did not rise:"],
+        names: ["token", "", "", "did not increase:"],
         ..Curves::default()
     };
     for (time, fence) in key.iter().flat_map(|key| run.scan.whole.fences(*key)) {
@@ -75,8 +70,8 @@ fn fences(run: &Run) -> (Curves, String) {
     }
     let lock = clip(run.focus.as_ref().map_or("", |f| &f.lock), 40);
     let note = match curves.marks.len() {
-        0 => format!("of lock {lock}, always rising"),
-        n => format!("of lock {lock}; {n} did not rise (red)"),
+        0 => format!("of lock {lock}, always increasing"),
+        n => format!("of lock {lock}; {n} did not increase (red)"),
     };
     // More points than pixels say no more; a step down stays.
     let nth = curves.line.len() / 1_000 + 1;
@@ -134,7 +129,7 @@ fn highest(mut points: Points) -> Points {
 /// both held it by right.
 fn overlaps(run: &Run) -> (Curves, String) {
     let mut curves = Curves {
-        names: ["", "", "overlap", "both by right:"],
+        names: ["", "", "overlap", "both leases valid:"],
         ..Curves::default()
     };
     if run.facts.mode != Mode::Exclusive {
@@ -179,7 +174,7 @@ fn recoveries(run: &Run) -> (Curves, String) {
         curves.marks.extend(outage.longest.map(|l| (s(to), ms(l))));
     }
     (curves.dots, curves.marks) = (highest(curves.dots), highest(curves.marks));
-    let note = "at the end of each fault: from there to the next grant (dot), and the longest time without one (triangle)";
+    let note = "from the end of each fault (dot), and the longest gap between grants (triangle)";
     (curves, note.into())
 }
 
@@ -273,11 +268,14 @@ fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
     let changes = led.windows(2).filter(|w| w[0].0 != w[1].0).count();
     let without: i64 = last - seen[0].0.time - led.iter().map(|(_, a, b)| b - a).sum::<i64>();
     let note = match changes {
-        0 => "the same server all the time".to_owned(),
-        n => format!("blue; it changed {}", crate::words::of(n, "time")),
+        0 => "the leader never changed".to_owned(),
+        n => format!(
+            "the leader is blue and changed {}",
+            crate::words::of(n, "time")
+        ),
     };
     let note = match without > 0 {
-        true => format!("{note}; nobody was seen to lead for {}", span(without)),
+        true => format!("{note}; no leader was observed for {}", span(without)),
         false => note,
     };
     Some(((0..nodes).map(row).collect(), note))

@@ -22,7 +22,7 @@ const MAX_TEXT: usize = 700;
 #[template(
     ext = "html",
     source = r##"
-<p class="small">{{ pointed }} events that the checks point at{% if around > 0 %}, and {{ around }} of the same lock around the story{% endif %}; {{ total }} are in <code>history.jsonl</code>.</p>
+<p class="small">The table shows {{ pointed }} events that the checks cite{% if around > 0 %}, and {{ around }} nearby events on the same lock{% endif %}. All {{ total }} events are in <code>history.jsonl</code>.</p>
 <div class="wide tall"><table class="events">
 <thead><tr><th scope="col" class="num">Index</th><th scope="col">Time</th><th scope="col">Process</th><th scope="col">Type</th><th scope="col">Operation</th><th scope="col">Lock</th><th scope="col">Value</th></tr></thead>
 <tbody>

@@ -27,7 +27,7 @@ const MAX_MEMBERS: usize = 40;
     ext = "html",
     source = r##"
 <div class="wide"><table>
-<thead><tr><th scope="col">Fault</th><th scope="col">On</th><th scope="col">Installed</th><th scope="col">Healed</th><th scope="col">In force</th><th scope="col">Without a grant</th></tr></thead>
+<thead><tr><th scope="col">Fault</th><th scope="col">Target</th><th scope="col">Installed</th><th scope="col">Healed</th><th scope="col">Duration</th><th scope="col">Longest gap between grants</th></tr></thead>
 <tbody>
 {% for f in rows %}<tr><th scope="row">{{ f.name }} <span class="small">{{ f.id }}</span></th><td>{{ f.on }}</td>
 {%- for s in f.stages %}<td>{% if let Some(s) = s %}<span class="answer {{ s.class }}">{{ s.mark }} {{ s.status }}</span> at {{ s.when }}
@@ -86,11 +86,11 @@ fn row(n: usize, told: &Told, run: &Run) -> Row {
     let outage = run.scan.outages.of.get(n).copied().unwrap_or_default();
     let outage = match (outage.longest, outage.next_grant) {
         (Some(l), Some(r)) => format!(
-            "{} at most; the next one {} after its end",
+            "{}; the next grant came {} after the fault ended",
             span(l),
             span(r)
         ),
-        (Some(l), None) => format!("{} at most", span(l)),
+        (Some(l), None) => span(l),
         _ => "–".into(),
     };
     let (aim, whom) = (told.aim(), told.whom());
@@ -101,7 +101,7 @@ fn row(n: usize, told: &Told, run: &Run) -> Row {
     let length = match told.fault.span() {
         None => "never".into(),
         Some((from, Some(to))) => span(to.time - from.time),
-        Some((_, None)) => "to the end".into(),
+        Some((_, None)) => "until the end".into(),
     };
     Row {
         id: clip(&told.fault.id, 60),

@@ -12,7 +12,7 @@ use crate::read::Run;
 
 pub(crate) const PANEL: Panel = Panel {
     id: "order",
-    title: "Why it cannot be right",
+    title: "Ordering conflict",
     open: false,
     body,
 };
@@ -21,7 +21,7 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
-{% if !circle.is_empty() %}<figure class="circle"><figcaption>Each of these must come before the next, and the last before the first: no order has room for all of them.</figcaption>
+{% if !circle.is_empty() %}<figure class="circle"><figcaption>Each event must precede the next, and the last must precede the first, so no valid order exists.</figcaption>
 {{ circle|safe }}</figure>{% endif %}
 {% if !picture.is_empty() %}<p>{{ prefix }}</p>
 <figure>{{ picture|safe }}</figure>{% endif %}
@@ -50,13 +50,13 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         Some(Outcome::Violated(e)) => {
             let far = e.prefix.map(|at| {
                 format!(
-                    "Up to event {at} some order explains every acquire and release of this lock. "
+                    "The acquires and releases of this lock have a valid order up to event {at}. "
                 )
             });
             let stuck = e
                 .cannot_follow
                 .as_ref()
-                .map(|what| format!("Then nothing can follow: {what}."));
+                .map(|what| format!("No operation can come next: {what}."));
             format!("{}{}", far.unwrap_or_default(), stuck.unwrap_or_default())
         }
         _ => String::new(),

@@ -21,11 +21,11 @@ pub(crate) const PANEL: Panel = Panel {
     ext = "html",
     source = r##"
 <div class="wide"><table>
-<thead><tr><th scope="col">When</th><th scope="col" class="num">For</th><th scope="col" class="num">Acquires asked</th><th scope="col" class="num">Granted</th><th scope="col" class="num">Refused</th><th scope="col" class="num">A second{% if target > 0.0 %} (load: {{ target }}){% endif %}</th><th scope="col" class="num">p50</th><th scope="col" class="num">p99</th></tr></thead>
+<thead><tr><th scope="col">Period</th><th scope="col" class="num">Duration</th><th scope="col" class="num">Acquires</th><th scope="col" class="num">Granted</th><th scope="col" class="num">Refused</th><th scope="col" class="num">Per second{% if target > 0.0 %} (target: {{ target }}){% endif %}</th><th scope="col" class="num">p50</th><th scope="col" class="num">p99</th></tr></thead>
 <tbody>
 {% for r in rows %}<tr><th scope="row">{{ r.when }}</th>{% for n in r.cells %}<td class="num">{{ n }}</td>{% endfor %}</tr>
 {% endfor %}</tbody></table></div>
-<p class="small">An acquire counts where it was asked for; its latency runs to its grant. A refusal is an answer too: the lock was busy.</p>
+<p class="small">An acquire belongs to the period in which it began, and its latency ends at the grant. A refusal means that the lock was busy.</p>
 "##
 )]
 struct Body {
@@ -65,7 +65,7 @@ fn row(part: &Part, run: &Run) -> Row {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let when = match (names.is_empty(), part.after, run.scan.faults.is_empty()) {
         (false, ..) => format!("During {}", clip(&list(&names), 120)),
-        (true, true, _) => "After it".into(),
+        (true, true, _) => "After the fault".into(),
         (true, false, true) => "The whole load".into(),
         (true, false, false) => "Before the first fault".into(),
     };

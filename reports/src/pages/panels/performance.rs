@@ -35,8 +35,8 @@ const LEAST: i64 = 500_000_000;
 <tbody>
 {% for r in rows %}<tr id="op-{{ r.f }}"><th scope="row">{{ r.f }}</th>{% for n in r.cells %}<td class="num">{{ n }}</td>{% endfor %}</tr>
 {% endfor %}</tbody></table></div>
-{% if !errors.is_empty() %}<details><summary>Errors by number</summary><ul>{% for e in errors %}<li>{{ e }}</li>{% endfor %}</ul></details>{% endif %}
-<p class="small">Calls answered ok, of the whole run and on all locks, counted {% if intended %}from their intended start, so that a queue in front of the service is not hidden{% else %}from their invocation{% endif %}. Headings, table and curves count the same calls. Each point covers {{ bucket }} or more; where it covers fewer than 100 calls, its p99 is its slowest. Shaded: a fault in force.</p>
+{% if !errors.is_empty() %}<details><summary>Most frequent errors</summary><ul>{% for e in errors %}<li>{{ e }}</li>{% endfor %}</ul></details>{% endif %}
+<p class="small">The latencies cover all successful calls on all locks. They are measured {% if intended %}from their scheduled start, so they include queueing in front of the service{% else %}from their invocation{% endif %}. Each point covers at least {{ bucket }}. If it has fewer than 100 calls, its p99 is the slowest call. Faults are shaded.</p>
 "##
 )]
 struct Body {
@@ -64,7 +64,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let mut plots = Figures::new(run);
     if let Some(acquires) = all.series.get(F::Acquire.name()) {
         let (curves, note) = rates(run, acquires);
-        plots.add("Acquires a second", note, &curves, Scale::Count)?;
+        plots.add("Acquires per second", note, &curves, Scale::Count)?;
     }
     for (f, op) in run.figures.ordered() {
         let Some(series) = all.series.get(f) else {
@@ -142,7 +142,7 @@ fn rates(run: &Run, acquires: &Series) -> (Curves, String) {
         .fold((0, 0), |(a, g), p| (a + p.asked, g + p.granted));
     let length = s((to - from).max(1));
     let note = format!(
-        "{} granted (line) of {} asked (dashed)",
+        "{} granted (line) of {} requested (dashed)",
         rate(g as f64 / length),
         rate(a as f64 / length)
     );
@@ -150,7 +150,7 @@ fn rates(run: &Run, acquires: &Series) -> (Curves, String) {
         Curves {
             line: granted,
             dashed: asked,
-            names: ["granted", "asked", "", ""],
+            names: ["granted", "requested", "", ""],
             ..Curves::default()
         },
         note,

@@ -18,7 +18,7 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
-<div class="wide"><table><thead><tr><th scope="col">At</th><th scope="col">What</th></tr></thead><tbody>
+<div class="wide"><table><thead><tr><th scope="col">Time</th><th scope="col">Event</th></tr></thead><tbody>
 {% for (when, what) in rows %}<tr><td class="when">{{ when }}</td><td>{{ what }}</td></tr>
 {% endfor %}</tbody></table></div>
 "##
@@ -32,7 +32,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let mut all: Vec<(i64, String)> = phases.map(|(phase, t)| (*t, phase.clone())).collect();
     for (worker, time, reason, expected) in &run.scan.exits {
         let odd = if *expected { "" } else { ", unexpectedly" };
-        all.push((*time, format!("{worker} ended{odd}: {reason}")));
+        all.push((*time, format!("{worker} exited{odd}: {reason}")));
     }
     if all.is_empty() {
         return Ok(None);

@@ -8,7 +8,7 @@ use crate::read::Run;
 
 pub(crate) const PANEL: Panel = Panel {
     id: "repeat",
-    title: "Again",
+    title: "Repeat this run",
     open: false,
     body,
 };
@@ -17,11 +17,11 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
-{% if !command.is_empty() %}<p>Run it again:</p><pre class="command">{{ command }}</pre>{% endif %}
-<p>Judge and report this folder again, anywhere:</p>
+{% if !command.is_empty() %}<p>To repeat the run:</p><pre class="command">{{ command }}</pre>{% endif %}
+<p>To check this folder and write its report again, on any machine:</p>
 <pre class="command">fencepost check DIR
 fencepost report DIR</pre>
-<p class="small">A seed repeats the schedule of load and faults. Real services keep their own interleaving.</p>
+<p class="small">The seed fixes the schedule of the load and the faults, but not the service's timing.</p>
 {% if !facts.is_empty() %}<table class="facts"><caption>Versions</caption><tbody>
 {% for (name, value) in facts %}<tr><th scope="row">{{ name }}</th><td>{{ value }}</td></tr>
 {% endfor %}</tbody></table>{% endif %}

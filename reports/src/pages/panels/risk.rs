@@ -14,7 +14,7 @@ use crate::words::{count, seconds};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "risk",
-    title: "How sure",
+    title: "Confidence",
     open: false,
     body,
 };
@@ -23,14 +23,14 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
-{% if !seen.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Violated</th><th scope="col" class="num">Times</th><th scope="col" class="num">Of</th><th scope="col" class="num">Share</th><th scope="col" class="num">95 % interval</th><th scope="col" class="num">Told at</th></tr></thead><tbody>
+{% if !seen.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Violated check</th><th scope="col" class="num">Violations</th><th scope="col" class="num">Out of</th><th scope="col" class="num">Rate</th><th scope="col" class="num">95% interval</th><th scope="col" class="num">Example at</th></tr></thead><tbody>
 {% for r in seen %}<tr><th scope="row"><code>{{ r[0] }}</code></th>{% for n in r.iter().skip(1) %}<td class="num">{{ n }}</td>{% endfor %}</tr>
 {% endfor %}</tbody></table></div>{% endif %}
-{% if !held.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Held</th><th scope="col" class="num">Put to the test</th><th scope="col" class="num">So it fails, with 95 %, no more often than</th></tr></thead><tbody>
+{% if !held.is_empty() %}<div class="wide"><table><thead><tr><th scope="col">Passed check</th><th scope="col" class="num">Times exercised</th><th scope="col" class="num">Failure rate, 95% upper bound</th></tr></thead><tbody>
 {% for r in held %}<tr><th scope="row"><code>{{ r[0] }}</code></th>{% for n in r.iter().skip(1) %}<td class="num">{{ n }}</td>{% endfor %}</tr>
 {% endfor %}</tbody></table></div>{% endif %}
-<p class="small">{{ grants }} grants; {{ takeovers }} went to a client whose predecessor's lease had run out under it. The intervals (Wilson's; for what held, the exact bound of
-zero seen) take each occasion for itself. Violations come in bursts, so that the true ones are wider, and they are about this load and these faults only.</p>
+<p class="small">Of {{ grants }} grants, {{ takeovers }} followed the expiry of a lease that was still in use. The intervals (Wilson's, or the exact bound if there was no violation)
+assume independent trials. Violations come in bursts, so the true intervals are wider. They apply only to this load and these faults.</p>
 "##
 )]
 struct Body {
@@ -84,7 +84,7 @@ fn violated(check: &Check, grants: u64) -> Vec<String> {
         checks::LOST_UPDATE => (r.exercised, "updates"),
         _ => (grants, "grants"),
     };
-    let first = r.story.last().map_or("–".into(), |s| seconds(s.time));
+    let first = check.time().map_or("–".into(), seconds);
     let percent = |x: f64| format!("{:.2} %", x * 100.0);
     let (point, interval) = match r.count <= of && of > 0 {
         true => {
@@ -109,7 +109,7 @@ fn violated(check: &Check, grants: u64) -> Vec<String> {
 fn holds(check: &Check) -> Vec<String> {
     let n = check.result.exercised;
     let bound = match (1.0 / at_most(n)).floor() as u64 {
-        0 | 1 => "–, too few to say".to_owned(),
+        0 | 1 => "too few trials".to_owned(),
         one_in => format!("1 in {}", count(one_in)),
     };
     vec![check.name.clone(), count(n), bound]

@@ -21,8 +21,8 @@ const MAX_TEXT: usize = 60_000;
     ext = "html",
     source = r##"
 {% if !about.is_empty() %}<p>{{ about }}</p>{% endif %}
-<details open><summary>As resolved</summary><pre>{{ text }}</pre></details>
-{% if cut %}<p class="small">Cut here; the whole is in <code>run.json</code>.</p>{% endif %}
+<details open><summary>All settings, including defaults</summary><pre>{{ text }}</pre></details>
+{% if cut %}<p class="small">This text is truncated. The full scenario is in <code>run.json</code>.</p>{% endif %}
 "##
 )]
 struct Body {

@@ -22,7 +22,7 @@ pub(crate) const PANEL: Panel = Panel {
     ext = "html",
     source = r##"
 <div class="wide"><table class="verdicts">
-<thead><tr><th scope="col">Check</th><th scope="col">Answer</th><th scope="col">Expected</th><th scope="col">Reason and evidence</th><th scope="col" class="num">Findings</th><th scope="col" class="num">Exercised</th></tr></thead>
+<thead><tr><th scope="col">Check</th><th scope="col">Result</th><th scope="col">Expected</th><th scope="col">Reason and evidence</th><th scope="col" class="num">Findings</th><th scope="col" class="num">Exercised</th></tr></thead>
 <tbody>
 {% for c in checks %}<tr id="check-{{ c.name }}"{% if !c.met %} class="unmet"{% endif %}>
 <th scope="row">{% if let Some(check) = c.check %}<a href="#means-{{ check }}"><code>{{ c.name }}</code></a>{% else %}<code>{{ c.name }}</code>{% endif %}</th>
@@ -30,12 +30,12 @@ pub(crate) const PANEL: Panel = Panel {
 <td>{{ c.expected }}{% if !c.met %}<br><strong class="tag">not met</strong>{% endif %}</td>
 <td>{{ c.reason }}
 {%- if !c.evidence.is_empty() %}<div class="evidence">Evidence:{% for e in c.evidence %} {% if e.linked %}<a class="ev" href="#e{{ e.index }}">{{ e.index }}</a>{% else %}{{ e.index }}{% endif %}{% endfor %}{% if c.more > 0 %} and {{ c.more }} more{% endif %}</div>{% endif %}
-{%- if !c.story.is_empty() %}<details><summary>Story</summary><ol>{% for s in c.story %}<li><span class="when">{{ s.when }}</span> {{ s.text }}{% if s.linked %} <a class="ev" href="#e{{ s.index }}">{{ s.index }}</a>{% endif %}</li>{% endfor %}</ol></details>{% endif %}</td>
+{%- if !c.story.is_empty() %}<details><summary>Trace</summary><ol>{% for s in c.story %}<li><span class="when">{{ s.when }}</span> {{ s.text }}{% if s.linked %} <a class="ev" href="#e{{ s.index }}">{{ s.index }}</a>{% endif %}</li>{% endfor %}</ol></details>{% endif %}</td>
 <td class="num">{{ c.count }}</td><td class="num">{{ c.exercised }}</td>
 </tr>
 {% endfor %}</tbody></table></div>
-<p class="small">Exercised: how often the situation that the check is about arose. A check that was never exercised is unknown, never a pass.</p>
-<details><summary>What each check looks for, whose fault a finding is, and what it rests on</summary><dl>
+<p class="small">"Exercised" counts how often the situation that the check tests occurred. If it never occurred, the result is unknown.</p>
+<details><summary>The definition of each check</summary><dl>
 {%- for c in self::CHECKS %}<dt id="means-{{ c.name }}"><code>{{ c.name }}</code>: {{ c.about }}</dt><dd>
 {%- for p in self::meaning(c.name) %}<p class="small">{% for part in p.split('`') %}{% if loop.index0 % 2 == 1 %}<code>{{ part }}</code>{% else %}{{ part }}{% endif %}{% endfor %}</p>{% endfor %}</dd>
 {%- endfor %}</dl></details>

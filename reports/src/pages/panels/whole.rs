@@ -24,16 +24,16 @@ pub(crate) const PANEL: Panel = Panel {
     source = r##"
 <figure class="run" id="whole" data-from="{{ from }}" data-to="{{ to }}" data-lock="{{ lock }}">
 {{ strip|safe }}
-<figcaption>Grants a second, at most {{ most }}; shaded: a fault in force; red marks: violations. {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
+<figcaption>The bars show grants per second, with a peak of {{ most }}. Faults are shaded, and red marks are violations. The run has {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
 <div class="window" hidden>
 <form class="tools"><label>Lock <input name="lock" list="locks" size="14" autocomplete="off" spellcheck="false"></label><datalist id="locks"></datalist>
 <label>Find <input name="find" size="16" placeholder="event, lock or worker" autocomplete="off" spellcheck="false"></label>
 <button type="button" data-move="-1" aria-label="Earlier">←</button><button type="button" data-move="1" aria-label="Later">→</button>
-<button type="button" data-zoom="0.5">Zoom in</button><button type="button" data-zoom="2">Zoom out</button><button type="button" data-zoom="0">Whole run</button>{% if told %}<button type="button" data-zoom="story">Story</button>{% endif %}</form>
+<button type="button" data-zoom="0.5">Zoom in</button><button type="button" data-zoom="2">Zoom out</button><button type="button" data-zoom="0">Whole run</button>{% if told %}<button type="button" data-zoom="story">Violation</button>{% endif %}</form>
 <div class="stage" tabindex="0" role="group" aria-label="Operations in the window. Arrow keys move it, plus and minus zoom, Enter goes to the next operation."></div>
 <p class="detail" role="status"></p>
 <ul class="legend">
-<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> uses the lock, but its lease may have expired</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> nobody knows</li></ul>
+<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> uses the lock, but its lease may have expired</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> outcome unknown</li></ul>
 </div>
 <template id="run-data">{{ data|safe }}</template>
 </figure>
@@ -63,7 +63,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
             .map(|(a, b)| format!("{} to {}", seconds((*a).max(0)), seconds(*b)))
             .collect();
         format!(
-            "Single operations are in this page from {}; {} more are in history.jsonl.",
+            "This page has individual operations from {}. Another {} are in history.jsonl.",
             clip(&spans.join(", "), 200),
             count(scan.whole.dropped)
         )
@@ -131,11 +131,11 @@ fn strip(run: &Run) -> (String, f64) {
         );
     }
     for check in run.verdicts.iter().flat_map(|v| v.violated()) {
-        if let Some(step) = check.result.story.last() {
-            let (name, at) = (esc(&check.name), seconds(step.time));
+        if let Some(time) = check.time() {
+            let (name, at) = (esc(&check.name), seconds(time));
             texts += &format!(
                 "<span class=\"harm\" style=\"left:{:.2}%\" title=\"{name} violated at {at}\">▼</span>",
-                x(step.time)
+                x(time)
             );
         }
     }

@@ -11,7 +11,7 @@ use crate::words::{seconds, span};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "why",
-    title: "At that time",
+    title: "Faults and logs",
     open: false,
     body,
 };
@@ -20,9 +20,9 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
-{% if faults.is_empty() %}<p>No fault was in force during the story.</p>{% else %}<ul>{% for (fault, when) in faults %}<li><strong>{{ fault }}</strong> {{ when }}</li>{% endfor %}</ul>
-<p class="small"><a href="#faults">Their receipts</a></p>{% endif %}
-{% if !logs.is_empty() %}<h3>In the logs, to the second</h3>
+{% if faults.is_empty() %}<p>No fault was active during the trace.</p>{% else %}<ul>{% for (fault, when) in faults %}<li><strong>{{ fault }}</strong> {{ when }}</li>{% endfor %}</ul>
+<p class="small"><a href="#faults">Evidence that these faults took effect</a></p>{% endif %}
+{% if !logs.is_empty() %}<h3>Log lines from the same seconds</h3>
 {% for log in logs %}<p class="log"><strong>{{ log.name }}</strong>{% if log.more > 0 %} and {{ log.more }} more lines{% endif %}</p><pre>{% for line in log.lines %}{{ line }}
 {% endfor %}</pre>{% endfor %}{% endif %}
 "##
