@@ -1,5 +1,5 @@
-//! What the numbers in README.md were measured with: `cargo run --release -p fencepost-checker
-//! --example measure -- WHAT …`
+//! Measures the checker's figures in docs/reference/measured.md: `cargo run --release -p
+//! fencepost-checker --example measure -- WHAT …`
 //!
 //! - `histories DIR [PATTERN] [--engine E] [--limit S] [--whole]`: checks every history of a
 //!   folder.

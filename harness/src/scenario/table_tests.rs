@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! docs/reference/scenarios.md is written from the scenarios up to its first heading of second
-//! rank: FENCEPOST_FIX=1 writes it, else it must be the same.
+//! Checks that docs/reference/scenarios.md, up to its first second-level heading, matches the
+//! built-in scenarios. With FENCEPOST_FIX=1, the test regenerates that part.
 
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::Targets;
@@ -11,8 +11,9 @@ use super::{Scenario, builtins, parse};
 const INTRO: &str = "\
 # Built-in scenarios
 
-`fencepost run NAME` carries each of them out as it stands here; `--system` and `--on` choose another service and host. In
-*expected*, a check that is not named must not be violated. This table is written by a test from `scenarios/`.
+`fencepost run NAME` runs a scenario on the system and host in its row. Use `--system` and `--on` to choose another service or host.
+The *expected* column gives the result that each check must have. A check that is not listed must not be violated.
+A test generates this table from the files in `scenarios/`.
 
 | scenario | shows | system | host | faults | expected | source |
 |---|---|---|---|---|---|---|
@@ -86,6 +87,6 @@ fn the_page_of_scenarios_is_true() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         found == wanted,
-        "docs/reference/scenarios.md is not what scenarios/ say: run the test with FENCEPOST_FIX=1"
+        "docs/reference/scenarios.md does not match scenarios/: run the test with FENCEPOST_FIX=1"
     );
 }
