@@ -207,10 +207,8 @@ const ENDS: &[Case] = &[
         r#"{"id":@,"type":"#,
         "died: exit status: 0",
     ),
-    ("acquire", "silent", "", "(acquire) within"),
     ("read", "silent", "", "(read) within"),
     ("write", "silent", "", "(write) within"),
-    ("release", "silent", "", "(release) within"),
     ("ping", "silent", "", "(ping) within"),
     ("acquire", "stands", "", "did not answer request"),
 ];
@@ -250,14 +248,20 @@ const BEGINS: &[Case] = &[
     ),
 ];
 
-/// What a run with it comes to.
-fn drive(&(at, how, text, wanted): &Case) -> Result<(), String> {
+/// Runs the scenario with a worker that misbehaves at request `at`.
+fn run_mangled(at: &str, how: &str, text: &str) -> (tempfile::TempDir, std::process::Output) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("short.toml"), SCENARIO).unwrap();
     let script = repo("harness/tests/workers/mangled.sh");
     let worker = format!("sh {} {at} {how} '{text}'", script.display());
     let mut run = command(dir.path(), "run short.toml --out run --worker");
     let out = run.arg(worker).output().unwrap();
+    (dir, out)
+}
+
+/// What a run with it comes to.
+fn drive(&(at, how, text, wanted): &Case) -> Result<(), String> {
+    let (dir, out) = run_mangled(at, how, text);
     let run = dir.path().join("run");
     let failure = json(&run.join("run.json"))["failure"].clone();
     let failure = failure.as_str().unwrap_or_default();
@@ -331,6 +335,22 @@ fn answers_to_what_was_not_asked() {
 #[test]
 fn workers_that_end_or_stand_still() {
     drive_all(ENDS);
+}
+
+#[test]
+fn a_lock_call_that_hangs_in_a_responsive_worker_is_a_violation() {
+    for call in ["acquire", "release"] {
+        let (dir, out) = run_mangled(call, "silent", "");
+        assert_eq!(code(&out), 1, "{}", told(&out));
+        let run = dir.path().join("run");
+        nothing_left(&run);
+        assert!(json(&run.join("run.json"))["failure"].is_null());
+        let check = &json(&run.join("verdict.json"))["checks"]["returns-in-time"];
+        assert_eq!(check["verdict"], "violated", "{check}");
+        let reason = check["reason"].as_str().unwrap();
+        assert!(reason.contains(&format!("the {call} of lock")), "{reason}");
+        assert_eq!(code(&fencepost(dir.path(), "check run")), 1);
+    }
 }
 
 #[test]
