@@ -54,6 +54,15 @@ fn a_holder_is_dead_from_the_receipt_of_its_kill_and_not_by_a_pause() {
 }
 
 #[test]
+fn a_takeover_counts_even_if_it_precedes_the_receipt_of_the_kill() {
+    let kill = |s: Script, status| s.fault_event("f1", "kill", "install", status, "worker:0");
+    let taken_over = kill(held(), "started").t(1000).grant(1, "b", 2);
+    kill(taken_over, "installed").holds(CHECK);
+    let released = kill(held(), "started").rel(0, "a", 1).grant(1, "b", 2);
+    kill(released, "installed").unknown(CHECK);
+}
+
+#[test]
 fn the_clock_starts_anew_when_the_faults_end() {
     for phase in ["faults-end", "healed"] {
         due(|| dead().t(2000).phase(phase), 4000, "the faults ended");

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::fault_free::{ANY_WORKER, FaultFree};
 use crate::checks::Cx;
-use crate::fold::{Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
+use crate::fold::{Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
 
 /// How long a lock may stay unavailable if it was due after `time`. Both are in nanoseconds.
 pub(super) fn allowance(run: &RunFile, time: i64) -> i64 {
@@ -77,6 +77,17 @@ impl Lock {
                 (Some(g.id), Some((now, "its holder released it")));
         }
     }
+}
+
+/// Whether the holder of an unreleased grant is the target of a kill that is not confirmed yet. A
+/// service that watches the connection can pass the lock on before the confirmation is recorded.
+fn is_being_killed(fold: &Fold, g: &Grant, now: Stamp) -> bool {
+    let Some(worker) = g.worker.filter(|_| g.release.is_none()) else {
+        return false;
+    };
+    fold.faults
+        .affecting(Scope::Worker(worker), now.time, now.time)
+        .any(|fault| fault.is(FaultKind::ends) && fault.sure.is_none())
 }
 
 /// The vacancies of all locks.
@@ -152,6 +163,11 @@ impl Vacancies {
         self.longest_ttl = self.longest_ttl.max(g.ttl.unwrap_or(0));
         let lock = self.lock(g.key);
         lock.ttl = lock.ttl.max(g.ttl.unwrap_or(0));
+        let from_dying = lock
+            .holders
+            .iter()
+            .filter_map(|id| fold.grant(*id))
+            .any(|old| old.conflicts(g) && is_being_killed(fold, old, g.ok));
         if g.mode == Mode::Exclusive {
             lock.holders
                 .retain(|id| fold.grant(*id).is_some_and(|old| !g.later_than(old)));
@@ -160,7 +176,8 @@ impl Vacancies {
         lock.holders.push(g.id);
         // A new reader does not show that a dead reader was removed.
         let conflicts = |(_, mode, _): &mut _| (*mode, g.mode) != (Mode::Shared, Mode::Shared);
-        lock.orphan.take_if(conflicts).is_some() && self.fault_free.servers.is_some()
+        let from_orphan = lock.orphan.take_if(conflicts).is_some();
+        (from_orphan || from_dying) && self.fault_free.servers.is_some()
     }
 
     /// Takes every event except for new grants.
