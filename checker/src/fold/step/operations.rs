@@ -112,7 +112,7 @@ impl Fold {
             .unwrap_or(asked);
         // A lock without a TTL may still end with a session that is idle for too long.
         let length = ttl.or(self.idle_limit).map(|t| t - (self.margin)(t));
-        let mut lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
+        let lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
         self.known.insert(op.key, &owner, fence);
         if let Some(id) = self.entered_again(op, &owner, fence) {
             if let Some(g) = self.grants.get_mut(&id) {
@@ -153,13 +153,7 @@ impl Fold {
             believed: seen.now,
             end: None,
         };
-        if let Some((lease, later)) = lease.as_mut().zip(self.overtaken_at(&grant)) {
-            lease.began_before(later, seen.now);
-        }
-        if let Some((lease, takeover)) = lease.as_mut().zip(self.taken_over_in_transit(&grant)) {
-            lease.taken_over(takeover);
-        }
-        grant.set_lease(lease);
+        grant.set_lease(self.lease_after_transit(&grant));
         self.taken_over_by(&grant);
         self.grants.insert(id, grant);
         self.books[op.key as usize].live.push(id);
@@ -167,6 +161,19 @@ impl Fold {
             self.retire_lapsed(op.key, seen);
         }
         seen.granted = Some(id);
+    }
+
+    /// The lease of a new grant, narrowed by the grants that were returned while its response was
+    /// in transit.
+    fn lease_after_transit(&self, grant: &Grant) -> Option<LeaseBounds> {
+        let mut lease = grant.lease?;
+        if let Some(later) = self.overtaken_at(grant) {
+            lease.began_before(later, grant.ok);
+        }
+        if let Some(takeover) = self.taken_over_in_transit(grant) {
+            lease.taken_over(takeover);
+        }
+        Some(lease)
     }
 
     /// Lowers the latest expiry of the grants that `b` takes over from, if a fault affected their
