@@ -27,7 +27,7 @@ impl Basis {
             Basis::AcquireAnswered => "the lease began no later than the acquire returned",
             Basis::RenewalSent => "a renewed lease counts from the sending of the renewal",
             Basis::LaterGrant => "the lease began before a later grant was returned",
-            Basis::Takeover => "the lease had expired when the lock was granted to another client",
+            Basis::Takeover => "the lease ended no later than the grant to another client",
         }
     }
 }

@@ -328,9 +328,9 @@ impl Check for DoubleHolder {
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         let (exercised, otherwise) = self.met.conclude(self.handovers, self.permits);
         let service = self.service.finish().conclude(exercised, otherwise);
-        let why =
-            plural(self.takeovers, "lease") + " expired while held, and none was used afterwards";
-        let none = "no lock was taken over from a holder whose lease had expired";
+        let why = plural(self.takeovers, "takeover")
+            + " of an unreleased lock, and no later use by its holder";
+        let none = "no lock was taken over from a client that had not released it";
         let rest =
             |f: Findings| f.conclude(self.takeovers, holds_if(self.takeovers, why.clone(), none));
         let (client, limit) = (rest(self.client), rest(self.limit));

@@ -121,13 +121,13 @@ impl Check for LeaseOverrun {
             ),
         };
         let unmet = if self.leases {
-            format!("no lock was taken over from a holder whose lease had expired{late}")
+            format!("no lock was taken over from a client that had not released it{late}")
         } else {
             "the locks have no lease".to_owned()
         };
         let why = format!(
-            "{} expired while held, and no write came after a takeover{late}",
-            plural(self.takeovers, "lease")
+            "{} of an unreleased lock, and no later write by its holder{late}",
+            plural(self.takeovers, "takeover")
         );
         let otherwise = holds_if(self.takeovers, why, &unmet);
         self.findings.conclude(self.takeovers, otherwise).into()
