@@ -1,0 +1,166 @@
+"""Model-written locks on one Redis server: a correct one, and variants with one bug each."""
+
+import secrets
+import sys
+from time import monotonic
+
+from fencepost_worker import Acquire, Held, Lock, Setup, run
+from redis import Redis, RedisError
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+NO_RETRY = Retry(NoBackoff(), 0)
+IF_OWNER = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end "
+RENEW = IF_OWNER + "return redis.call('PEXPIRE', KEYS[1], ARGV[2])"
+RELEASE = IF_OWNER + "return redis.call('DEL', KEYS[1])"
+
+
+def millis(ttl: float | None) -> int:
+    assert ttl is not None, "Redis locks have a lease"
+    return round(ttl * 1000)
+
+
+class Correct(Lock):
+    """SET NX PX with a random token. Renewal and release compare the token in a script."""
+
+    def __init__(self, setup: Setup) -> None:
+        host, port = setup.address()
+        self.redis = Redis(host, port, socket_timeout=setup.timeout, retry=NO_RETRY, decode_responses=True)
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        token = secrets.token_hex(8)
+        return Held(token, ttl=ask.ttl) if self.take(ask.key, token, millis(ask.ttl)) else None
+
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        return bool(self.redis.set(key, token, nx=True, px=ttl_ms))
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.eval(RENEW, 1, held.key, held.owner, millis(held.ttl)))
+
+    def release(self, held: Held) -> bool | None:
+        return bool(self.redis.eval(RELEASE, 1, held.key, held.owner))
+
+
+class SeparateExpire(Correct):
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        if not self.redis.setnx(key, token):
+            return False
+        self.redis.pexpire(key, ttl_ms)
+        return True
+
+
+class GetThenSet(Correct):
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        return self.redis.get(key) is None and bool(self.redis.set(key, token, px=ttl_ms))
+
+
+class ErrorAsGrant(Correct):
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        try:
+            if not super().take(key, token, ttl_ms):
+                return False
+        except RedisError as error:
+            print(f"could not lock {key}: {error}")
+        return True
+
+
+class LeaseFromResponse(Correct):
+    def acquire(self, ask: Acquire) -> Held | None:
+        held = super().acquire(ask)
+        ask.stamp()
+        return held
+
+
+class UncheckedDelete(Correct):
+    def release(self, held: Held) -> None:
+        self.redis.delete(held.key)
+
+
+class WatchWithoutMulti(Correct):
+    def release(self, held: Held) -> bool:
+        with self.redis.pipeline() as pipeline:
+            pipeline.watch(held.key)  # type: ignore[no-untyped-call]
+            token: object = pipeline.get(held.key)
+            if token != held.owner:
+                return False
+            pipeline.delete(held.key)
+            pipeline.execute()
+            return True
+
+
+class UncheckedRenew(Correct):
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.pexpire(held.key, millis(held.ttl)))
+
+
+class RevivingRenew(Correct):
+    SCRIPT = """local owner = redis.call('GET', KEYS[1])
+        if owner and owner ~= ARGV[1] then return 0 end
+        redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2]) return 1"""
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.eval(self.SCRIPT, 1, held.key, held.owner, millis(held.ttl)))
+
+
+class MissedWakeUp(Correct):
+    """Waits for a release message or the holder's expiry, and does not try again after it subscribes."""
+
+    SCRIPT = IF_OWNER + "redis.call('PUBLISH', KEYS[1], 'released') return redis.call('DEL', KEYS[1])"
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        held = super().acquire(ask)
+        if held or not ask.wait:
+            return held
+        until = monotonic() + min(ask.wait, self.redis.pttl(ask.key) / 1000)
+        with self.redis.pubsub() as messages:
+            messages.subscribe(ask.key)
+            while (left := until - monotonic()) > 0:
+                if messages.get_message(ignore_subscribe_messages=True, timeout=left):
+                    break
+        ask.stamp()
+        return super().acquire(ask)
+
+    def release(self, held: Held) -> bool:
+        return bool(self.redis.eval(self.SCRIPT, 1, held.key, held.owner))
+
+
+class CountedTwice(Correct):
+    """Counts the holds of each token in a hash, as re-entrant locks do, and resends a failed acquire."""
+
+    TAKE = """if redis.call('EXISTS', KEYS[1]) == 1 and redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end
+        redis.call('HINCRBY', KEYS[1], ARGV[1], 1) return redis.call('PEXPIRE', KEYS[1], ARGV[2])"""
+    IF_HOLDER = "if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end "
+    RENEW = IF_HOLDER + "return redis.call('PEXPIRE', KEYS[1], ARGV[2])"
+    RELEASE = (
+        IF_HOLDER + "if redis.call('HINCRBY', KEYS[1], ARGV[1], -1) == 0 then redis.call('DEL', KEYS[1]) end return 1"
+    )
+
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        try:
+            return bool(self.redis.eval(self.TAKE, 1, key, token, ttl_ms))
+        except RedisError:
+            return bool(self.redis.eval(self.TAKE, 1, key, token, ttl_ms))
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.eval(self.RENEW, 1, held.key, held.owner, millis(held.ttl)))
+
+    def release(self, held: Held) -> bool:
+        return bool(self.redis.eval(self.RELEASE, 1, held.key, held.owner))
+
+
+CLIENTS: dict[str, type[Lock]] = {
+    "correct": Correct,
+    "separate-expire": SeparateExpire,
+    "get-then-set": GetThenSet,
+    "error-as-grant": ErrorAsGrant,
+    "lease-from-response": LeaseFromResponse,
+    "unchecked-delete": UncheckedDelete,
+    "watch-without-multi": WatchWithoutMulti,
+    "unchecked-renew": UncheckedRenew,
+    "reviving-renew": RevivingRenew,
+    "missed-wake-up": MissedWakeUp,
+    "counted-twice": CountedTwice,
+}
+
+if __name__ == "__main__":
+    run(CLIENTS[sys.argv[1]])

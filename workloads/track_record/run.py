@@ -1,0 +1,175 @@
+#!/usr/bin/env python3
+"""Runs `fencepost test` on each client of clients.toml, and prints the results as Markdown.
+
+Run it with Python 3.11 or later, after installing requirements.txt. The exit code is 1 if a correct client
+does not pass or a test ends without a verdict. A missed bug is reported in the table only.
+"""
+
+import argparse
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from time import monotonic
+
+HERE = Path(__file__).resolve().parent
+KIT = HERE.parent / "kits" / "python"
+PASSED, FINDING = 0, 1
+
+
+@dataclass(frozen=True)
+class Client:
+    system: str
+    name: str
+    bug: str = ""
+    report: str = ""
+
+    @property
+    def id(self) -> str:
+        return f"{self.system}/{self.name}"
+
+    @property
+    def command(self) -> list[str]:
+        return [sys.executable, str(HERE / f"{self.system}_clients.py"), self.name]
+
+    @property
+    def link(self) -> str:
+        if not self.report:
+            return "none"
+        *_, repository, _, number = self.report.split("/")
+        return f"[{repository}#{number}]({self.report})"
+
+
+@dataclass(frozen=True)
+class Run:
+    client: Client
+    folder: Path
+    exit_code: int
+    seconds: float
+    peak_bytes: int
+
+    @property
+    def result(self) -> str:
+        words = {PASSED: "missed", FINDING: "found"} if self.client.bug else {PASSED: "passed", FINDING: "false alarm"}
+        return words.get(self.exit_code, f"no verdict (exit code {self.exit_code})")
+
+    def first_failure(self) -> str:
+        if self.exit_code != FINDING:
+            return ""
+        cases = json.loads((self.folder / "test.json").read_text())["cases"]
+        return next(f"`{case['id']}`" for case in cases if case["status"] == "failed")
+
+
+def peak_memory(pid: int) -> int:
+    """The process's peak resident size in bytes, without its children. It is 0 once the process has exited."""
+    match = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())
+    return int(match[1]) * 1024 if match else 0
+
+
+@dataclass(frozen=True)
+class Fencepost:
+    program: str
+    out: Path
+
+    def test(self, client: Client) -> Run:
+        return self.run("test", client, ["--", *client.command])
+
+    def hunt(self, client: Client, seconds: float) -> Run:
+        budget = ["--budget", f"{round(seconds)}s"]
+        return self.run("hunt", client, [str(HERE / "hunt.toml"), *budget, "--worker", shlex.join(client.command)])
+
+    def run(self, subcommand: str, client: Client, arguments: list[str]) -> Run:
+        folder = self.out / f"{subcommand}-{client.system}-{client.name}"
+        command = [self.program, subcommand, "--system", client.system, "--out", str(folder), *arguments]
+        environment = {**os.environ, "PYTHONPATH": str(KIT)}
+        started, peak = monotonic(), 0
+        with (
+            open(f"{folder}.log", "wb") as log,
+            subprocess.Popen(command, stdout=log, stderr=log, env=environment) as process,
+        ):
+            while process.returncode is None:
+                peak = max(peak, peak_memory(process.pid))
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(0.05)
+        run = Run(client, folder, process.returncode, monotonic() - started, peak)
+        print(f"{subcommand} {client.id}: {run.result} in {run.seconds:.0f} s, see {folder}.log", file=sys.stderr)
+        return run
+
+
+def print_table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    for row in [header, ["---"] * len(header), *rows]:
+        print("| " + " | ".join(map(str, row)) + " |")
+    print(flush=True)
+
+
+def print_track_record(runs: list[Run]) -> None:
+    def row(run: Run) -> list[str]:
+        client = run.client
+        bug = [client.bug, client.link] if client.bug else ["None.", ""]
+        return [f"`{client.id}`", *bug, run.result, run.first_failure(), f"{run.seconds:.0f}"]
+
+    print_table(["Client", "Bug", "Report", "Result", "First failing case", "Seconds"], map(row, runs))
+
+
+def print_benchmark(fencepost: Fencepost, tests: list[Run]) -> None:
+    correct = [run for run in tests if not run.client.bug]
+    print_table(
+        ["Correct client", "Seconds", "Controller's peak memory (MB)"],
+        ([f"`{run.client.id}`", f"{run.seconds:.1f}", f"{run.peak_bytes / 1e6:.0f}"] for run in correct),
+    )
+    subprocess.run([fencepost.program, "proxy-latency"], check=True)
+    print()
+    hunts = [fencepost.hunt(run.client, run.seconds) for run in tests]
+
+    def row(name: str, runs: list[Run]) -> list[object]:
+        results = [run.result for run in runs]
+        buggy = [run for run in runs if run.client.bug]
+        found, minutes = results.count("found"), sum(run.seconds for run in buggy) / 60
+        rate = f"{found / minutes:.2f}" if buggy else ""
+        undecided = sum(run.exit_code not in (PASSED, FINDING) for run in runs)
+        return [name, f"{found} of {len(buggy)}", f"{minutes:.1f}", rate, results.count("false alarm"), undecided]
+
+    print_table(
+        ["Command", "Bugs found", "Minutes", "Bugs per minute", "False alarms", "No verdict"],
+        [row("`fencepost test`", tests), row("`fencepost hunt`", hunts)],
+    )
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("only", nargs="*", metavar="NAME", help="a system, a client name or SYSTEM/NAME (default: all)")
+    parser.add_argument("--fencepost", default="fencepost", help="the program to run (default: fencepost on the PATH)")
+    parser.add_argument("--out", type=Path, default=Path("runs"), help="where to create the folder of results")
+    parser.add_argument(
+        "--benchmark",
+        action="store_true",
+        help="also print time, memory and proxy latency, and give `fencepost hunt` the same time on each client",
+    )
+    args = parser.parse_args()
+    clients = [Client(**entry) for entry in tomllib.loads((HERE / "clients.toml").read_text())["client"]]
+    for name in args.only:
+        if not any(name in (client.system, client.name, client.id) for client in clients):
+            parser.error(f"{name!r} is not a system or a client in {HERE / 'clients.toml'}")
+    if not shutil.which(args.fencepost):
+        parser.error(f"cannot run {args.fencepost!r}; give the program's path with --fencepost")
+    chosen = [client for client in clients if not args.only or {client.system, client.name, client.id} & {*args.only}]
+    args.out.mkdir(parents=True, exist_ok=True)
+    fencepost = Fencepost(args.fencepost, Path(tempfile.mkdtemp(prefix="track-record-", dir=args.out)))
+    tests = [fencepost.test(client) for client in chosen]
+    print_track_record(tests)
+    if args.benchmark:
+        print_benchmark(fencepost, tests)
+    return int(any(run.result not in ("found", "missed", "passed") for run in tests))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
