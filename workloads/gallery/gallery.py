@@ -3,6 +3,8 @@
 
     python3 workloads/gallery/gallery.py --fencepost target/release/fencepost --write
 
+With --test it runs `fencepost test` on each library instead, and prints the findings.
+
 Libraries are installed into a folder of their own (--work). Rows whose language or packages are missing are left out, with
 a word. Runs that are there already are not made again. What a violation means is read in its history by a person, and
 written on the page beside the table.
@@ -21,10 +23,10 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Optional
+from typing import Callable, Optional
 
 HERE = Path(__file__).resolve().parent
-KITS, PAGE = HERE.parent / "kits", HERE.parent.parent / "docs" / "gallery.md"
+KITS, PAGE = HERE.parent / "kits", HERE.parent.parent / "docs" / "reference" / "gallery.md"
 FAULTS = ("healthy", "holder-paused", "server-killed", "partition", "connection-lost")
 BEGIN, END = "<!-- the table is written by workloads/gallery/gallery.py -->", "<!-- end of the table -->"
 JARS = ["curator-client", "curator-framework", "curator-recipes", "zookeeper", "zookeeper-jute", "guava", "slf4j-api", "slf4j-nop"]
@@ -73,13 +75,16 @@ def go(work: Path) -> tuple[list[str], str]:
     return [str(work / "etcd-mutex")], ""
 
 
-def rows(work: Path) -> list[Row]:
+def rows(work: Path, only: list[str]) -> list[Row]:
     interpreter = python(work)
 
     def worker(file: str, *args: str) -> list[str]:
         return [interpreter, "-B", str(HERE / file), *args]
 
-    return [
+    def built(name: str, build: Callable[[Path], tuple[list[str], str]]) -> tuple[list[str], str]:
+        return build(work) if not only or name in only else ([], "")
+
+    every = [
         Row("redis-py", "redis", worker("redis_py.py")),
         Row("python-redis-lock", "redis", worker("python_redis_lock.py")),
         Row("sherlock", "redis", worker("sherlock_redis.py")),
@@ -87,12 +92,13 @@ def rows(work: Path) -> list[Row]:
         Row("redlock-py", "redlock", worker("redlock_py.py")),
         Row("psycopg", "postgres", worker("psycopg_advisory.py")),
         Row("etcd3gw", "etcd", worker("etcd3gw_lock.py")),
-        Row("etcd-mutex", "etcd", *go(work)),
+        Row("etcd-mutex", "etcd", *built("etcd-mutex", go)),
         Row("kazoo", "zookeeper", worker("kazoo_lock.py")),
         Row("kazoo-semaphore", "zookeeper", worker("kazoo_lock.py")),
-        Row("curator", "zookeeper", *java(work)),
+        Row("curator", "zookeeper", *built("curator", java)),
         Row("pottery", "redlock", worker("pottery_redlock.py")),
     ]
+    return [row for row in every if not only or row.name in only]
 
 
 def scenario(row: Row, fault: str, work: Path) -> Path:
@@ -153,6 +159,15 @@ def write(text: str) -> None:
     PAGE.write_text(f"{head}{BEGIN}\n{text}\n{END}{rest.partition(END)[2]}")
 
 
+def test(fencepost: str, row: Row, work: Path, host: str) -> None:
+    """Runs `fencepost test` on a library, replacing its earlier results."""
+    out = work / "tests" / row.name
+    shutil.rmtree(out, ignore_errors=True)
+    print(f"\n{row.name}", flush=True)
+    command = [fencepost, "test", "--system", row.system, "--on", host, "--out", str(out), "--", *row.command]
+    subprocess.run(command, stdin=subprocess.DEVNULL, check=False)
+
+
 def main() -> None:
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--fencepost", default="target/release/fencepost")
@@ -163,19 +178,29 @@ def main() -> None:
     options.add_argument("--only", nargs="*", default=[])
     options.add_argument("--made", action="store_true", help="run nothing: the table of the runs that are there")
     options.add_argument("--write", action="store_true", help="write docs/reference/gallery.md")
+    options.add_argument("--test", action="store_true", help="run `fencepost test` instead of the scenarios")
     args = options.parse_args()
+    if args.test and (args.made or args.write):
+        options.error("--test prints its results, and cannot be combined with --made or --write")
     work = args.work.resolve()
     work.mkdir(parents=True, exist_ok=True)
-    chosen = [row for row in rows(work) if not args.only or row.name in args.only]
+    chosen = rows(work, args.only)
+    for row in chosen:
+        if row.lacks:
+            print(f"skipped: {row.name} needs {row.lacks}")
+    if args.test:
+        for row in chosen:
+            if row.name.endswith("semaphore"):
+                print(f"\nskipped: {row.name}, because `fencepost test` takes exclusive locks only")
+            elif not row.lacks:
+                test(args.fencepost, row, work, args.on)
+        return
     runs = [(r, f, seed) for seed in range(1, args.seeds + 1) for r in chosen if not r.lacks for f in r.faults]
     results: dict[tuple[str, str], list[Path]] = {}
     with ThreadPoolExecutor(args.jobs) as pool:
         outs = pool.map(lambda r: run(None if args.made else args.fencepost, r[0], r[1], r[2], work, args.on), runs)
         for (row, fault, _), out in zip(runs, outs):
             results.setdefault((row.name, fault), []).append(out)
-    for row in chosen:
-        if row.lacks:
-            print(f"skipped: {row.name} needs {row.lacks}")
     text = table([row for row in chosen if not row.lacks], results, args.seeds)
     if args.write:
         write(text)

@@ -79,9 +79,11 @@ def peak_memory(pid: int) -> int:
 class Fencepost:
     program: str
     out: Path
+    jobs: int | None
 
     def test(self, client: Client) -> Run:
-        return self.run("test", client, ["--", *client.command])
+        jobs = [] if self.jobs is None else ["--jobs", str(self.jobs)]
+        return self.run("test", client, [*jobs, "--", *client.command])
 
     def hunt(self, client: Client, seconds: float) -> Run:
         budget = ["--budget", f"{round(seconds)}s"]
@@ -149,6 +151,7 @@ def main() -> int:
     parser.add_argument("only", nargs="*", metavar="NAME", help="a system, a client name or SYSTEM/NAME (default: all)")
     parser.add_argument("--fencepost", default="fencepost", help="the program to run (default: fencepost on the PATH)")
     parser.add_argument("--out", type=Path, default=Path("runs"), help="where to create the folder of results")
+    parser.add_argument("--jobs", type=int, help="how many cases `fencepost test` runs at once")
     parser.add_argument(
         "--benchmark",
         action="store_true",
@@ -163,7 +166,7 @@ def main() -> int:
         parser.error(f"cannot run {args.fencepost!r}; give the program's path with --fencepost")
     chosen = [client for client in clients if not args.only or {client.system, client.name, client.id} & {*args.only}]
     args.out.mkdir(parents=True, exist_ok=True)
-    fencepost = Fencepost(args.fencepost, Path(tempfile.mkdtemp(prefix="track-record-", dir=args.out)))
+    fencepost = Fencepost(args.fencepost, Path(tempfile.mkdtemp(prefix="track-record-", dir=args.out)), args.jobs)
     tests = [fencepost.test(client) for client in chosen]
     print_track_record(tests)
     if args.benchmark:
