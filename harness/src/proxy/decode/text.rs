@@ -85,6 +85,11 @@ pub(super) fn argument(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".into();
     }
+    // Random ids may share their start, as UUIDs with a timestamp do, so both ends are kept.
+    if bytes.len() >= 32 && bytes.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-') {
+        let (start, end) = (&bytes[..6], &bytes[bytes.len() - 4..]);
+        return format!("{}…{}", escape(start), escape(end));
+    }
     shorten(&redacted(bytes), ARGUMENT_WIDTH)
 }
 

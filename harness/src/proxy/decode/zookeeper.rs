@@ -265,7 +265,7 @@ fn describe_event(mut fields: Fields) -> Option<String> {
 /// Long node names lose their start, because the sequence number is at their end.
 fn describe_path(path: &[u8]) -> String {
     const LONGEST: usize = 24;
-    const TAIL: usize = 15;
+    const TAIL: usize = 16;
     let names = path.split(|byte| *byte == b'/').map(|name| {
         if name.len() > LONGEST && text::find_lock_name(name).is_none() {
             format!("…{}", text::escape(&name[name.len() - TAIL..]))

@@ -212,3 +212,9 @@ fn credentials_are_redacted_and_lock_tokens_are_not() {
         assert_eq!(text::redacted(text.as_bytes()), text);
     }
 }
+
+#[test]
+fn a_random_id_keeps_both_ends() {
+    let id = b"01934f6e-7c1a-7b52-9d3e-5a8c0f21b7e4";
+    assert_eq!(text::argument(id), "01934f…b7e4");
+}
