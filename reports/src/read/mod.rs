@@ -75,7 +75,12 @@ impl Run {
             story.steps.extend(cause);
             story.steps.sort_by_key(|s| (s.time, s.index));
         }
-        trace::add_faults(&mut run);
+        let fault_starts: Vec<_> = (run.details().iter())
+            .flat_map(|details| details.faults.iter().map(|fault| fault.start))
+            .collect();
+        if let Some(story) = &mut run.story {
+            trace::add_faults(story, &run.scan, &fault_starts);
+        }
         run.name_actors();
         run.focus = focus::choose(&run);
         run.context = run.read_context(&history);

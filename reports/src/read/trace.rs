@@ -1,8 +1,8 @@
 //! The story that the report tells, put together from those of the checks.
 
 use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
+use fencepost_history::Stamp;
 
-use super::Run;
 use super::events::line_of;
 use super::verdict::{Answers, Check};
 use crate::read::scan::Scan;
@@ -91,18 +91,16 @@ impl Story {
 }
 
 /// Adds the faults of the finding that took effect during its trace, unless a step mentions them.
-pub(super) fn add_faults(run: &mut Run) {
-    let starts: Vec<_> = (run.details().iter())
-        .flat_map(|details| details.faults.iter().map(|fault| fault.start))
-        .collect();
-    let Some(story) = &mut run.story else {
-        return;
-    };
+pub(super) fn add_faults(story: &mut Story, scan: &Scan, starts: &[Stamp]) {
     let (Some(first), Some(last)) = (story.steps.first(), story.steps.last()) else {
         return;
     };
     let during = first.time..=last.time;
-    for told in (run.scan.faults.iter()).filter(|told| starts.contains(&told.fault.start)) {
+    for told in scan
+        .faults
+        .iter()
+        .filter(|told| starts.contains(&told.fault.start))
+    {
         let Some(at) = told.fault.sure.filter(|at| during.contains(&at.time)) else {
             continue;
         };

@@ -247,37 +247,36 @@ fn spared(run: &Run) -> String {
     }
 }
 
+/// The run ended without a verdict on the lock.
+fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
+    let what = match outcome {
+        Outcome::NotSeen => "The expected violation did not occur, so this run is inconclusive.",
+        Outcome::FaultNotApplied => {
+            "A fault did not take effect, so the lock was not tested against it."
+        }
+        Outcome::HarnessFailure => "The harness failed, so this run says nothing about the lock.",
+        Outcome::Interrupted => "The run was interrupted, so the result is inconclusive.",
+        Outcome::Malformed => "The record of this run is damaged, so the result is inconclusive.",
+        _ => "This run did not exercise the lock enough for a verdict.",
+    };
+    let theirs = run.facts.foreign_worker;
+    Headline {
+        remedy: match outcome {
+            Outcome::HarnessFailure if theirs => Some(remedy::WORKER),
+            Outcome::NotSeen if theirs => Some(remedy::POINT),
+            _ => None,
+        },
+        ..Headline::new(Tone::Unsure, what, reason)
+    }
+}
+
 /// No check with evidence was violated.
 fn held(run: &Run) -> Headline {
     let verdicts = run.verdicts.as_ref();
     let outcome = verdicts.map_or(Outcome::Unknown, |v| v.outcome);
     let reason = verdicts.map_or(String::new(), |v| sentence(&clip(&plainly(&v.reason), 400)));
     if outcome != Outcome::AsExpected {
-        let what = match outcome {
-            Outcome::NotSeen => {
-                "The expected violation did not occur, so this run is inconclusive."
-            }
-            Outcome::FaultNotApplied => {
-                "A fault did not take effect, so the lock was not tested against it."
-            }
-            Outcome::HarnessFailure => {
-                "The harness failed, so this run says nothing about the lock."
-            }
-            Outcome::Interrupted => "The run was interrupted, so the result is inconclusive.",
-            Outcome::Malformed => {
-                "The record of this run is damaged, so the result is inconclusive."
-            }
-            _ => "This run did not exercise the lock enough for a verdict.",
-        };
-        let theirs = run.facts.foreign_worker;
-        return Headline {
-            remedy: match outcome {
-                Outcome::HarnessFailure if theirs => Some(remedy::WORKER),
-                Outcome::NotSeen if theirs => Some(remedy::POINT),
-                _ => None,
-            },
-            ..Headline::new(Tone::Unsure, what, reason)
-        };
+        return inconclusive(run, outcome, reason);
     }
     let scan = &run.scan;
     let faults = fault_list(scan.faults.iter().filter(|f| f.applied()));
