@@ -412,3 +412,24 @@ fn a_double_grant_to_a_users_worker_names_the_library_too_and_its_trace_has_the_
     assert_has(&report.lines.what, "the lock (library or service) granted");
     assert_has(&report.html, "pause of worker 0 takes effect");
 }
+
+#[test]
+fn an_unreleased_grant_is_the_cause_rather_than_a_pending_acquire_of_the_same_worker() {
+    let exit = json!({"process": "w0", "type": "info", "f": "exit", "value": {"reason": "killed", "expected": true}});
+    let history = start()
+        .acquire(0)
+        .event(
+            7,
+            "invoke",
+            "acquire",
+            json!({"worker": 0, "ttl_ms": 10_000}),
+        )
+        .inject("kill", &["worker:0"], json!({}))
+        .push(exit)
+        .event(7, "info", "acquire", Value::Null);
+    let how = history.refusals().report().lines.how;
+    assert_has(
+        &how,
+        "Worker 0 acquired lock \"L\" at 0.020 s and was killed",
+    );
+}

@@ -34,11 +34,20 @@ impl Cause<'_> {
                     f.is(FaultKind::ends).then_some((f, at))
                 })
         };
+        // An acquire cannot have taken the lock if its own worker held the lock until the crash.
+        let last_grant = close.grant(result.details.grants.first().map(|g| g.id));
+        let held_until = |act: &Act, crash: Stamp| {
+            last_grant.is_some_and(|g| {
+                g.who.worker == act.op.worker
+                    && g.release.is_none()
+                    && g.earliest_expiry().is_none_or(|expiry| expiry > crash.time)
+            })
+        };
         // The last holder's acquire or release, or a later acquire that a crash cut short.
         let act = close.acts.iter().rfind(|act| {
             let op = &act.op;
             let cut_short = op.f == F::Acquire && act.answer == Answer::Unknown;
-            cut_short && crash(act).is_some()
+            cut_short && crash(act).is_some_and(|(_, at)| !held_until(act, at))
                 || match result.details.grants.first() {
                     Some(g) => {
                         op.invoke == g.acquire || op.f == F::Release && op.grant == Some(g.id)
