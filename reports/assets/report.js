@@ -6,7 +6,7 @@
 
   for (const plots of document.querySelectorAll(".plots")) hover(plots);
 
-  // Where the pointer rests over a plot: the moment, what was measured next to it, and the faults then in force.
+  // Where the pointer rests over a plot: the moment, what was measured next to it, and the active faults.
   function hover(plots) {
     const split = (text, parts) => (text ? text.split("|") : []).map((one) => {
       const words = one.split(" ");

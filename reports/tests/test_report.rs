@@ -97,6 +97,8 @@ fn every_output_shows_the_requests_and_the_repeat_command() {
     ] {
         assert!(diagram.contains(wanted), "{wanted}: {diagram}");
     }
+    // The diagram also has holds that the evidence of the finding does not cite.
+    assert!(diagram.contains("with token 101 "), "{diagram}");
     assert!(html.contains("id=\"finding-1\"") && !html.contains("finding-2"));
     assert!(
         markdown.contains("| release | GET (2 times), DEL |"),

@@ -59,7 +59,11 @@ fn tally(verdicts: &Answers) -> String {
     let violated = |c: &Check| c.result.verdict == Verdict::Violated;
     let bad = names(&|c| violated(c) && !c.as_expected());
     let shown = names(&|c| violated(c) && c.result.expected == Expected::Violated);
-    let left = names(&|c| violated(c) && c.result.expected == Expected::Any);
+    let has_bad_class = |c: &Check| {
+        bad.iter()
+            .any(|name| name.split('.').next() == Some(&c.name))
+    };
+    let left = names(&|c| violated(c) && c.result.expected == Expected::Any && !has_bad_class(c));
     let unmet = names(&|c| !violated(c) && !c.as_expected());
     let held = names(&|c| c.result.verdict == Verdict::Holds && c.as_expected());
     let open = |c: &Check| c.result.verdict == Verdict::Unknown && c.as_expected();

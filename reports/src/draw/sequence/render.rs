@@ -201,11 +201,13 @@ impl Pen<'_> {
             true => self.add(format_args!("<a href=\"#e{index}\" class=\"{tone}\">")),
             false => self.add(format_args!("<g class=\"{tone}\">")),
         }
-        self.add(format_args!(
-            "<title>{}: {}</title>",
-            seconds(row.at.time),
-            esc(&row.text)
-        ));
+        // A label can be cut, so the tooltip of a request has its whole text.
+        let tip = match &row.what {
+            What::Request { outcome, .. } => esc(&format!("{} {outcome}", row.text)),
+            _ if index == 0 => seconds(row.at.time),
+            _ => format!("event {index}, at {}", seconds(row.at.time)),
+        };
+        self.add(format_args!("<title>{tip}</title>"));
         if let Some(step) = step {
             let x = if self.narrow { 10.0 } else { 12.0 };
             self.add(format_args!(
@@ -245,7 +247,13 @@ impl Pen<'_> {
             // Beside the line, which goes on behind.
             _ => {
                 let width = row.text.chars().count() as f64 * CHAR;
-                self.label(&row.text, middle + 17.0 + width / 2.0, y + 4.0);
+                let (right, left) = (middle + 17.0 + width, middle - 17.0 - width);
+                let side = if right > self.width && left > self.gutter {
+                    -1.0
+                } else {
+                    1.0
+                };
+                self.label(&row.text, middle + side * (17.0 + width / 2.0), y + 4.0);
             }
         }
         self.out.push_str(if linked { "</a>" } else { "</g>" });

@@ -34,7 +34,7 @@ pub(super) fn account(details: &Details) -> Option<String> {
         );
         Some(match op.role {
             Role::StaleRelease => {
-                format!(" At {sent}, {who} had sent a release although it no longer held the lock.")
+                format!(" At {sent}, {who} had sent a release, which completed at {at}, when it no longer held the lock.")
             }
             Role::StaleRenewal => {
                 format!(" At {at}, {who} had renewed the lock although it no longer held it.")

@@ -11,6 +11,7 @@ use crate::explain::suite::findings::{self, Finding};
 use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
+use crate::read::suite::grants::read_grants;
 use crate::read::suite::{CaseStatus, Results};
 use crate::read::{Pass, Run};
 use crate::words::Tone;
@@ -57,9 +58,10 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
 
 fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'a> {
     let run = write_case_report(dir, &finding);
-    let grants = run.as_ref().map_or(&[][..], |run| &run.scan.close.grants);
+    let grants = (run.as_ref().ok().zip(finding.case.dir(dir)))
+        .map_or(Vec::new(), |(run, folder)| read_grants(&folder, &run.facts));
     let rows = finding.rows(dir).unwrap_or_default();
-    let diagram = sequence::requests(&rows, grants, &results.lock.name);
+    let diagram = sequence::requests(&rows, &grants, &results.lock.name);
     let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
     let diagrams = (!rows.is_empty()).then(|| draw(false) + &draw(true));
     let remedy = (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run));
