@@ -4,6 +4,7 @@ package fencepost
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,7 +32,16 @@ type Renewer interface {
 }
 
 // A Promiser is a Lock that promises something else than its service: {"shared": true} (docs/guides/adding-a-system.md has the words).
+//
+// With "self_renewing", the library does the renewing and the waiting. The kit calls Acquire once, never calls Renew, and keeps no
+// deadline. It learns of a loss from Ask.Lose, Setup.Lose or IsHeld. With "cancellable", the kit may cancel Ask.Context.
 type Promiser interface{ Promises() map[string]any }
+
+// A Holder is a self-renewing Lock that can be asked whether it still holds a grant.
+type Holder interface {
+	// IsHeld is called from other goroutines: before each claim and store access, and every 50 ms.
+	IsHeld(held *Held) (bool, error)
+}
 
 // NoEffect is an error after which there surely was no effect and never will be. After any other the outcome is unknown.
 type NoEffect string
@@ -62,6 +72,11 @@ type Ask struct {
 	Wait    time.Duration // what is left of the time to wait
 	Queued  func()        // to be called once the service has queued it, where it has a queue
 	Stamp   func()        // where the lease counts from then on, not from this call: right before the request that proves it
+
+	// Lose reports that the grant from this call is lost. Other grants are not affected, and a call after the release is ignored.
+	Lose func(reason string)
+	// Context is done when the acquire is cancelled, and at no other time. Return its error only if the acquire had no effect.
+	Context context.Context
 }
 
 // Held is a grant.
@@ -77,6 +92,8 @@ type object = map[string]any
 
 type request struct {
 	ID, Go, Client, Permits     int
+	Cancel                      int
+	context                     context.Context // of an acquire
 	Op, Key, Owner, Mode        string
 	Fence, Value, Prev, Element any    // as they came: exact
 	StopAt                      string `json:"stop_at"`
@@ -95,6 +112,11 @@ type request struct {
 
 const point = "before-store-write"
 
+const (
+	pollInterval = 50 * time.Millisecond  // between two calls of IsHeld while no ping arrives
+	pollPatience = 100 * time.Millisecond // how long a ping waits for IsHeld before it leaves the grant out
+)
+
 type worker struct {
 	sync.Mutex // over all of this, and the order of the lines
 	out        *os.File
@@ -103,11 +125,13 @@ type worker struct {
 	clients    []*client
 	live       map[string]*grant // by owner
 	stopped    map[int]chan bool
+	promises   object
+	cancels    map[int]func() // of the open acquires, by request id
 }
 
 // Run carries clients until the controller is done. What anybody prints goes to the worker's log.
 func Run(name string, open func(Setup) (Lock, error)) {
-	w := &worker{out: os.Stdout, live: map[string]*grant{}, stopped: map[int]chan bool{}}
+	w := &worker{out: os.Stdout, live: map[string]*grant{}, stopped: map[int]chan bool{}, cancels: map[int]func(){}}
 	os.Stdout = os.Stderr
 	lines := json.NewDecoder(bufio.NewReader(os.Stdin))
 	lines.UseNumber()
@@ -153,15 +177,25 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		w.Unlock()
 		return
 	}
+	if r.Cancel != 0 {
+		if cancel := w.cancels[r.Cancel]; cancel != nil {
+			cancel()
+		}
+		w.Unlock()
+		return
+	}
 	w.lastRead = r.ID
-	claims := []object{}
+	grants := []*grant{}
 	for _, g := range w.live {
 		if g.sweep() {
-			claims = append(claims, g.claim())
+			grants = append(grants, g)
 		}
 	}
+	r.context = context.Background()
 	if r.Op == "ping" {
-		w.say(object{"id": r.ID, "type": "ok", "value": object{"claims": claims}})
+		w.ping(r.ID, grants)
+	} else if r.Op == "acquire" && w.promises["cancellable"] == true {
+		r.context, w.cancels[r.ID] = context.WithCancel(r.context)
 	}
 	w.Unlock()
 	switch {
@@ -171,7 +205,8 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point}, "deadline": w.on("deadline_check")}
 		if len(w.clients) > 0 {
 			if lock, ok := w.clients[0].lock.(Promiser); ok {
-				hello["promises"] = lock.Promises()
+				w.promises = lock.Promises()
+				hello["promises"] = w.promises
 			}
 		}
 		w.answer(r.ID, hello, err)
@@ -183,6 +218,49 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		w.clients[r.Client].todo <- r
 	}
 }
+
+// ping claims a monitored grant only after a call of IsHeld that began after the ping was read. A cached result would make a
+// worker that was paused claim a lock that its library knows to be lost.
+func (w *worker) ping(id int, grants []*grant) {
+	respond := func() {
+		claims := []object{}
+		for _, g := range grants {
+			if g.continues() && (g.monitor == nil || g.monitor.confirmed >= id) {
+				claims = append(claims, g.claim())
+			}
+		}
+		w.say(object{"id": id, "type": "ok", "value": object{"claims": claims}})
+	}
+	var calls []chan bool
+	for _, g := range grants {
+		if m := g.monitor; m != nil && (m.callingSince.IsZero() || time.Since(m.callingSince) < pollPatience) {
+			calls = append(calls, m.next)
+			select {
+			case m.wake <- true:
+			default:
+			}
+		}
+	}
+	if calls == nil {
+		respond()
+		return
+	}
+	go func() {
+		patience, stop := context.WithTimeout(context.Background(), pollPatience)
+		defer stop()
+		for _, done := range calls {
+			select {
+			case <-done:
+			case <-patience.Done():
+			}
+		}
+		w.Lock()
+		defer w.Unlock()
+		respond()
+	}()
+}
+
+func (w *worker) selfRenewing() bool { return w.promises["self_renewing"] == true }
 
 func (w *worker) on(name string) bool { return w.params[name] != false }
 
@@ -245,6 +323,91 @@ type grant struct {
 	held     *Held
 	deadline time.Time // zero: none
 	depth    int       // how often its holder has taken it
+	first    *grant    // the outermost grant of a re-entrant hold
+	monitor  *monitor  // nil unless its lock is a Holder
+}
+
+// A monitor polls IsHeld for one grant.
+type monitor struct {
+	lock         Holder
+	confirmed    int       // the last request that was read before a call that returned true
+	callingSince time.Time // zero between calls
+	wake         chan bool
+	next         chan bool // closed when the next call to begin has returned
+}
+
+func (g *grant) poll() {
+	w, m := g.c.w, g.monitor
+	for logged := false; ; {
+		select {
+		case <-m.wake:
+		case <-time.After(pollInterval):
+		}
+		w.Lock()
+		live, done := g.isLive(), m.next
+		m.callingSince, m.next = time.Now(), make(chan bool)
+		w.Unlock()
+		if !live {
+			close(done)
+			return
+		}
+		if err := g.check(); err != nil && !logged {
+			log.Print(err)
+			logged = true
+		}
+		w.Lock()
+		m.callingSince = time.Time{}
+		w.Unlock()
+		close(done)
+	}
+}
+
+// check calls IsHeld, and reports the loss if it returns false.
+func (g *grant) check() error {
+	w, m := g.c.w, g.monitor
+	w.Lock()
+	after := w.lastRead
+	w.Unlock()
+	held, err := m.lock.IsHeld(g.held)
+	w.Lock()
+	defer w.Unlock()
+	if err != nil {
+		return NoEffect("IsHeld failed: " + err.Error())
+	} else if !held {
+		g.loseAfter("IsHeld is false", m.confirmed)
+	} else if after > m.confirmed {
+		m.confirmed = after
+	}
+	return nil
+}
+
+// continues reports whether its hold goes on. A later hold may have the same owner.
+func (g *grant) continues() bool {
+	current := g.c.w.live[g.held.Owner]
+	return current != nil && current.first == g.first
+}
+
+func (g *grant) loseAfter(reason string, after int) {
+	if g.continues() {
+		delete(g.c.w.live, g.held.Owner)
+		g.say("lost", object{"reason": reason, "after": after})
+	}
+}
+
+// A loss is the Ask.Lose of one call of Acquire. The library may report it before that call has returned.
+type loss struct {
+	w      *worker
+	grant  *grant
+	reason *string
+}
+
+func (l *loss) report(reason string) {
+	l.w.Lock()
+	defer l.w.Unlock()
+	l.reason = &reason
+	if l.grant != nil {
+		l.grant.loseAfter(reason, l.w.lastRead)
+	}
 }
 
 func (g *grant) claim() object {
@@ -274,8 +437,7 @@ func (g *grant) extend(sent time.Time) {
 
 func (g *grant) lose(reason string) {
 	if g.isLive() {
-		delete(g.c.w.live, g.held.Owner)
-		g.say("lost", object{"reason": reason, "after": g.c.w.lastRead})
+		g.loseAfter(reason, g.c.w.lastRead)
 	}
 }
 
@@ -351,6 +513,8 @@ func (c *client) operation(r *request) (any, error) {
 	switch r.Op {
 	case "acquire":
 		return nil, c.acquire(r)
+	case "renew":
+		return c.renew(r)
 	case "release":
 		return c.release(r)
 	case "read":
@@ -374,6 +538,11 @@ func (c *client) operation(r *request) (any, error) {
 
 func (c *client) acquire(r *request) error {
 	until, retry := time.Now().Add(millis(r.Wait)), c.w.millis("retry_ms", 20*time.Millisecond)
+	defer func() {
+		c.w.Lock()
+		defer c.w.Unlock()
+		delete(c.w.cancels, r.ID)
+	}()
 	var sent time.Time
 	var after int
 	stamp := func() {
@@ -385,39 +554,87 @@ func (c *client) acquire(r *request) error {
 	for {
 		stamp()
 		ask := Ask{Key: r.Key, Mode: r.Mode, Permits: r.Permits, TTL: millis(r.TTL), Queued: queued, Stamp: stamp}
-		if left := time.Until(until); left > 0 {
+		lost := &loss{w: c.w}
+		ask.Lose, ask.Context = lost.report, r.context
+		if c.w.selfRenewing() {
+			ask.Wait = millis(r.Wait)
+		} else if left := time.Until(until); left > 0 {
 			ask.Wait = left
 		}
+		if r.context.Err() != nil {
+			return NoEffect("cancelled")
+		}
 		held, err := c.lock.Acquire(ask)
-		if err != nil {
+		if r.context.Err() != nil && (errors.Is(err, context.Canceled) || err == nil && held == nil) {
+			return NoEffect("cancelled")
+		} else if err != nil {
 			return err
 		} else if held != nil {
 			held.Key = r.Key
-			c.begin(r.ID, held, sent, after)
+			c.begin(r.ID, held, sent, after, lost)
 			return nil
-		} else if !time.Now().Before(until) {
+		} else if c.w.selfRenewing() || !time.Now().Before(until) {
 			return NoEffect("busy")
 		}
-		time.Sleep(retry/2 + time.Duration(rand.Int63n(int64(retry)+1)))
+		select {
+		case <-r.context.Done():
+		case <-time.After(retry/2 + time.Duration(rand.Int63n(int64(retry)+1))):
+		}
 	}
 }
 
-func (c *client) begin(id int, held *Held, sent time.Time, after int) {
+func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss) {
 	c.w.Lock()
 	defer c.w.Unlock()
 	g := &grant{c: c, held: held, depth: 1}
+	g.first, lost.grant = g, g
 	if before := c.w.live[held.Owner]; before != nil {
 		g.depth += before.depth
+		g.first = before.first
 	}
 	c.granted[held.Key], c.w.live[held.Owner] = g, g
 	value := object{"owner": held.Owner, "fence": g.claim()["fence"], "ttl_ms": nil, "after": after}
 	if held.TTL != 0 {
-		g.extend(sent)
 		value["ttl_ms"] = held.TTL.Milliseconds()
+	}
+	if lock, ok := c.lock.(Holder); ok && c.w.selfRenewing() {
+		g.monitor = &monitor{lock: lock, confirmed: after, wake: make(chan bool, 1), next: make(chan bool)}
+		go g.poll()
+	} else if held.TTL != 0 && !c.w.selfRenewing() {
+		g.extend(sent)
 		go g.expire()
 		go g.watch(sent)
 	}
 	c.w.say(object{"id": id, "type": "ok", "value": value})
+	if lost.reason != nil {
+		g.loseAfter(*lost.reason, after)
+	}
+}
+
+// renew asks the service even about a grant that was lost: its response is part of what is tested.
+func (c *client) renew(r *request) (any, error) {
+	c.w.Lock()
+	g, sent := c.granted[r.Key], time.Now()
+	c.w.Unlock()
+	lock, renewable := c.lock.(Renewer)
+	if g == nil || g.held.Owner != r.Owner {
+		return nil, NoEffect("this client was not granted " + r.Key + " as " + r.Owner)
+	} else if c.w.selfRenewing() {
+		return nil, NoEffect("the library renews by itself")
+	} else if !renewable {
+		return nil, NoEffect("this lock has no Renew method")
+	}
+	if ok, err := lock.Renew(g.held); err != nil {
+		return nil, err
+	} else if !ok {
+		return nil, NoEffect("not-held")
+	} else if g.held.TTL == 0 {
+		return object{"ttl_ms": nil}, nil
+	}
+	c.w.Lock()
+	defer c.w.Unlock()
+	g.extend(sent)
+	return object{"ttl_ms": g.held.TTL.Milliseconds()}, nil
 }
 
 func (c *client) release(r *request) (any, error) {
@@ -451,6 +668,14 @@ func (c *client) lose(reason string) {
 func (c *client) ask(r *request, op string, more object) (object, error) {
 	if err := c.store.open(); err != nil {
 		return nil, err
+	}
+	c.w.Lock()
+	g := c.w.live[r.Owner]
+	c.w.Unlock()
+	if g != nil && g.monitor != nil && c.w.on("deadline_check") {
+		if err := g.check(); err != nil {
+			return nil, err
+		}
 	}
 	c.w.Lock()
 	g, proceed := c.w.live[r.Owner], make(chan bool)

@@ -26,9 +26,25 @@ public final class Fencepost {
         /** Whether it was still held; null where the lock does not say. */
         Boolean release(Held held) throws Exception;
 
+        /**
+         * Whether a self-renewing library believes that it holds the grant. The kit calls this from other threads: before each claim
+         * and store access, and every 50 ms. Omit it if the library reports a loss by callback.
+         */
+        default boolean isHeld(Held held) throws Exception {
+            return true;
+        }
+
         default void close() throws Exception {}
 
-        /** What this lock promises otherwise than its service: {"shared": true} (docs/guides/adding-a-system.md has the words). */
+        /**
+         * What this lock promises otherwise than its service: {"shared": true} (docs/guides/adding-a-system.md has the words).
+         *
+         * <p>With "self_renewing", the library does the renewing and the waiting. The kit calls acquire once, never calls renew, and
+         * keeps no deadline. It learns of a loss from Ask.lose, Setup.lose or isHeld.
+         *
+         * <p>With "cancellable", the kit cancels an acquire by interrupting its thread. Throw InterruptedException only if the
+         * acquire had no effect.
+         */
         default Map<String, Object> promises() {
             return Map.of();
         }
@@ -48,9 +64,15 @@ public final class Fencepost {
 
     /**
      * A try for a lock; patience is what is left of the time to wait. queued is to be called once the service has queued it; stamp
-     * where the lease counts from then on, not from this call: right before the request that proves it.
+     * where the lease counts from then on, not from this call: right before the request that proves it. lose reports that the
+     * grant from this call is lost. It affects no other grant, and a call after the release is ignored.
      */
-    public record Ask(String key, Long ttl, long patience, String mode, int permits, Runnable queued, Runnable stamp) {}
+    public record Ask(String key, Long ttl, long patience, String mode, int permits, Runnable queued, Runnable stamp,
+            Consumer<String> lose) {
+        public Ask(String key, Long ttl, long patience, String mode, int permits, Runnable queued, Runnable stamp) {
+            this(key, ttl, patience, mode, permits, queued, stamp, reason -> {});
+        }
+    }
 
     /** A grant. No other has this owner; fence and ttl are null where it has none; handle is the client's own. */
     public record Held(String key, String owner, Number fence, Long ttl, Object handle) {}
@@ -72,6 +94,8 @@ public final class Fencepost {
     }
 
     private static final String POINT = "before-store-write";
+    private static final long POLL_INTERVAL = 50; // between two calls of isHeld while no ping arrives
+    private static final long POLL_PATIENCE = 100; // how long a ping waits for isHeld before it leaves the grant out
     private final PrintStream out = System.out;
     private final ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
     private final ExecutorService renewals = Executors.newCachedThreadPool();
@@ -80,6 +104,8 @@ public final class Fencepost {
     private final List<Client> clients = new ArrayList<>();
     private volatile long lastRead; // the only clock of a worker
     private Map<String, Object> params = Map.of();
+    private boolean selfRenewing, cancellable;
+    private long lastPing; // guarded by this
 
     private void say(Object... members) {
         say(Json.map(members));
@@ -95,20 +121,66 @@ public final class Fencepost {
             stopped.remove(number(r, "go")).countDown();
             return;
         }
+        if (r.containsKey("cancel")) {
+            clients.forEach(client -> client.cancel(number(r, "cancel")));
+            return;
+        }
         long id = lastRead = number(r, "id");
         switch ((String) r.get("op")) {
             case "init" -> init(id, r, name, make);
             case "ping" -> {
                 synchronized (this) {
                     List.copyOf(live.values()).forEach(Grant::sweep);
-                    say("id", id, "type", "ok", "value", Json.map("claims", live.values().stream().map(Grant::claim).toList()));
+                    var grants = List.copyOf(live.values());
+                    lastPing = id;
+                    if (selfRenewing && !grants.isEmpty()) {
+                        notifyAll();
+                        renewals.execute(() -> ping(id, grants));
+                    } else {
+                        ping(id, grants);
+                    }
                 }
             }
             case "close" -> new Thread(() -> close(id)).start();
             default -> {
                 var client = clients.get((int) number(r, "client"));
+                if (cancellable && r.get("op").equals("acquire")) { // its cancellation may be the next line
+                    client.cancelled.put(id, false);
+                }
                 client.calls.execute(() -> client.answer(id, r));
             }
+        }
+    }
+
+    /**
+     * Claims a self-renewing grant only after a call of isHeld that began after the ping was read. A cached result would make a
+     * worker that was paused claim a lock that its library knows to be lost.
+     */
+    private synchronized void ping(long id, List<Grant> grants) {
+        long until = now() + POLL_PATIENCE;
+        var claims = new ArrayList<Object>();
+        for (var grant : grants) {
+            while (selfRenewing && grant.isLive() && grant.checked < id) {
+                long left = Math.min(until, grant.slowFrom) - now();
+                if (left <= 0) {
+                    break;
+                }
+                await(left);
+            }
+        }
+        for (var grant : grants) {
+            if (grant.continues() && (!selfRenewing || grant.confirmed >= id)) {
+                claims.add(grant.claim());
+            }
+        }
+        say("id", id, "type", "ok", "value", Json.map("claims", claims));
+    }
+
+    private void await(long millis) {
+        try {
+            wait(millis);
+        } catch (InterruptedException e) {
+            throw new IllegalStateException("only the threads of clients are interrupted", e);
         }
     }
 
@@ -130,8 +202,11 @@ public final class Fencepost {
                     number(r, "timeout_ms"), (int) number(r, "worker"), n, client::lose));
             clients.add(client);
         }
+        var promises = clients.get(0).lock.promises();
+        selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
+        cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT),
-                "deadline", params.getOrDefault("deadline_check", true), "promises", clients.get(0).lock.promises()));
+                "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }
 
     /** A client that hangs in a call keeps nobody waiting: its locks run out. */
@@ -160,17 +235,24 @@ public final class Fencepost {
         long deadline, renewAt;
         int depth = 1; // how often its holder has taken it
         Future<?> next;
+        Grant first = this; // the outermost grant of a re-entrant hold
+        long checked, confirmed; // the last request that was read before a call of isHeld, and before one that returned true
+        long slowFrom = Long.MAX_VALUE; // when pings stop waiting for the current call of isHeld
 
         Grant(Held held, Lock lock, long sent) {
             this.held = held;
             this.lock = lock;
             extend(sent);
-            if (held.ttl != null) {
+            if (held.ttl != null && !selfRenewing) {
                 watch();
             }
         }
 
         void extend(long sent) {
+            if (selfRenewing) {
+                deadline = renewAt = Long.MAX_VALUE;
+                return;
+            }
             long margin = held.ttl == null ? 0 : params.get("margin_ms") instanceof Long ms ? ms : held.ttl / 20 + 10;
             deadline = held.ttl == null ? Long.MAX_VALUE : sent + held.ttl - margin;
             renewAt = held.ttl == null || Boolean.FALSE.equals(params.get("watchdog")) ? Long.MAX_VALUE : sent + held.ttl / 3;
@@ -194,6 +276,68 @@ public final class Fencepost {
         void lose(String reason) {
             if (live.remove(held.owner, this)) {
                 event("lost", "reason", reason, "after", lastRead);
+            }
+        }
+
+        /** Whether its hold goes on. A later hold may have the same owner. */
+        boolean continues() {
+            var current = live.get(held.owner);
+            return current != null && current.first == first;
+        }
+
+        void loseAfter(String reason, long after) {
+            if (continues()) {
+                live.remove(held.owner);
+                event("lost", "reason", reason, "after", after);
+            }
+        }
+
+        /** Calls isHeld until the grant ends. */
+        void poll() {
+            for (boolean logged = false;;) {
+                long after;
+                synchronized (Fencepost.this) {
+                    for (long due = now() + POLL_INTERVAL, left; checked >= lastPing && (left = due - now()) > 0;) {
+                        await(left);
+                    }
+                    if (!isLive()) {
+                        Fencepost.this.notifyAll();
+                        return;
+                    }
+                    after = lastRead;
+                    slowFrom = now() + POLL_PATIENCE;
+                }
+                try {
+                    check();
+                } catch (NoEffect e) {
+                    if (!logged) {
+                        e.printStackTrace();
+                    }
+                    logged = true;
+                }
+                synchronized (Fencepost.this) {
+                    checked = after;
+                    slowFrom = Long.MAX_VALUE;
+                    Fencepost.this.notifyAll();
+                }
+            }
+        }
+
+        /** Calls isHeld, and reports the loss if it returns false. */
+        void check() throws NoEffect {
+            long after = lastRead;
+            boolean isHeld;
+            try {
+                isHeld = lock.isHeld(held);
+            } catch (Exception e) {
+                throw (NoEffect) new NoEffect("isHeld failed: " + e).initCause(e);
+            }
+            synchronized (Fencepost.this) {
+                if (isHeld) {
+                    confirmed = Math.max(confirmed, after);
+                } else {
+                    loseAfter("isHeld is false", confirmed);
+                }
             }
         }
 
@@ -253,6 +397,21 @@ public final class Fencepost {
         }
     }
 
+    /** The Ask.lose of one call of acquire. The library may report a loss before that call has returned. */
+    private final class Loss implements Consumer<String> {
+        Grant grant;
+        String reason;
+
+        public void accept(String why) {
+            synchronized (Fencepost.this) {
+                reason = String.valueOf(why);
+                if (grant != null) {
+                    grant.loseAfter(reason, lastRead);
+                }
+            }
+        }
+    }
+
     /** What is asked of one client: its operations on the lock, and on the store under a grant. */
     private final class Client {
         final ExecutorService calls = Executors.newSingleThreadExecutor();
@@ -260,11 +419,47 @@ public final class Fencepost {
         final Store store = new Store();
         Lock lock;
         long sent, after;
+        final Map<Long, Boolean> cancelled = new ConcurrentHashMap<>(); // of the open acquires that can be, by request id
+        Thread acquiring; // guarded by this client, as is the next
+        long acquiringId;
+
+        synchronized void cancel(long id) {
+            if (cancelled.replace(id, false, true) && acquiring != null && acquiringId == id) {
+                acquiring.interrupt();
+            }
+        }
+
+        Grant cancellableAcquire(long id, Map<String, Object> r) throws Exception {
+            try {
+                synchronized (this) {
+                    failIfCancelled(id);
+                    acquiring = Thread.currentThread();
+                    acquiringId = id;
+                }
+                return acquire(id, r);
+            } catch (InterruptedException e) {
+                failIfCancelled(id);
+                throw e;
+            } finally {
+                synchronized (this) {
+                    acquiring = null;
+                    cancelled.remove(id);
+                    Thread.interrupted(); // a late interrupt must not hit the next operation
+                }
+            }
+        }
+
+        void failIfCancelled(long id) throws NoEffect {
+            if (cancelled.getOrDefault(id, false)) {
+                throw new NoEffect("cancelled");
+            }
+        }
 
         void answer(long id, Map<String, Object> r) {
             try {
                 Object value = switch ((String) r.get("op")) {
-                    case "acquire" -> acquire(id, r);
+                    case "acquire" -> cancellableAcquire(id, r);
+                    case "renew" -> renew(r);
                     case "release" -> release(r);
                     case "read" -> Json.map("value", ask(id, r, "read").get("value"));
                     case "write" -> ask(id, r, "write", "value", r.get("value"), "prev", r.get("prev"));
@@ -290,15 +485,20 @@ public final class Fencepost {
         Grant acquire(long id, Map<String, Object> r) throws Exception {
             long until = now() + number(r, "wait_ms"), retry = params.get("retry_ms") instanceof Long ms ? ms : 20;
             Held held;
+            Loss loss;
             while (true) {
                 stamp();
-                held = lock.acquire(new Ask((String) r.get("key"), (Long) r.get("ttl_ms"), Math.max(0, until - sent),
+                loss = new Loss();
+                long patience = selfRenewing ? number(r, "wait_ms") : Math.max(0, until - sent);
+                held = lock.acquire(new Ask((String) r.get("key"), (Long) r.get("ttl_ms"), patience,
                         (String) r.get("mode"), (int) Math.max(1, number(r, "permits")), () -> say("event", "queued", "id", id),
-                        this::stamp));
+                        this::stamp, loss));
                 long left = until - now();
                 if (held != null) {
                     break;
-                } else if (left <= 0) {
+                }
+                failIfCancelled(id);
+                if (left <= 0 || selfRenewing) {
                     throw new NoEffect("busy");
                 }
                 Thread.sleep(Math.min(left, retry / 2 + ThreadLocalRandom.current().nextLong(retry + 1)));
@@ -308,16 +508,51 @@ public final class Fencepost {
                 granted.put(held.key, grant);
                 var before = live.put(held.owner, grant);
                 grant.depth += before == null ? 0 : before.depth;
+                grant.first = before == null ? grant : before.first;
+                grant.checked = grant.confirmed = after;
+                loss.grant = grant;
                 say("id", id, "type", "ok", "value", Json.map("owner", held.owner, "fence", held.fence, "ttl_ms", held.ttl, "after", after));
+                if (loss.reason != null) {
+                    grant.loseAfter(loss.reason, after);
+                } else if (selfRenewing) {
+                    renewals.execute(grant::poll);
+                }
                 return grant;
             }
         }
 
-        Object release(Map<String, Object> r) throws Exception {
+        /** Asks the service even about a grant that was lost: its response is part of what is tested. */
+        Object renew(Map<String, Object> r) throws Exception {
+            var grant = grantOf(r);
+            long sent = now();
+            try {
+                if (selfRenewing) {
+                    throw new NoEffect("the library renews by itself");
+                } else if (!lock.renew(grant.held)) {
+                    throw new NoEffect("not-held");
+                }
+            } catch (UnsupportedOperationException e) {
+                throw new NoEffect("this lock has no renew method");
+            }
+            synchronized (Fencepost.this) {
+                if (grant.isLive() && grant.held.ttl != null) {
+                    grant.extend(sent);
+                    grant.watch();
+                }
+            }
+            return Json.map("ttl_ms", grant.held.ttl);
+        }
+
+        Grant grantOf(Map<String, Object> r) throws NoEffect {
             var grant = granted.get((String) r.get("key"));
             if (grant == null || !grant.held.owner.equals(r.get("owner"))) {
                 throw new NoEffect("this client was not granted " + r.get("key") + " as " + r.get("owner"));
             }
+            return grant;
+        }
+
+        Object release(Map<String, Object> r) throws Exception {
+            var grant = grantOf(r);
             ends(grant); // not claimed any more, whatever the service answers
             return Json.map("held", lock.release(grant.held));
         }
@@ -364,6 +599,15 @@ public final class Fencepost {
         /** Does nothing under a grant that is known to be over. */
         Map<String, Object> ask(long id, Map<String, Object> r, String op, Object... more) throws Exception {
             store.open();
+            if (selfRenewing && !Boolean.FALSE.equals(params.get("deadline_check"))) {
+                Grant grant;
+                synchronized (Fencepost.this) {
+                    grant = live.get((String) r.get("owner"));
+                }
+                if (grant != null) {
+                    grant.check();
+                }
+            }
             synchronized (Fencepost.this) {
                 var grant = live.get((String) r.get("owner"));
                 if ((grant == null || now() >= grant.deadline) && !Boolean.FALSE.equals(params.get("deadline_check"))) {

@@ -4,6 +4,7 @@ package main
 import (
 	"encoding/json"
 	"fencepost"
+	"flag"
 	"fmt"
 	"net/http"
 	"strings"
@@ -55,5 +56,6 @@ func (l lock) Release(held *fencepost.Held) (bool, error) {
 }
 
 func main() {
-	fencepost.Run("raftlock over HTTP, Go", func(s fencepost.Setup) (fencepost.Lock, error) { return lock{s}, nil })
+	flag.Parse()
+	fencepost.Run("raftlock over HTTP, Go", open)
 }
