@@ -43,8 +43,56 @@ stale-fence-accepted = "any"
 linearizable = "any"
 "#;
 
+/// Leases of concurrent runs starve on a small machine.
+static TURN: Mutex<()> = Mutex::new(());
+
+/// Runs one case of `fencepost test`, which must pass or violate the check that `finding` names.
+#[track_caller]
+fn run_case(system: &str, case: &str, worker: &str, finding: Option<&str>) {
+    let _turn = TURN.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("test --system {system} --case {case} --out out -- {worker}");
+    let out = command(dir.path(), &line).output().unwrap();
+    assert_eq!(code(&out), i32::from(finding.is_some()), "{}", told(&out));
+    let expected = finding.unwrap_or("1 passed");
+    assert!(stdout(&out).contains(expected), "{}", told(&out));
+}
+
+/// Runs `worker-check`, which must accept the worker and must not skip `step`.
+#[track_caller]
+fn passes_step(system: &str, worker: &str, step: &str) {
+    let _turn = TURN.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("worker-check --system {system} -- {worker}");
+    let out = command(dir.path(), &line).output().unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let passed = format!("ok       {step} ");
+    assert!(stdout(&out).contains(&passed), "{}", told(&out));
+}
+
+/// The elector passes whether it reports its loss by callback or is polled, and its bug is found.
+fn tests_an_elector(system: &str, worker: &str, bug: &str) {
+    let outage = |flags: &str, finding| {
+        let worker = format!("{worker} {flags}");
+        run_case(system, "outage-after-renewal", &worker, finding);
+    };
+    outage("", None);
+    outage("--poll", None);
+    outage(&format!("--poll {bug}"), Some("double-holder.client"));
+    passes_step(system, worker, "cancel");
+}
+
+fn renews_on_request(worker: &str) {
+    passes_step("raftlock", worker, "renew");
+    run_case("raftlock", "stale-renew", worker, None);
+}
+
+fn python_elector() -> String {
+    let file = repo("workloads/kits/python/elector.py");
+    format!("python3 -B {}", file.display())
+}
+
 fn shows_the_pause(dir: &Path, worker: &str) {
-    static TURN: Mutex<()> = Mutex::new(()); // leases of runs side by side starve on a small machine
     let _turn = TURN.lock();
     std::fs::write(dir.join("pause.toml"), PAUSE).unwrap();
     let out = command(dir, "run pause.toml --seed 3 --out run --worker")
@@ -78,13 +126,17 @@ fn a_worker_in_java() {
             Command::new("javac")
                 .args(["-Xlint:all,-serial", "-Werror", "-d"])
                 .arg(dir.path())
-                .args(["Fencepost.java", "RaftlockHttp.java"].map(|f| kit.join(f))),
+                .args(["Fencepost.java", "RaftlockHttp.java"].map(|f| kit.join(f)))
+                .arg(kit.join("RaftlockElector.java")),
         );
         let worker = format!(
             "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {} RaftlockHttp",
             dir.path().display()
         );
         shows_the_pause(dir.path(), &worker);
+        renews_on_request(&worker);
+        let elector = worker.replace("RaftlockHttp", "RaftlockElector");
+        tests_an_elector("raftlock", &elector, "--keeps-leading");
     }
 }
 
@@ -102,7 +154,11 @@ fn a_worker_in_go() {
                 .env("GOFLAGS", "-mod=mod")
                 .env("GOCACHE", dir.path().join("cache")),
         );
-        shows_the_pause(dir.path(), &program.display().to_string());
+        let worker = program.display().to_string();
+        shows_the_pause(dir.path(), &worker);
+        renews_on_request(&worker);
+        let elector = format!("{worker} --self-renewing");
+        tests_an_elector("raftlock", &elector, "--keeps-leading");
     }
 }
 
@@ -149,4 +205,54 @@ fn worker_check_accepts_a_kit_worker_without_renew() {
         .unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert!(stdout(&out).contains("skipped  renew"), "{}", told(&out));
+}
+
+#[test]
+fn the_unit_tests_of_the_python_kit() {
+    if have(&["python3"]) {
+        built(
+            Command::new("python3")
+                .args(["-B", "-m", "unittest", "discover", "-s", "tests"])
+                .current_dir(repo("workloads/kits/python")),
+        );
+    }
+}
+
+#[test]
+fn an_elector_in_python() {
+    if have(&["python3", "redis-server"]) {
+        tests_an_elector("redis", &python_elector(), "--bug keeps-leading");
+    }
+}
+
+#[test]
+fn a_cancelled_acquire_that_leaks_the_lock_is_found() {
+    if have(&["python3", "redis-server"]) {
+        let leaking = format!("{} --bug leaks-on-cancel", python_elector());
+        run_case(
+            "redis",
+            "cancel-at-handoff",
+            &leaking,
+            Some("freed-in-time"),
+        );
+        run_case("redis", "cancel-at-handoff", &python_elector(), None);
+    }
+}
+
+#[test]
+fn worker_check_rejects_a_worker_that_ignores_cancellation() {
+    if !have(&["python3", "redis-server"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/python");
+    let source = std::fs::read_to_string(kit.join("elector.py")).unwrap();
+    let deaf = source.replace("ask.cancelled", "Event()");
+    assert_ne!(deaf, source);
+    std::fs::write(dir.path().join("lock.py"), deaf).unwrap();
+    let line = "worker-check --system redis --timeout 3s -- python3 -B lock.py";
+    let mut check = command(dir.path(), line);
+    let out = check.env("PYTHONPATH", kit).output().unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("WRONG    cancel "), "{}", told(&out));
 }

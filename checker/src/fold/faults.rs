@@ -176,11 +176,28 @@ impl Faults {
 
     /// A fault that may have kept the holder of `grant` from noticing that its hold ended.
     pub fn hid_expiry(&self, grant: &Grant) -> Option<&Fault> {
+        if grant.self_renewing {
+            return self.misled(grant, grant.end_time());
+        }
         let at_earliest = || self.across(grant.worker, grant.earliest_expiry()?);
         // A proxy leaves a client's clock alone, so it cannot hide the end of a lease.
         self.across(grant.worker, grant.end_time())
             .or_else(at_earliest)
             .filter(|fault| !(fault.is_proxy() && grant.ttl.is_some()))
+    }
+
+    /// A fault within one lease before `time` that may have misled the self-renewing library of
+    /// `grant`: one that stopped it or skewed its clock, or that may have made the servers forget
+    /// a renewal. A network fault cannot, because the library sees that its renewals fail.
+    pub(crate) fn misled(&self, grant: &Grant, time: i64) -> Option<&Fault> {
+        let from = time.saturating_sub(grant.ttl?);
+        let faults = || self.affecting(Scope::Any, from, time);
+        let on_holder = |fault: &&Fault| {
+            matches!(fault.kind, Some(FaultKind::Pause | FaultKind::Clock))
+                && grant.worker.is_some_and(|w| fault.workers.contains(&w))
+        };
+        let on_servers = || faults().find(|fault| fault.is_on_servers());
+        faults().find(on_holder).or_else(on_servers)
     }
 
     /// The last moment between these at which a fault on packets may have closed a connection of

@@ -50,6 +50,8 @@ pub struct Grant {
     pub ok: Stamp,
     /// As granted, nanoseconds; `None` without a lease.
     pub ttl: Option<i64>,
+    /// It has a TTL, and its library renews it without reporting that.
+    pub(crate) self_renewing: bool,
     /// Without a TTL, the bounds come from the server's limit on idle sessions, if it has one.
     pub(super) lease: Option<LeaseBounds>,
     #[deprecated(note = "use `earliest_expiry()`")]

@@ -17,6 +17,7 @@ pub enum Basis {
     RenewalSent,
     LaterGrant,
     Takeover,
+    StillHeld,
 }
 
 impl Basis {
@@ -28,6 +29,7 @@ impl Basis {
             Basis::RenewalSent => "a renewed lease counts from the sending of the renewal",
             Basis::LaterGrant => "the lease began before a later grant was returned",
             Basis::Takeover => "the lease ended no later than the grant to another client",
+            Basis::StillHeld => "a library that still holds the lock may just have renewed it",
         }
     }
 }
@@ -112,6 +114,19 @@ impl LeaseBounds {
     /// Another client's grant was returned at `takeover`, so the lease had expired just before.
     pub(super) fn taken_over(&mut self, takeover: Stamp) {
         self.latest_expiry = Bound::after(takeover, -1, Basis::Takeover);
+    }
+
+    /// The response to the grant that is known to have taken the lock over.
+    pub(crate) fn takeover(&self) -> Option<Stamp> {
+        (self.latest_expiry.basis == Basis::Takeover).then_some(self.latest_expiry.event)
+    }
+
+    /// A library that renews by itself believed at `at` that it held the lock.
+    pub(super) fn still_held(&mut self, at: Stamp) {
+        if self.takeover().is_none() {
+            let bound = Bound::after(at, self.length, Basis::StillHeld);
+            self.latest_expiry.raise(bound);
+        }
     }
 
     /// Whether the lease could have expired by `time` if it had not been renewed.

@@ -151,6 +151,7 @@ pub struct Fold {
     ttl_default: Option<i64>,
     lease: bool,
     reentrant: bool,
+    self_renewing: bool,
     clients: Clients,
     ends_with_connection: bool,
     /// Nanoseconds of silence after which the server ends a session.
@@ -194,6 +195,7 @@ impl Fold {
             ttl_default: run.lease.ttl_ms.filter(|_| lease).map(millis),
             lease,
             reentrant: run.system.reentrant,
+            self_renewing: run.system.self_renewing,
             clients: Clients::new(&run.slots),
             ends_with_connection: run.system.ends_with_connection,
             idle_limit: run.system.idle_limit_ms.map(millis),
@@ -353,6 +355,12 @@ impl Fold {
             && g.believed.index < at.index
         {
             g.believed = at;
+            // No single grant takes a permit over, so nothing would end its lease.
+            let renews = g.self_renewing && g.end.is_none() && g.mode != Mode::Semaphore;
+            if let Some(mut lease) = g.lease.filter(|_| renews) {
+                lease.still_held(at);
+                g.set_lease(Some(lease));
+            }
         }
         seen.beliefs.push(Belief { grant, at, how });
     }

@@ -87,6 +87,12 @@ impl LostEarly {
     }
 }
 
+/// Whether a renewal of `g` was reported, or a self-renewing library kept it past its first lease.
+fn was_renewed(g: &Grant, release: Stamp) -> bool {
+    let outlived = g.earliest_expiry().is_some_and(|end| end < release.time);
+    g.renewed.is_some() || (g.self_renewing && outlived)
+}
+
 fn story(g: &Grant, loss: &Loss, release: Stamp, answer: Stamp) -> Finding {
     let left = g.earliest_expiry().map(|p| {
         format!(
@@ -142,7 +148,7 @@ impl Check for LostEarly {
             }
             Some(_) => {}
             // Kept alive to its release.
-            None if g.renewed.is_some() && g.lost.is_none() && !self.disturbed(cx, g) => {
+            None if was_renewed(g, op.invoke) && g.lost.is_none() && !self.disturbed(cx, g) => {
                 self.exercised += 1;
             }
             None => {}

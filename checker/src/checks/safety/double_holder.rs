@@ -43,7 +43,8 @@ struct DoubleHolder {
     client: Findings,
     limit: Findings,
     store_order: Option<StoreOrder>,
-    told: HashSet<(GrantId, GrantId)>,
+    /// A self-renewing holder is reported once while a fault excuses it, and once afterwards.
+    told: HashSet<(GrantId, GrantId, bool)>,
     handovers: u64,
     takeovers: u64,
     met: Met,
@@ -81,6 +82,7 @@ impl DoubleHolder {
             how: belief.how,
             act: cx.seen.now,
             at: cx.seen.now,
+            believed: Some(belief.at),
             from: op.map(|op| op.invoke),
             write: op
                 .filter(|op| op.f.changes())
@@ -109,7 +111,7 @@ impl DoubleHolder {
 
     fn overheld(&mut self, fold: &Fold, a: &Grant, others: &[&Grant], proof: &Proof) {
         let at = proof.at;
-        let fault = fold.faults.hid_expiry(a);
+        let fault = excuse(fold, a, proof);
         let fault = fault.filter(|fault| fault.start.index < at.index);
         // To notice a loss late is neither a claim nor a use.
         let excused = fault.is_some() || a.ends_idle();
@@ -117,13 +119,13 @@ impl DoubleHolder {
             return;
         }
         let first = others.first().map_or(a.id, |g| g.id);
-        if !self.told.insert((a.id, first)) {
+        if !self.told.insert((a.id, first, a.self_renewing && excused)) {
             return;
         }
         if self.told.len() > TOLD {
             // Only remembered grants are believed in.
             self.told
-                .retain(|(a, b)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
+                .retain(|(a, b, _)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
         }
         let finding = story(a, others, fault, proof).outlived(a, at, &fold.faults);
         match excused {
@@ -203,8 +205,23 @@ struct Proof {
     act: Stamp,
     /// The event that completes the violation.
     at: Stamp,
+    /// When the worker still believed. It is `None` for a write that only reached the store late.
+    believed: Option<Stamp>,
     from: Option<Stamp>,
     write: Option<Culprit>,
+}
+
+/// The fault that may have kept the holder of `a` from knowing that it had lost the lock.
+fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
+    let faults = &fold.faults;
+    match proof.believed {
+        _ if !a.self_renewing => faults.hid_expiry(a),
+        Some(at) => faults.misled(a, at.time),
+        // A network fault can delay a write that was sent in time.
+        None => faults
+            .hid_expiry(a)
+            .or_else(|| faults.across(a.worker, a.end_time())),
+    }
 }
 
 /// `b` was surely held at some moment after `a` was over, up to `x`, and the two were never both
@@ -219,6 +236,8 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
         return false;
     }
     let lease = match (a.lease(), b.lease()) {
+        // The grant of `b` ended the lease of `a`, however long `b` had waited for it.
+        (Some(first), _) if a.self_renewing && first.takeover() == Some(b.ok) => None,
         (Some(first), Some(second)) if b.ttl.is_some() && a.is_superseded_by(b) => {
             Some(second.earliest_expiry_after(first))
         }
@@ -304,6 +323,7 @@ impl Check for DoubleHolder {
             how: How::Acted,
             act: late.done.unwrap_or(late.op),
             at: late.at(),
+            believed: None,
             from: Some(late.op),
             write: Some(late.culprit()),
         };
@@ -358,9 +378,12 @@ pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
             continue;
         }
         handed |= a.conflicts(b) || b.mode == Mode::Semaphore;
-        let ran_out = a
-            .release
-            .is_none_or(|r| a.earliest_expiry().is_some_and(|p| r.time > p));
+        let expiry = if a.self_renewing && a.lost.is_none() {
+            a.latest_expiry()
+        } else {
+            a.earliest_expiry()
+        };
+        let ran_out = a.release.is_none_or(|r| expiry.is_some_and(|p| r.time > p));
         // A grant that is never released stays live, but it is taken over only once.
         let first = || {
             let others = fold.recent_of(b.key, 2).filter(|g| g.id != b.id);

@@ -2,6 +2,7 @@
 
 mod notices;
 mod operations;
+mod self_renewing;
 
 use fencepost_history::body::{Body, worker_named};
 use fencepost_history::{Event, Process};

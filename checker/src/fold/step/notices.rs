@@ -106,8 +106,9 @@ impl Fold {
         g.lost.get_or_insert(at);
         g.end.get_or_insert((End::Lost, seen.now));
         // The service's promise stands until the worker could have freed the lock, which is after
-        // it wrote this event. A lock that ends with its connection needs no worker to free it.
-        let not_freed = output_empty.filter(|_| !self.ends_with_connection);
+        // it wrote this event. A lock that ends with its connection needs no worker to free it,
+        // and a library that renews by itself may resign before its worker finds out.
+        let not_freed = output_empty.filter(|_| !self.ends_with_connection && !self.self_renewing);
         let last_certain = noticed
             .into_iter()
             .chain(not_freed)

@@ -141,6 +141,7 @@ impl Fold {
             asked,
             ok: seen.now,
             ttl,
+            self_renewing: self.self_renewing && ttl.is_some(),
             lease,
             promised: None,
             passed: None,
@@ -154,6 +155,7 @@ impl Fold {
             end: None,
         };
         grant.set_lease(self.lease_after_transit(&grant));
+        self.end_self_renewed_leases(&mut grant);
         self.taken_over_by(&grant);
         self.grants.insert(id, grant);
         self.books[op.key as usize].live.push(id);
@@ -181,7 +183,7 @@ impl Fold {
     fn taken_over_by(&mut self, b: &Grant) {
         for id in &self.books[b.key as usize].live {
             if let Some(a) = self.grants.get_mut(id)
-                && let Some(mut lease) = a.lease
+                && let Some(mut lease) = a.lease.filter(|_| !a.self_renewing)
                 && let earliest = lease.earliest_expiry.time
                 && a.ok.time < earliest
                 && earliest < b.ok.time

@@ -1,7 +1,9 @@
 //! What a lock may promise beyond one holder at a time is so.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use fencepost_history::Refusal;
 use fencepost_workloads::protocol::{Acquire, Answer, Granted, Hold, Mode, Op};
 
 use super::steps::{Bench, Step, hold_of, right, skipped};
@@ -13,6 +15,7 @@ pub(crate) const STEPS: &[(&str, Step)] = &[
     ("shared", shared),
     ("semaphore", semaphore),
     ("reentrant", reentrant),
+    ("cancel", cancel),
 ];
 
 impl Bench<'_> {
@@ -106,4 +109,40 @@ fn reentrant(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
     b.free(hold)?;
     right("taken twice, released twice")
+}
+
+/// A cancelled wait ends without a grant, and cancelling an acquire that has returned does nothing.
+fn cancel(b: &mut Bench<'_>) -> Result<Found, Wrong> {
+    if !b.terms.facts.cancellable {
+        return skipped("it cannot cancel an acquire (`promises`)");
+    }
+    if let Some(skipped) = b.second_client() {
+        return Ok(skipped);
+    }
+    let (returned, _, hold) = b.take("cancel")?;
+    b.talk.cancel(returned);
+    // The wait outlasts the time limit for a response, so only the cancellation can end it.
+    let wait_ms = 2 * b.terms.timeout.as_millis() as u64;
+    let waiting = b.talk.ask(b.lock(1, "cancel", wait_ms));
+    std::thread::sleep(Duration::from_millis(100));
+    b.talk.cancel(waiting);
+    let answer = b.talk.answer(waiting);
+    b.free(hold)?;
+    let why = match answer {
+        Ok(Answer::Fail(why)) if !Refusal::Busy.is(&why) => None,
+        Ok(Answer::Info(_)) => None,
+        Ok(Answer::Granted(_)) => Some("the lock was granted while another client held it"),
+        Ok(_) => Some("a cancelled acquire must fail with the error `cancelled`"),
+        Err(_) => Some("the acquire kept waiting after it was cancelled"),
+    };
+    if let Some(why) = why {
+        return Err(b.talk.wrong(waiting, why));
+    }
+    let (number, answer) = b.talk.say(b.lock(1, "cancel", 2_000))?;
+    let Answer::Granted(granted) = answer else {
+        let why = "the lock is free, but was not granted after a cancelled acquire";
+        return Err(b.talk.wrong(number, why));
+    };
+    b.free(hold_of(1, "cancel", &granted))?;
+    right("a cancelled wait ends, and leaves the lock free")
 }

@@ -58,7 +58,7 @@ impl<'a> Bench<'a> {
         Bench { talk, terms, hello }
     }
 
-    fn lock(&self, client: u32, name: &str, wait_ms: u64) -> Op {
+    pub(super) fn lock(&self, client: u32, name: &str, wait_ms: u64) -> Op {
         Op::Acquire(Acquire {
             client,
             key: Arc::from(format!("check-{name}")),
@@ -70,7 +70,7 @@ impl<'a> Bench<'a> {
     }
 
     /// Client 0 takes the lock of this name, which is free.
-    fn take(&mut self, name: &str) -> Result<(usize, Granted, Hold), Wrong> {
+    pub(super) fn take(&mut self, name: &str) -> Result<(usize, Granted, Hold), Wrong> {
         let (number, answer) = self.talk.say(self.lock(0, name, 0))?;
         let Answer::Granted(granted) = answer else {
             return Err(self
@@ -103,6 +103,23 @@ impl<'a> Bench<'a> {
         match self.talk.say(Op::Ping)? {
             (number, Answer::Claims(claims)) => Ok((number, claims)),
             (number, _) => Err(self.talk.wrong(number, "a ping cannot fail")),
+        }
+    }
+
+    /// A self-renewing worker leaves a grant out while its library is slow to confirm it.
+    fn claims_while_holding(&mut self) -> Result<(usize, Vec<Claim>), Wrong> {
+        let mut retries = if self.terms.facts.self_renewing {
+            10
+        } else {
+            0
+        };
+        loop {
+            let (number, claims) = self.claims()?;
+            if !claims.is_empty() || retries == 0 {
+                return Ok((number, claims));
+            }
+            retries -= 1;
+            std::thread::sleep(Duration::from_millis(100));
         }
     }
 
@@ -171,7 +188,7 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if first.owner.is_empty() {
         return Err(b.talk.wrong(number, "`owner` is empty: name each grant"));
     }
-    let (number, claims) = b.claims()?;
+    let (number, claims) = b.claims_while_holding()?;
     let claim = Claim {
         key: hold.key.clone(),
         owner: hold.owner.clone(),
@@ -262,6 +279,9 @@ fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
 }
 
 fn renew(b: &mut Bench<'_>) -> Result<Found, Wrong> {
+    if b.terms.facts.self_renewing {
+        return skipped("the library renews by itself");
+    }
     let (_, granted, hold) = b.take("renew")?;
     if granted.ttl_ms.is_none() {
         b.free(hold)?;

@@ -43,6 +43,7 @@ impl Wrong {
 }
 
 struct Exchange {
+    id: u64,
     asked: String,
     answer: Option<Answer>,
     answered: Option<String>,
@@ -99,6 +100,7 @@ impl Talk {
         }
         self.session.send();
         self.exchanges.push(Exchange {
+            id,
             asked: shown(line.trim_ascii_end()),
             answer: None,
             answered: None,
@@ -109,6 +111,12 @@ impl Talk {
     /// Lets the operation go on that stopped at a point.
     pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);
+        self.session.send();
+    }
+
+    /// Asks the worker to cancel an acquire.
+    pub(crate) fn cancel(&mut self, number: usize) {
+        self.session.cancel(self.exchanges[number].id);
         self.session.send();
     }
 
