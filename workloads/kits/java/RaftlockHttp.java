@@ -20,7 +20,9 @@ record RaftlockHttp(Fencepost.Setup setup) implements Fencepost.Lock {
     public Fencepost.Held acquire(Fencepost.Ask ask) throws Exception {
         var session = call("POST", "sessions", "ttl_ms", ask.ttl());
         var id = (String) session.get("session");
-        var got = call("POST", "locks/" + ask.key() + ":acquire", "session", id, "mode", ask.mode());
+        var path = "locks/" + ask.key() + ":acquire";
+        var got = ask.mode().equals("semaphore") ? call("POST", path, "session", id, "mode", ask.mode(), "permits", ask.permits())
+                : call("POST", path, "session", id, "mode", ask.mode());
         if (got.containsKey("token")) {
             return new Fencepost.Held(ask.key(), id, (Number) got.get("token"), (Long) session.get("ttl_ms"), null);
         }

@@ -37,7 +37,11 @@ func (l lock) Acquire(ask fencepost.Ask) (*fencepost.Held, error) {
 	if err != nil {
 		return nil, err
 	}
-	got, err := l.call("POST", "locks/"+ask.Key+":acquire", fmt.Sprintf(`{"session":%q}`, session.Session))
+	fields := fmt.Sprintf(`"session":%q,"mode":%q`, session.Session, ask.Mode)
+	if ask.Mode == "semaphore" {
+		fields += fmt.Sprintf(`,"permits":%d`, ask.Permits)
+	}
+	got, err := l.call("POST", "locks/"+ask.Key+":acquire", "{"+fields+"}")
 	if err != nil || got.Token == 0 {
 		l.call("DELETE", "sessions/"+session.Session, "")
 		return nil, err
