@@ -46,12 +46,15 @@ linearizable = "any"
 /// Leases of concurrent runs starve on a small machine.
 static TURN: Mutex<()> = Mutex::new(());
 
+/// A Java worker starts slowly on a busy machine.
+const START: &str = "--start-timeout 60s";
+
 /// Runs one case of `fencepost test`, which must pass or violate the check that `finding` names.
 #[track_caller]
 fn run_case(system: &str, case: &str, worker: &str, finding: Option<&str>) {
     let _turn = TURN.lock();
     let dir = tempfile::tempdir().unwrap();
-    let line = format!("test --system {system} --case {case} --out out -- {worker}");
+    let line = format!("test --system {system} --case {case} {START} --out out -- {worker}");
     let out = command(dir.path(), &line).output().unwrap();
     assert_eq!(code(&out), i32::from(finding.is_some()), "{}", told(&out));
     let expected = finding.unwrap_or("1 passed");
@@ -63,7 +66,7 @@ fn run_case(system: &str, case: &str, worker: &str, finding: Option<&str>) {
 fn passes_step(system: &str, worker: &str, step: &str) {
     let _turn = TURN.lock();
     let dir = tempfile::tempdir().unwrap();
-    let line = format!("worker-check --system {system} -- {worker}");
+    let line = format!("worker-check --system {system} {START} -- {worker}");
     let out = command(dir.path(), &line).output().unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
     let passed = format!("ok       {step} ");
