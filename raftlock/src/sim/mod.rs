@@ -8,7 +8,7 @@
 //! restores. Then all is mended and the service must recover. The history is judged by the checks
 //! of the harness. The same seed gives the same history, byte for byte.
 //!
-//! docs/reference/raftlock.md has the commands.
+//! docs/internals/raftlock.md has the commands.
 
 mod client;
 mod disk;

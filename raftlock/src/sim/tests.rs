@@ -31,7 +31,7 @@ fn seeds(first: u64, count: u64) -> (Summary, Vec<u64>) {
     (total, failed)
 }
 
-/// docs/reference/raftlock.md says how to run more.
+/// docs/internals/raftlock.md says how to run more.
 #[test]
 fn seeds_hold() {
     let begun = std::time::Instant::now();
