@@ -128,6 +128,11 @@ impl Found {
             }
             return;
         }
+        // The report of a test links its cases.
+        if dir.join(fencepost_reports::suite::RESULTS_FILE).is_file() {
+            let page = format!("{path}/report.html");
+            return self.pages.push(page.trim_start_matches('/').to_owned());
+        }
         for page in ["matrix.html", "risk.html", "selftest.html"] {
             if dir.join(page).is_file() {
                 self.pages
