@@ -95,7 +95,8 @@ impl OwnerOnly {
         if b.asked.index >= a.ok.index {
             self.findings.add(f);
         } else {
-            self.by_fence.push(f);
+            let reason = format!("{}, unless the tokens were issued out of order", f.reason);
+            self.by_fence.push(Finding { reason, ..f });
         }
     }
 
