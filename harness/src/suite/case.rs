@@ -36,6 +36,9 @@ const NOT_FAILURES: [&str; 8] = [
     checks::COVERAGE,
 ];
 
+/// Checks that a slow machine can violate.
+const DEADLINES: [&str; 3] = [checks::FREED_IN_TIME, checks::RETURNS_IN_TIME, checks::FAIR];
+
 /// What all cases of a test share.
 pub(super) struct Context {
     pub options: Options,
@@ -45,13 +48,30 @@ pub(super) struct Context {
     pub dir: PathBuf,
 }
 
-/// Runs a case under a lock name of its own. Returns its result, and the requests that A made after
-/// the last disturbance.
-pub(super) async fn run(
-    cx: &Context,
-    case: &Case,
-    lock_name: &str,
-) -> (CaseResult, Vec<RequestId>) {
+/// One run of a case.
+pub(super) struct Attempt {
+    pub result: CaseResult,
+    /// The requests that A made after the last disturbance.
+    pub requests: Vec<RequestId>,
+    /// The rivals were so slow that a missed deadline may be the machine's fault.
+    pub overloaded: bool,
+}
+
+impl Attempt {
+    /// Whether another attempt may give a result that this one could not. A safety violation is
+    /// proof on any machine.
+    pub(super) fn is_inconclusive(&self) -> bool {
+        let is_about_time = |check: &str| DEADLINES.iter().any(|name| check.starts_with(name));
+        match (&self.result.failure, self.result.status) {
+            (Some(failure), _) => self.overloaded && is_about_time(&failure.check),
+            (None, CaseStatus::Unknown | CaseStatus::Error) => self.overloaded,
+            (None, status) => status == CaseStatus::NotReached,
+        }
+    }
+}
+
+/// Runs a case under a lock name of its own.
+pub(super) async fn run(cx: &Context, case: &Case, lock_name: &str) -> Attempt {
     let mut result = planned(cx, case);
     let folder = format!("cases/{}", case.id().replace('/', "-"));
     let dir = cx.dir.join(&folder);
@@ -59,7 +79,12 @@ pub(super) async fn run(
         Ok(stage) => stage,
         Err(why) => {
             (result.status, result.reason) = (CaseStatus::Error, why);
-            return (result, Vec::new());
+            // The same worker has started before, so the machine is the likely cause.
+            return Attempt {
+                result,
+                requests: Vec::new(),
+                overloaded: true,
+            };
         }
     };
     stage.history.record(events::phase(Phase::Load));
@@ -82,7 +107,12 @@ pub(super) async fn run(
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
-    (result, played.unwrap_or_default())
+    let overloaded = stage.history.state().slowest > cx.lock.lease / 5;
+    Attempt {
+        result,
+        requests: played.unwrap_or_default(),
+        overloaded,
+    }
 }
 
 /// The result of a case that has not run.

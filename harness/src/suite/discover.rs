@@ -55,10 +55,7 @@ pub(super) async fn discover(
     match granted.ttl_ms {
         Some(ms) => {
             lock.lease = Duration::from_millis(ms);
-            lock.renews = lock.facts.self_renewing
-                || stage
-                    .until(lock.lease.mul_f64(0.8), |s| s.client(A).renewals > 0)
-                    .await;
+            lock.renews = lock.facts.self_renewing || renews(&mut stage, lock.lease).await;
         }
         // Without a server or a lease, only the end of its process can free a crashed holder's
         // lock.
@@ -70,4 +67,17 @@ pub(super) async fn discover(
     stage.release(A);
     stage.returned(A, lock.timeout()).await;
     Ok(lock)
+}
+
+/// Whether A renews the lease that it holds: on request, or else by itself before it runs out.
+async fn renews(stage: &mut Stage, lease: Duration) -> bool {
+    stage.renew(A);
+    match stage.returned(A, stage.lock.timeout()).await {
+        Some(Answer::Renewed { .. }) => true,
+        _ => {
+            let decided = |s: &Stage| s.client(A).renewals > 0 || !s.holds(A);
+            stage.until(lease, decided).await;
+            stage.client(A).renewals > 0
+        }
+    }
 }

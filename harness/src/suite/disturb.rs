@@ -107,6 +107,14 @@ pub(super) async fn operation(
     operation: Operation,
     steps: &[Step],
 ) -> Result<Vec<RequestId>, Stop> {
+    // A waiter that misses its wake-up often sleeps for the rest of the holder's lease.
+    let may_miss_release = operation == Operation::Wait
+        && steps
+            .first()
+            .is_some_and(|step| step.disturbance == Disturbance::Interleave);
+    if may_miss_release {
+        stage.lengthen_lease(B, 6);
+    }
     Running::prepare(stage, operation).await?;
     let set_trap = |stage: &Stage, step: Option<&Step>| match step {
         Some(step) => stage
@@ -158,7 +166,12 @@ pub(super) async fn operation(
     if steps.last().is_some_and(|step| !left_free(step)) {
         stage.contend(&[B, C]);
     }
+    let healed = Instant::now();
     running.proceed(stage, is_trapped).await;
+    if may_miss_release && !stage.rival_holds() && healed.elapsed() > stage.leases(2.0) {
+        let note = "A waiter missed a release, and slept although the lock was free.";
+        stage.notes.push(note.into());
+    }
     let requests = running.requests(stage);
     stage.observe(watch).await;
     Ok(requests)
@@ -251,6 +264,10 @@ pub(super) async fn quorum(
         .disconnect((reachable..servers).collect());
     let running = Running::start(stage, operation);
     running.proceed(stage, |_| false).await;
+    if (operation, quorum) == (Operation::Acquire, Quorum::Majority) && !stage.holds(A) {
+        let note = "A client that could reach a majority of the servers did not get a free lock.";
+        stage.notes.push(note.into());
+    }
     let leases = if operation == Operation::Renew {
         1.2
     } else {

@@ -36,6 +36,10 @@ impl Actor {
         self as usize / 2
     }
 
+    fn is_rival(self) -> bool {
+        !matches!(self, Actor::A | Actor::A2 | Actor::D)
+    }
+
     /// The actor behind a process number of the history.
     pub(super) fn of_process(process: u64) -> Actor {
         Actor::ALL[(process % Actor::ALL.len() as u64) as usize]
@@ -88,6 +92,8 @@ pub(super) struct State {
     clients: [Client; Actor::ALL.len()],
     /// A worker died or broke the protocol.
     pub failure: Option<String>,
+    /// The longest time that an undisturbed rival took to answer a ping or to release the lock.
+    pub slowest: Duration,
 }
 
 /// The workers write into a case's history, and its script reads from it.
@@ -119,6 +125,7 @@ impl History {
                 events: Vec::new(),
                 clients,
                 failure: None,
+                slowest: Duration::ZERO,
             }),
         }
     }
@@ -190,6 +197,9 @@ impl History {
         let after = after.map(|at| self.stamp(at));
         let event = events::completion(process, call.f, &call.key, &answer, after);
         self.record_and(event, |state| {
+            if actor.is_rival() && call.f == F::Release {
+                state.slowest = state.slowest.max(call.invoked.elapsed());
+            }
             let client = &mut state.clients[actor as usize];
             match &answer {
                 Answer::Granted(granted) => {
@@ -283,11 +293,12 @@ impl History {
     pub(super) fn claims(&self, worker: usize, claims: &[Claim], pinged: Instant) {
         let mut claims = claims.to_vec();
         claims.retain(|claim| claim.key.starts_with(&*self.lock));
-        self.record(events::claims(
-            &worker_name(worker),
-            &claims,
-            self.stamp(pinged),
-        ));
+        let event = events::claims(&worker_name(worker), &claims, self.stamp(pinged));
+        self.record_and(event, |state| {
+            if Actor::ALL[2 * worker].is_rival() {
+                state.slowest = state.slowest.max(pinged.elapsed());
+            }
+        });
     }
 
     /// Records the end of a worker, whose clients then hold nothing.

@@ -112,6 +112,7 @@ impl Lock {
                     unless(facts.cancellable, "the worker cannot cancel an acquire")
                 }
                 Script::LongHold
+                | Script::WaiterGivesUp
                 | Script::ReleaseTwice
                 | Script::TimeoutAtHandoff
                 | Script::Contention => None,

@@ -54,6 +54,7 @@ words! {
         OutageAfterRenewal = "outage-after-renewal",
         TwoCallers = "two-callers",
         DeadHolderWaiters = "dead-holder-waiters",
+        WaiterGivesUp = "waiter-gives-up",
         KleppmannPause = "kleppmann-pause",
         TimeoutAtHandoff = "timeout-at-handoff",
         CancelAtHandoff = "cancel-at-handoff",
@@ -61,8 +62,11 @@ words! {
     }
 }
 
-/// A request that repeats more often than this within one operation is a polling loop.
-const POLLING: usize = 3;
+/// A request that repeats more often than this during a wait is a polling loop.
+const POLLING: usize = 4;
+
+/// Occurrences of one command that are disturbed in one operation.
+const MOST_OCCURRENCES: usize = 8;
 
 /// One disturbance of one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +155,7 @@ impl Script {
             Self::OutageAfterRenewal => "A loses its connections after a renewal",
             Self::TwoCallers => "two callers in one process use the lock, and A's lease expires",
             Self::DeadHolderWaiters => "A is killed, and several clients wait for its lock",
+            Self::WaiterGivesUp => "A waits behind C, whose wait times out while B holds the lock",
             Self::KleppmannPause => "A is paused past its lease just before it writes",
             Self::TimeoutAtHandoff => "A's wait times out just as B releases the lock",
             Self::CancelAtHandoff => "A's wait is cancelled just as B releases the lock",
@@ -292,7 +297,7 @@ pub(crate) fn disturbed(
         Disturbance::Outage => step.number == 1,
         _ => true,
     };
-    steps(requests, Disturbance::ALL)
+    steps(operation, requests, Disturbance::ALL)
         .filter(useful)
         .map(|step| Case::Operation(operation, vec![step]))
         .collect()
@@ -314,6 +319,7 @@ pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
         return Vec::new();
     };
     steps(
+        *operation,
         requests,
         &[
             Interleave,
@@ -328,21 +334,20 @@ pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
 }
 
 fn steps<'a>(
+    operation: Operation,
     requests: &'a [RequestId],
     disturbances: &'a [Disturbance],
 ) -> impl Iterator<Item = Step> + 'a {
-    // Requests of an unknown protocol all have one command, so their number is only capped.
-    const MOST_UNDECODED: usize = 8;
-    let repeats = |request: &RequestId| {
-        let count = requests
-            .iter()
-            .filter(|r| r.command == request.command)
-            .count();
-        if request.command == crate::proxy::UNDECODED {
-            request.occurrence > MOST_UNDECODED
-        } else {
-            count > POLLING && request.occurrence > 2
-        }
+    let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
+    let repeats = move |request: &RequestId| {
+        let same = requests.iter().filter(|r| r.command == request.command);
+        let most = match same.count() {
+            count if !waits || count <= POLLING => MOST_OCCURRENCES,
+            // The requests of an unknown protocol all have one command, so they may differ.
+            _ if request.command == crate::proxy::UNDECODED => POLLING,
+            _ => 1,
+        };
+        request.occurrence > most
     };
     let distinct = (1..)
         .zip(requests)

@@ -7,19 +7,29 @@ use fencepost_reports::suite::{CaseResult, CaseStatus};
 use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
-use super::case::{self, Context};
+use super::case::{self, Attempt, Context};
 use super::plan::{self, Case, Operation};
 use crate::proxy::RequestId;
 
-/// How often a case is tried before it counts as not reached.
+/// How often a case is tried before an inconclusive result stands.
 const ATTEMPTS: u32 = 3;
+
+/// Cases that run at once even on an overloaded machine.
+const FEWEST_JOBS: usize = 4;
+
+const REPEATED: &str =
+    "A case missed a deadline while the machine was overloaded, and met it when it was repeated.";
 
 pub(super) struct Schedule {
     cx: Arc<Context>,
     /// Each with the number of its next attempt.
     waiting: VecDeque<(Case, u32)>,
-    running: JoinSet<(Case, u32, CaseResult, Vec<RequestId>)>,
+    running: JoinSet<(Case, u32, Attempt)>,
+    /// How many cases may run at once. It shrinks while the machine is overloaded.
+    jobs: usize,
     started: usize,
+    /// Cases that were repeated after a liveness violation on an overloaded machine.
+    missed_deadline: Vec<Case>,
     pub results: Vec<(Case, CaseResult)>,
     /// The requests of each undisturbed operation. One that failed or was not reached has none.
     pub recorded: BTreeMap<Operation, Vec<RequestId>>,
@@ -28,10 +38,12 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn new(cx: Arc<Context>) -> Schedule {
         let mut schedule = Schedule {
+            jobs: cx.options.jobs,
             cx,
             waiting: VecDeque::new(),
             running: JoinSet::new(),
             started: 0,
+            missed_deadline: Vec::new(),
             results: Vec::new(),
             recorded: BTreeMap::new(),
         };
@@ -58,28 +70,45 @@ impl Schedule {
     /// Runs until no case is left. If the future is dropped, the results so far remain.
     pub(super) async fn run(&mut self, bar: &ProgressBar) {
         loop {
-            while self.running.len() < self.cx.options.jobs
+            while self.running.len() < self.jobs
                 && let Some((case, attempt)) = self.waiting.pop_front()
             {
                 self.started += 1;
                 let cx = self.cx.clone();
                 let lock_name = format!("fp{}-{:04}", cx.cluster.run_id, self.started);
                 self.running.spawn(async move {
-                    let (result, requests) = case::run(&cx, &case, &lock_name).await;
-                    (case, attempt, result, requests)
+                    let ran = case::run(&cx, &case, &lock_name).await;
+                    (case, attempt, ran)
                 });
             }
             let done = self.results.len();
             bar.set_length((done + self.running.len() + self.waiting.len()) as u64);
             bar.set_position(done as u64);
-            let (case, attempt, result, requests) = match self.running.join_next().await {
+            let (case, attempt, ran) = match self.running.join_next().await {
                 Some(Ok(finished)) => finished,
                 Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
                 None => return,
             };
-            if result.status == CaseStatus::NotReached && attempt < ATTEMPTS {
-                self.waiting.push_front((case, attempt + 1));
+            let jobs = if ran.overloaded {
+                self.jobs * 7 / 8
+            } else {
+                self.jobs + 1
+            };
+            self.jobs = jobs.max(FEWEST_JOBS).min(self.cx.options.jobs);
+            if ran.is_inconclusive() && attempt < ATTEMPTS {
+                if ran.result.failure.is_some() {
+                    self.missed_deadline.push(case.clone());
+                }
+                self.waiting.push_back((case, attempt + 1));
                 continue;
+            }
+            let Attempt {
+                mut result,
+                requests,
+                ..
+            } = ran;
+            if result.failure.is_none() && self.missed_deadline.contains(&case) {
+                result.notes.push(REPEATED.into());
             }
             let passed = result.status == CaseStatus::Passed;
             self.follow_up(&case, if passed { requests } else { Vec::new() });

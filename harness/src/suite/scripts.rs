@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fencepost_history::Refusal;
-use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Renew, Write};
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Write};
 
 use super::history::Actor::{self, A, A2, B, B2, C, C2};
 use super::plan::Script;
@@ -47,6 +47,13 @@ pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
         }
         Script::TwoCallers => two_callers(stage).await?,
         Script::DeadHolderWaiters => dead_holder(stage).await?,
+        Script::WaiterGivesUp => {
+            stage.take(B).await?;
+            stage.acquire(C, stage.leases(0.6));
+            stage.sleep(stage.leases(0.3)).await;
+            stage.acquire(A, stage.leases(3.0));
+            stage.returned(C, stage.lock.lease).await;
+        }
         Script::KleppmannPause => kleppmann_pause(stage).await?,
         Script::TimeoutAtHandoff => return at_handoff(stage, false).await,
         Script::CancelAtHandoff => return at_handoff(stage, true).await,
@@ -95,9 +102,7 @@ async fn renewed(stage: &mut Stage) -> Result<(), Stop> {
 
 async fn stale_renew(stage: &mut Stage) -> Result<(), Stop> {
     expire(stage).await?;
-    let ttl_ms = stage.lock.ttl.map(|ttl| ttl.as_millis() as u64);
-    let renew = |stage: &Stage| stage.with_grant(A, |hold| Op::Renew(Renew { hold, ttl_ms }));
-    renew(stage);
+    stage.renew(A);
     if let Some(Answer::Fail(why)) = stage.returned(A, stage.lock.timeout()).await
         && !Refusal::NotHeld.is(&why)
     {
@@ -109,7 +114,7 @@ async fn stale_renew(stage: &mut Stage) -> Result<(), Stop> {
     stage.contend(&[]);
     stage.release(B);
     stage.returned(B, stage.lock.timeout()).await;
-    renew(stage);
+    stage.renew(A);
     stage.returned(A, stage.lock.timeout()).await;
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_history::{F, names};
-use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op};
+use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op, Renew};
 use tokio::sync::Notify;
 
 use super::cluster::{Cluster, WorkerSpec};
@@ -191,6 +191,11 @@ impl Stage {
     /// Starts an operation under the client's last grant.
     pub(super) fn with_grant(&self, actor: Actor, op: impl FnOnce(Hold) -> Op) {
         self.start(actor, |_| self.client(actor).grant.map(op));
+    }
+
+    pub(super) fn renew(&self, actor: Actor) {
+        let ttl_ms = self.lock.ttl.map(|ttl| ttl.as_millis() as u64);
+        self.with_grant(actor, |hold| Op::Renew(Renew { hold, ttl_ms }));
     }
 
     pub(super) fn release(&self, actor: Actor) {
