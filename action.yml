@@ -1,17 +1,23 @@
 name: Fencepost
-description: Puts a lock under faults and says, with evidence, whether it kept its promise
+description: Tests a distributed lock under injected faults
 inputs:
+  system:
+    description: Run `fencepost test` on this lock service, such as redis, without a gate file
+    default: ""
+  worker:
+    description: The command line of your lock client, such as python3 my_lock.py
+    default: ""
   gate:
-    description: The gate file (docs/guides/ci.md), seen from the root of the checkout
-    default: gate.toml
+    description: The gate file (docs/guides/ci.md), relative to the checkout; gate.toml unless `system` is set
+    default: ""
   out:
-    description: Folder of the results
+    description: The results folder
     default: runs/ci
   options:
-    description: More options of `fencepost ci`, such as --shard 1/4
+    description: More options of `fencepost ci`, such as --thorough or --shard 1/4
     default: ""
   artifact:
-    description: Name of the artifact that keeps the results; each job of a matrix needs one of its own
+    description: The name of the results artifact; each job of a matrix needs its own
     default: fencepost
 runs:
   using: composite
@@ -31,13 +37,16 @@ runs:
     - name: Runs
       shell: bash
       env:
+        SYSTEM: ${{ inputs.system }}
+        WORKER: ${{ inputs.worker }}
         GATE: ${{ inputs.gate }}
         OUT: ${{ inputs.out }}
         OPTIONS: ${{ inputs.options }}
       # OPTIONS is a list of words.
       run: |
         export FENCEPOST="$GITHUB_ACTION_PATH/bin/fencepost"
-        "$GITHUB_ACTION_PATH/.ci/gate" "$GATE" --out "$OUT" --format github $OPTIONS
+        "$GITHUB_ACTION_PATH/.ci/gate" ${GATE:+"$GATE"} ${SYSTEM:+"--system=$SYSTEM"} ${WORKER:+"--worker=$WORKER"} \
+          --out "$OUT" --format github $OPTIONS
     - name: Results
       if: always()
       uses: actions/upload-artifact@v4

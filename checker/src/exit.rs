@@ -4,23 +4,23 @@
 pub const OK: u8 = 0;
 /// A check was violated that should not be, or the history is not linearizable.
 pub const VIOLATED: u8 = 1;
-/// The command line was wrong.
+/// The command line, or a scenario, system or gate file, is invalid.
 pub const USAGE: u8 = 2;
 /// The harness, not the service, failed.
 pub const HARNESS: u8 = 3;
-/// A planned fault did not take hold.
+/// A planned fault did not take effect.
 pub const NOT_APPLIED: u8 = 4;
-/// Nothing can be said: unknown, or the run exercised too little.
+/// A check could not decide, or the run exercised too little.
 pub const UNKNOWN: u8 = 5;
-/// An input file is malformed; the message names the line.
+/// A history or a saved result is malformed.
 pub const MALFORMED: u8 = 6;
 /// A violation that the scenario expects was not seen.
 pub const NOT_SEEN: u8 = 7;
-/// Two engines disagree: a bug of ours.
+/// Two linearizability engines disagree, which is a bug in Fencepost.
 pub const INTERNAL: u8 = 8;
-/// A run measured more, or less, than a limit of its gate allows.
+/// A run exceeded a threshold of its gate, or was worse than the baseline.
 pub const OVER_LIMIT: u8 = 9;
-/// Interrupted by the user; what was recorded is kept and judged.
+/// Interrupted by the user; what was recorded is kept and checked.
 pub const INTERRUPTED: u8 = 130;
 
 /// Code, name, meaning: for `--help` and the documentation.
@@ -31,7 +31,11 @@ pub const ALL: &[(u8, &str, &str)] = &[
         "violated",
         "a violation that was not expected, or not linearizable",
     ),
-    (USAGE, "usage", "the command line was wrong"),
+    (
+        USAGE,
+        "usage",
+        "the command line, or a scenario, system or gate file, is invalid",
+    ),
     (
         HARNESS,
         "harness-failure",
@@ -40,17 +44,17 @@ pub const ALL: &[(u8, &str, &str)] = &[
     (
         NOT_APPLIED,
         "fault-not-applied",
-        "a planned fault did not take hold",
+        "a planned fault did not take effect",
     ),
     (
         UNKNOWN,
         "unknown",
-        "nothing can be said, or the run exercised too little",
+        "a check could not decide, or the run exercised too little",
     ),
     (
         MALFORMED,
         "malformed",
-        "an input file is malformed; the message names the line",
+        "a history or a saved result is malformed",
     ),
     (
         NOT_SEEN,
@@ -60,12 +64,12 @@ pub const ALL: &[(u8, &str, &str)] = &[
     (
         INTERNAL,
         "internal",
-        "two engines disagree; please report it",
+        "two linearizability engines disagree; please report it",
     ),
     (
         OVER_LIMIT,
         "over-limit",
-        "a limit of the gate on latency, recovery, loss or throughput was passed",
+        "a run exceeded a threshold of its gate, or was worse than the baseline",
     ),
     (
         INTERRUPTED,

@@ -54,7 +54,7 @@ fn every_command_of_the_page_does_what_it_says() {
         assert_eq!(code(&out), 0, "{script}\n{}", told(&out));
     }
     let summary = std::fs::read_to_string(dir.path().join("runs/ci/summary.md")).unwrap();
-    assert!(summary.starts_with("# ✅ gate: 4 of 4 runs"), "{summary}");
+    assert!(summary.starts_with("# ✅ gate: 3 of 3 runs"), "{summary}");
 }
 
 /// One grant is enough: a busy machine makes few in a second.
@@ -354,7 +354,7 @@ fn a_gate_that_makes_no_sense_is_refused_before_anything_runs() {
         ),
         (
             "[[runs]]\nscenarios = [\"healthy\"]\nlimits = [\"recovery < 1s\"]\n",
-            "makes no fault",
+            "injects no fault",
         ),
         ("[[run]]\nscenarios = []\n", "did you mean `runs`?"),
         ("jobs = 0\nruns = []\n", "nonzero"),

@@ -1,5 +1,6 @@
 //! Carries one run out, in a process of its own: the local host's namespaces are a process's.
 
+use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -14,7 +15,7 @@ use nix::unistd::Pid;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::folder;
+use super::{folder, test};
 
 /// A run that was told to end, and has not after so long, is killed.
 const ENDING: Duration = Duration::from_secs(120);
@@ -52,14 +53,31 @@ async fn output(
     if dir.exists() {
         return Err(format!("{} is there already", dir.display()));
     }
+    let mut args: Vec<OsString> = planned.command().into_iter().map(Into::into).collect();
+    // These go first, because the command of a test ends with its worker's.
+    args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
+    let stopped = async {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = tokio::time::sleep(limit) => {}
+        }
+    };
+    output_of(&args, Stdio::piped(), stopped).await
+}
+
+/// Runs this program with `args`, and interrupts it when `stop` completes. The child is killed if
+/// the calling thread exits.
+///
+/// # Errors
+/// If it cannot be started, or does not exit after the interrupt.
+pub(crate) async fn output_of(
+    args: &[OsString],
+    stderr: Stdio,
+    stop: impl Future<Output = ()>,
+) -> Result<Output, String> {
     let program = std::env::current_exe().map_err(|e| format!("this program's own path: {e}"))?;
     let mut command = std::process::Command::new(program);
-    command
-        .args(planned.command())
-        .arg("--json")
-        .arg("--out")
-        .arg(dir)
-        .stdin(Stdio::null());
+    command.args(args).stdin(Stdio::null());
     // A group of its own: Ctrl-C reaches it once, from here.
     command.process_group(0);
     let parent = nix::unistd::getpid();
@@ -77,7 +95,7 @@ async fn output(
     let mut command = Command::from(command);
     command
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
+        .stderr(stderr)
         .kill_on_drop(true);
     let child = command
         .spawn()
@@ -87,8 +105,7 @@ async fn output(
     tokio::pin!(ended);
     tokio::select! {
         output = &mut ended => return output.map_err(|e| e.to_string()),
-        _ = stop.wait_for(|stop| *stop) => {}
-        () = tokio::time::sleep(limit) => {}
+        () = stop => {}
     }
     // One that has ended meanwhile needs no signal.
     let _ = kill(pid, Signal::SIGINT);
@@ -110,6 +127,9 @@ enum Told {
 }
 
 fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
+    if let Some(row) = test::row(planned, dir) {
+        return row;
+    }
     match serde_json::from_slice(&output.stdout) {
         Ok(Told::Run { undemanded }) => {
             return match folder::row(planned, dir) {
@@ -131,7 +151,7 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
         .rfind(|l| l.starts_with("error: "))
         .or(text.lines().last());
     let why = last
-        .unwrap_or("it said nothing")
+        .unwrap_or("it exited without a message")
         .trim_start_matches("error: ");
     let came = match output.status.code().and_then(|c| u8::try_from(c).ok()) {
         Some(exit::INTERRUPTED) => Came::Judged(Outcome::Interrupted),
@@ -143,6 +163,9 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
 /// The row of a run whose controller was killed, if a violation can be seen in what it left: seen
 /// once is seen.
 pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
+    if planned.test.is_some() {
+        return test::left_behind(planned, dir);
+    }
     let (verdict, pass) = Pass::judge(dir).ok()?;
     (verdict.outcome == Outcome::Violated).then(|| {
         // The folder is evidence now: its report is written as after any run.

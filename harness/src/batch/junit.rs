@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use fencepost_checker::exit;
+use fencepost_checker::verdict::Outcome;
 use fencepost_history::printable;
 use fencepost_reports::junit::xml;
 use fencepost_reports::limits::Measured;
@@ -41,7 +42,12 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
     let run = &row.planned.run;
     let own = std::fs::read_to_string(dir.join(run).join("junit.xml")).ok();
     let own = own.and_then(|text| Report::deserialize_from_str(&text).ok());
-    let own = own.and_then(|report| report.test_suites.into_iter().next());
+    let own = own.and_then(|report| {
+        report.test_suites.into_iter().reduce(|mut all, next| {
+            all.add_test_cases(next.test_cases);
+            all
+        })
+    });
     let mut suite = own.unwrap_or_else(|| {
         let mut suite = TestSuite::new(run.as_str());
         suite.add_test_case(case("run", run, without_verdict(row)));
@@ -70,7 +76,9 @@ fn class(run: &str) -> String {
 
 fn without_verdict(row: &Row) -> TestCaseStatus {
     let mut status = match row.outcome {
+        Came::WELL => TestCaseStatus::success(),
         Came::Not(_) => TestCaseStatus::skipped(),
+        Came::Judged(Outcome::Violated) => TestCaseStatus::non_success(NonSuccessKind::Failure),
         Came::Judged(_) => TestCaseStatus::non_success(NonSuccessKind::Error),
     };
     status.set_message(printable(&row.reason).into_owned());

@@ -30,22 +30,22 @@ pub fn planned(s: &Scenario, found_by: &str, seed: u64) -> Planned {
     }
 }
 
-/// Refuses a limit on what a scenario never measures: it would say nothing for ever.
+/// Refuses a threshold on a metric that the scenario never measures.
 ///
 /// # Errors
 /// What the scenario lacks.
 pub(crate) fn fits(limit: &Limit, s: &Scenario) -> Result<(), String> {
     let lacks = match &limit.metric {
-        Metric::Latency { operation, .. } if !does(s, operation) => "never does that",
-        Metric::Outage | Metric::Recovery if s.faults.is_empty() => "makes no fault",
+        Metric::Latency { operation, .. } if !does(s, operation) => "never performs that operation",
+        Metric::Outage | Metric::Recovery if s.faults.is_empty() => "injects no fault",
         Metric::Lost if s.load.workload != Workload::Set => {
             "does not count its updates (workload = \"set\")"
         }
-        Metric::Served | Metric::Granted if s.load.rate <= 0.0 => "asks for no load",
+        Metric::Served | Metric::Granted if s.load.rate <= 0.0 => "has no load",
         _ => return Ok(()),
     };
     Err(format!(
-        "limit `{}`: scenario `{}` {lacks}",
+        "threshold `{}`: scenario `{}` {lacks}",
         limit.written, s.name
     ))
 }
@@ -83,7 +83,9 @@ pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
                 .unwrap_or_default();
             name += &format!("-w{}", n + 1);
         }
-        let name = format!("{name}-{}", run.seed);
+        if run.test.is_none() {
+            name += &format!("-{}", run.seed);
+        }
         let again = (2..).map(|n| format!("{name}-{n}"));
         let free = std::iter::once(name.clone())
             .chain(again)
@@ -169,13 +171,13 @@ mod tests {
         assert!(
             fits("recovery < 1s")
                 .unwrap_err()
-                .contains("`healthy` makes no fault")
+                .contains("`healthy` injects no fault")
         );
         assert!(fits("p99.acquire < 1s").is_ok() && fits("max.write < 1s").is_ok());
         assert!(
             fits("p99.add < 1s")
                 .unwrap_err()
-                .contains("never does that")
+                .contains("never performs that operation")
         );
     }
 }

@@ -97,7 +97,7 @@ async fn tried(
 }
 
 /// The first SIGINT or SIGTERM.
-async fn interrupted() {
+pub(crate) async fn interrupted() {
     let streams = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [Ok(mut int), Ok(mut term)] = streams else {
         return std::future::pending().await;

@@ -135,7 +135,7 @@ impl Results {
             serde_json::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?;
         if file.planned != planned {
             return Err(format!(
-                "{} is of other runs than these: the file or a scenario has changed since; name another --out",
+                "{} holds the results of different runs, because the gate, its options or a scenario changed; choose another --out",
                 path.display()
             ));
         }

@@ -43,7 +43,7 @@ fn bounded(text: String) -> String {
     let room = &text[..text.floor_char_boundary(PART)];
     let end = room.rfind('\n').map_or(0, |at| at + 1);
     format!(
-        "{}\n(more than fits here: the JSON file beside this one has all)\n",
+        "{}\n(truncated; the JSON file in this folder has everything)\n",
         &room[..end]
     )
 }
@@ -65,7 +65,7 @@ fn beside(compared: &[Compared]) -> String {
     }
     let line = |c: &Compared| format!("| {} | {} |\n", md(&c.metric), md(&c.said()));
     let lines: String = compared.iter().map(line).collect();
-    format!("\n| beside the baseline | |\n|---|---|\n{lines}")
+    format!("\n| compared with the baseline | |\n|---|---|\n{lines}")
 }
 
 /// Of updates that were counted.
@@ -93,14 +93,14 @@ fn first(dir: &Path, rows: &[Row], code: u8) -> String {
         row.word(),
         md(&clip(&row.said(), REASON))
     );
-    // Its headings two ranks lower.
-    let told = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
-    for line in told.lines() {
+    // The run's own summary knows nothing of thresholds. Its headings go two levels down.
+    let own = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
+    for line in own.lines().filter(|_| !row.fails_by_threshold()) {
         let heading = if line.starts_with('#') { "##" } else { "" };
         text += &format!("{heading}{line}\n");
     }
     if dir.join(run).join("report.html").exists() {
-        text += &format!("\nIts report: {}/report.html beside this file.\n", md(run));
+        text += &format!("\nReport: {}/report.html\n", md(run));
     }
     text + &format!("\n    fencepost {}\n", shell(&row.planned.command()))
 }
@@ -115,7 +115,7 @@ fn others(rows: &[Row], code: u8) -> String {
     let lines: String = others.map(line).collect();
     match lines.is_empty() {
         true => lines,
-        false => format!("\n## The others\n\n{lines}"),
+        false => format!("\n## Other failures\n\n{lines}"),
     }
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn tally(rows: &[Row]) -> String {
         text += &format!(", {n} {word}");
     }
     if unfit > 0 {
-        text += &format!("; {unfit} do not apply to their service");
+        text += &format!("; {unfit} not applicable");
     }
     text
 }
@@ -149,7 +149,7 @@ fn retried(rows: &[Row]) -> String {
     let again = rows.iter().filter(|r| !r.failed_before.is_empty());
     let lines: String = again.map(line).collect();
     format!(
-        "\n## Tried again\n\nThe harness, not a lock, failed {tries} times, and these were repeated:\n\n{lines}"
+        "\n## Retries\n\nThese runs were repeated because the harness failed, not the lock ({tries} in all):\n\n{lines}"
     )
 }
 
@@ -201,8 +201,8 @@ mod tests {
             "## r-0: violated",
             "#### What happened",
             "it broke",
-            "## The others",
-            "(more than fits here",
+            "## Other failures",
+            "(truncated",
         ] {
             assert!(text.contains(part), "{part}");
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
+use fencepost_checker::exit;
 use fencepost_reports::limits::Figures;
 use fencepost_reports::row::{Came, Row};
 
@@ -83,7 +84,10 @@ impl Group<'_> {
         [
             scenario,
             service,
-            self.0.len().to_string(),
+            match self.0[0].planned.test {
+                Some(_) => "–".to_owned(),
+                None => self.0.len().to_string(),
+            },
             self.outcome(),
             format!(
                 "{} / {}",
@@ -124,12 +128,16 @@ impl Group<'_> {
 pub fn line(row: &Row) -> String {
     let p = &row.planned;
     let said = row.said();
-    let colon = if said.is_empty() { "" } else { ": " };
-    let (run, word) = (
-        format!("{} on {}, seed {}", p.scenario, p.system, p.seed),
-        row.word(),
-    );
-    format!("{run}: {word}{colon}{said}")
+    let mut run = format!("{} on {}", p.scenario, p.system);
+    if p.test.is_none() {
+        run += &format!(", seed {}", p.seed);
+    }
+    match (row.code() == Some(exit::OK), said.is_empty()) {
+        (true, true) => format!("{run}: passed"),
+        (true, false) => format!("{run}: passed ({said})"),
+        (false, true) => format!("{run}: {}", row.word()),
+        (false, false) => format!("{run}: {}: {said}", row.word()),
+    }
 }
 
 /// Rows under a header, as wide as the terminal allows.
@@ -192,6 +200,11 @@ mod tests {
         assert_eq!(
             line(&row),
             "s on etcd, seed 3: violated: lost-update: one is missing; also violated: fair"
+        );
+        (row.outcome, row.reason) = (Came::WELL, String::new());
+        assert_eq!(
+            line(&row),
+            "s on etcd, seed 3: passed (allowed violations: fair, lost-update)"
         );
     }
 }

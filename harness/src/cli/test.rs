@@ -1,5 +1,7 @@
 //! `fencepost test`.
 
+mod thorough;
+
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -48,9 +50,12 @@ pub(crate) struct Args {
     /// Run only this case, such as release/2/delay-past-lease
     #[arg(long, value_name = "NAME")]
     case: Option<String>,
-    /// Also try pairs of disturbances
+    /// Also try pairs of disturbances, then kill, partition and skew the clocks of the servers
     #[arg(long, conflicts_with = "case")]
     thorough: bool,
+    /// Run the first stage of --thorough, and print its results for the parent process
+    #[arg(long, hide = true, requires = "thorough")]
+    first_stage: bool,
     /// How many cases run at once; each starts one process of the worker
     #[arg(long, value_name = "N", default_value = "24")]
     jobs: NonZeroUsize,
@@ -73,6 +78,16 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
     };
+    if args.thorough && !args.first_stage {
+        let request = thorough::Request {
+            system: &args.system,
+            on: args.on.as_deref(),
+            params: &args.params,
+            progress_bar: &|| progress_bar(args.json),
+        };
+        let tested = thorough::run(&request, &options, system.as_deref());
+        return tested.map_or_else(|code| code, |(dir, all)| conclude(&dir, &all, args.json));
+    }
     // A lock without a server may use any service of this machine, so it keeps the machine's
     // network.
     if let Some(system) = &system {
@@ -93,16 +108,29 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     match tested {
         Err(code) => code,
         Ok(Err(e)) => fail(e.exit_code(), e),
+        Ok(Ok(tested)) if args.first_stage => thorough::print_first_stage(tested),
         Ok(Ok((dir, results))) => conclude(&dir, &results, args.json),
     }
 }
 
 /// `fencepost check` on the folder of a test.
 pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
-    match suite::check_again(dir) {
+    match suite::check_again(dir).and_then(|results| thorough::with_server_cases(dir, results)) {
         Ok(results) => conclude(dir, &results, json),
         Err(e) => fail(exit::MALFORMED, e),
     }
+}
+
+/// Validates the arguments of a test without running it. `command` begins with `test`.
+///
+/// # Errors
+/// The message that `fencepost test` would print.
+pub(super) fn check(command: &[String]) -> Result<(), String> {
+    let parser = <Args as clap::Args>::augment_args(clap::Command::new("test"));
+    let args = (parser.try_get_matches_from(command))
+        .and_then(|matches| clap::FromArgMatches::from_arg_matches(&matches))
+        .map_err(|e| e.to_string().trim_start_matches("error: ").to_owned())?;
+    options(&args).map(drop)
 }
 
 fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
@@ -123,6 +151,11 @@ fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
 fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
+    }
+    if let Some(name) = (args.case.as_ref()).and_then(|id| id.strip_prefix(thorough::PREFIX)) {
+        return Err(format!(
+            "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
+        ));
     }
     let params = parameters(&args.params)?;
     let which = match args.system.as_str() {

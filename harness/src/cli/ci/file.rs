@@ -9,7 +9,7 @@ use fencepost_reports::limits::Limit;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::batch::{self, Planned, named};
+use crate::batch::{self, Planned, named, test};
 use crate::scenario::{self, HostKind, longest};
 
 #[derive(Debug, Deserialize)]
@@ -27,9 +27,10 @@ pub(crate) struct Gate {
 }
 
 /// Scenarios × services × workers × seeds.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Runs {
+    /// Names or files of scenarios, and the reserved names of `fencepost test`.
     scenarios: Vec<String>,
     /// Each scenario's own where none is named.
     #[serde(default)]
@@ -38,10 +39,8 @@ pub(crate) struct Runs {
     #[serde(default)]
     workers: Vec<String>,
     /// How many, from `seed` on.
-    #[serde(default = "one_seed")]
-    seeds: u64,
-    #[serde(default = "one_seed")]
-    seed: u64,
+    seeds: Option<u64>,
+    seed: Option<u64>,
     on: Option<HostKind>,
     #[serde(default)]
     params: BTreeMap<String, Value>,
@@ -49,6 +48,8 @@ pub(crate) struct Runs {
     duration: Option<Span>,
     #[serde(default)]
     limits: Vec<Limit>,
+    /// The lease that `fencepost test` requests.
+    ttl: Option<String>,
 }
 
 fn one() -> NonZeroUsize {
@@ -59,14 +60,28 @@ fn one_more() -> u32 {
     1
 }
 
-fn one_seed() -> u64 {
-    1
-}
+/// A test that names no system uses the system of this scenario, which needs nothing installed.
+const DEFAULT_SCENARIO: &str = "healthy";
 
 /// Longest list of seeds: a typing error is no plan.
 const SEEDS: u64 = 1000;
 
 impl Gate {
+    /// A gate that consists of `fencepost test` on each of these systems.
+    pub(crate) fn of_test(systems: &[String], thorough: bool) -> Gate {
+        let name = if thorough { test::THOROUGH } else { test::NAME };
+        Gate {
+            budget: None,
+            jobs: one(),
+            retries: one_more(),
+            runs: vec![Runs {
+                scenarios: vec![name.into()],
+                systems: systems.to_vec(),
+                ..Runs::default()
+            }],
+        }
+    }
+
     pub(crate) fn budget(&self) -> Option<Duration> {
         self.budget
             .as_ref()
@@ -91,57 +106,87 @@ impl Gate {
 
 impl Runs {
     fn plan(&self, workers: &[String], all: &mut Vec<Planned>) -> Result<(), String> {
-        if self.seeds == 0 || self.seeds > SEEDS {
-            return Err(format!(
-                "`seeds` is {}; it must be from 1 to {SEEDS}",
-                self.seeds
-            ));
-        }
         let workers = if workers.is_empty() {
             &self.workers
         } else {
             workers
         };
-        let workers: Vec<Option<&String>> = match workers {
+        let workers: Vec<Option<&str>> = match workers {
             [] => vec![None],
-            some => some.iter().map(Some).collect(),
+            some => some.iter().map(|line| Some(line.as_str())).collect(),
         };
         for word in &self.scenarios {
-            let s = scenario::find(word).map_err(|e| e.to_string())?;
-            self.limits
-                .iter()
-                .try_for_each(|limit| batch::fits(limit, &s))?;
-            let own = [s.system.to_string()];
-            let systems = if self.systems.is_empty() {
-                &own[..]
-            } else {
-                &self.systems
-            };
-            for system in systems {
-                for worker in &workers {
-                    let seeds = (0..self.seeds).map(|n| self.seed.wrapping_add(n));
-                    all.extend(seeds.map(|seed| Planned {
-                        system: system.clone(),
-                        worker: worker.cloned(),
-                        ..self.one(&s, word, seed)
-                    }));
+            let mut runs = Vec::new();
+            for worker in &workers {
+                if test::is_named(word) {
+                    runs.push(self.test(word, *worker)?);
+                } else {
+                    runs.extend(self.scenario(word, *worker)?);
                 }
+            }
+            for run in &mut runs {
+                run.host = self.on.map(|host| host.name().to_owned());
+                run.params = self.params.iter().map(param).collect();
+            }
+            for system in &self.systems {
+                all.extend(runs.iter().map(|run| Planned {
+                    system: system.clone(),
+                    ..run.clone()
+                }));
+            }
+            if self.systems.is_empty() {
+                all.append(&mut runs);
             }
         }
         Ok(())
     }
 
-    fn one(&self, s: &scenario::Scenario, word: &str, seed: u64) -> Planned {
-        let mut planned = batch::planned(s, word, seed);
-        planned.host = self.on.map(|host| host.name().to_owned());
-        planned.params = self.params.iter().map(param).collect();
+    fn test(&self, word: &str, worker: Option<&str>) -> Result<Planned, String> {
+        let scenario_keys = [
+            ("limits", !self.limits.is_empty()),
+            ("rate", self.rate.is_some()),
+            ("duration", self.duration.is_some()),
+            ("seeds", self.seeds.is_some()),
+            ("seed", self.seed.is_some()),
+        ];
+        if let Some((key, _)) = scenario_keys.iter().find(|(_, given)| *given) {
+            return Err(format!(
+                "`{key}` applies only to scenarios, and `{word}` has no load or seed; put `{word}` in its own [[runs]] without `{key}`"
+            ));
+        }
+        let default = scenario::find(DEFAULT_SCENARIO).map_err(|e| e.to_string())?;
+        test::planned(word, default.system.name(), worker, self.ttl.as_deref())
+    }
+
+    /// One run for each seed, on the scenario's own system.
+    fn scenario(&self, word: &str, worker: Option<&str>) -> Result<Vec<Planned>, String> {
+        let seeds = self.seeds.unwrap_or(1);
+        if seeds == 0 || seeds > SEEDS {
+            return Err(format!("`seeds` is {seeds}; it must be from 1 to {SEEDS}"));
+        }
+        let s = scenario::find(word).map_err(|e| e.to_string())?;
+        if self.ttl.is_some() {
+            return Err(format!(
+                "`ttl` applies only to `{}`, and scenario `{word}` sets its own lease; put `{word}` in its own [[runs]] without `ttl`",
+                test::NAME
+            ));
+        }
+        self.limits
+            .iter()
+            .try_for_each(|limit| batch::fits(limit, &s))?;
+        let mut planned = batch::planned(&s, word, self.seed.unwrap_or(1));
+        planned.worker = worker.map(str::to_owned);
         planned.rate = self.rate;
         if let Some(duration) = &self.duration {
             planned.duration = Some(duration.to_string());
             planned.lasts += longest(duration, s.ttl()).as_secs();
         }
         planned.limits = self.limits.clone();
-        planned
+        let with_seed = |n| Planned {
+            seed: planned.seed.wrapping_add(n),
+            ..planned.clone()
+        };
+        Ok((0..seeds).map(with_seed).collect())
     }
 }
 
@@ -184,6 +229,29 @@ mod tests {
             ),
             ("raftlock", None, 1)
         );
+    }
+
+    #[test]
+    fn a_test_is_planned_beside_scenarios() {
+        let text = r#"
+            [[runs]]
+            scenarios = ["test", "dead-holder"]
+            [[runs]]
+            scenarios = ["test-thorough"]
+            systems = ["redis"]
+            workers = ["python3 'my lock.py' --json"]
+            params = { aof = "always" }
+            ttl = "2s"
+        "#;
+        let all = planned(text).unwrap();
+        let commands: Vec<String> = all.iter().map(|p| p.command().join("|")).collect();
+        let wanted = [
+            "test|--system|raftlock",
+            "run|dead-holder|--system|raftlock|--seed|1",
+            "test|--system|redis|--param|aof=always|--ttl|2s|--thorough|--|python3|my lock.py|--json",
+        ];
+        assert_eq!(commands, wanted);
+        assert_eq!(all[2].run, "redis-test-thorough-w2");
     }
 
     #[test]

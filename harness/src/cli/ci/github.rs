@@ -5,7 +5,7 @@ use std::io::Write;
 use fencepost_checker::exit;
 use fencepost_reports::words::clip;
 
-use crate::batch::{Results, Row, summary, table};
+use crate::batch::{Results, Row, summary, table, test};
 
 /// A step shows ten errors, and drops the others without a word.
 const SHOWN: usize = 10;
@@ -18,7 +18,7 @@ pub(crate) fn annotate(results: &Results) {
     let mut failed: Vec<&Row> = results.rows().iter().filter(bad).collect();
     // What decides the exit code comes first.
     failed.sort_by_key(|r| r.code() != Some(results.exit_code()));
-    let runs = failed.into_iter().map(annotation);
+    let runs = failed.into_iter().map(|row| annotation(results, row));
     let worse = results.compared().iter().filter(|c| c.is_worse());
     let mut all: Vec<String> = worse
         .map(|c| error(&c.metric, &c.said()))
@@ -29,7 +29,7 @@ pub(crate) fn annotate(results: &Results) {
         all.truncate(SHOWN - 1);
         all.push(error(
             "fencepost",
-            &format!("{more} more; the job's summary has them"),
+            &format!("{more} more; see the job summary"),
         ));
     }
     for line in all {
@@ -50,10 +50,11 @@ pub(crate) fn annotate(results: &Results) {
     }
 }
 
-fn annotation(row: &Row) -> String {
-    let again = summary::shell(&row.planned.command());
+fn annotation(results: &Results, row: &Row) -> String {
+    let command = test::repeat_finding(&row.planned, results.dir());
+    let again = summary::shell(&command.unwrap_or_else(|| row.planned.command()));
     let text = format!(
-        "{}\nagain: fencepost {again}",
+        "{}\nRepeat: fencepost {again}",
         clip(&table::line(row), LONGEST)
     );
     error(&row.planned.run, &text)

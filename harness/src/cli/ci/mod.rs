@@ -14,48 +14,53 @@ use fencepost_nemesis::schedule::Span;
 
 use self::file::Gate;
 use super::process::{block_on, fail};
-use super::{run, show};
-use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, noise, table};
+use super::{run, show, test};
+use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise, table};
 use crate::out::raw;
 use crate::scenario::longest;
 
-/// Make every run that a gate file asks for, and say in one answer whether the change may pass
+/// Run the tests and scenarios of a gate file, and report one result for CI
 ///
-/// The folder of results has ci.json, junit.xml (one suite a run), summary.md, and the folder of
-/// every run. The exit code is that of the first finding: 1 a violation, 9 a limit was passed; then
-/// what kept runs from finding any (docs/guides/ci.md).
+/// The results folder has ci.json, junit.xml, summary.md and a folder for each run. The exit code
+/// is 0 for a pass, 1 for a violation and 9 if a run exceeds a threshold. Other codes mean that a
+/// run gave no result (docs/guides/ci.md).
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Which runs have to be made (docs/guides/ci.md)
+    /// The gate file (docs/guides/ci.md)
     #[arg(default_value = "gate.toml")]
     file: PathBuf,
-    /// Print a gate file to begin with, and run nothing
+    /// Print an example gate file and exit
     #[arg(long)]
     example: bool,
-    /// Folder of the results; runs/ci when not given, where earlier ones are moved aside
+    /// Run `fencepost test` on this system instead of reading a gate file; may be repeated
+    #[arg(long = "system", value_name = "SYSTEM", conflicts_with = "file")]
+    systems: Vec<String>,
+    /// With --system, run `fencepost test --thorough`
+    #[arg(long, requires = "systems", conflicts_with = "file")]
+    thorough: bool,
+    /// The results folder [default: runs/ci, after moving earlier results aside]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Go on with the results in the folder where they were interrupted, and make again what the
-    /// harness failed
+    /// Continue an interrupted gate, and repeat the runs in which the harness failed
     #[arg(long)]
     resume: bool,
-    /// Command line of your own worker, instead of the file's; may be given several times
+    /// Your worker's command line, instead of the file's `workers`; may be repeated
     #[arg(long = "worker", value_name = "CMD")]
     workers: Vec<String>,
-    /// Runs at once, instead of the file's: they share the machine, and its latencies
+    /// How many runs execute at once, instead of the file's `jobs`
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
-    /// Make one part of all runs only: 2/5 is the second of five
+    /// Execute only one part of the runs: 2/5 is the second of five
     #[arg(long, value_name = "K/N", value_parser = shard)]
     shard: Option<(usize, usize)>,
-    /// Begin no run after so long, such as 10m, instead of the file's budget
+    /// Start no run after this time, such as 10m, instead of the file's `budget`
     #[arg(long, value_name = "TIME")]
     budget: Option<Span>,
-    /// Fail when latency, recovery, throughput or loss is worse than in this ci.json by more than
-    /// 10 % and more than noise; of several files, worse than in each
+    /// Fail if latency, recovery, throughput or loss is significantly worse than in this ci.json,
+    /// and by more than 10%; if repeated, it must be worse than in every file
     #[arg(long = "baseline", value_name = "FILE")]
     baselines: Vec<PathBuf>,
-    /// What is printed: for people, ci.json, or for people with annotations of GitHub Actions
+    /// What to print: text, ci.json, or text with GitHub Actions annotations
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -93,7 +98,7 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let harness = |e: String| fail(exit::HARNESS, e);
     let (gate, planned) = read(args).map_err(usage)?;
     if planned.is_empty() {
-        println!("nothing to do: the other parts have all runs of the gate");
+        println!("nothing to do: this shard has no runs");
         return Ok(ExitCode::SUCCESS);
     }
     let before = baselines(&args.baselines, &planned).map_err(usage)?;
@@ -112,7 +117,7 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let left = results.left();
     let seconds: u64 = left.iter().map(|p| p.lasts).sum::<u64>() / pool.jobs as u64;
     eprintln!(
-        "{} runs, {} at once: about {seconds} s of load",
+        "{} runs, {} at once: about {seconds} s",
         left.len(),
         pool.jobs
     );
@@ -127,28 +132,51 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     results.write().map_err(harness)?;
     match args.format {
         Format::Json => raw(results.json()),
-        Format::Text => show::results(&results, "summary.md"),
+        Format::Text => print(&results),
         Format::Github => {
-            show::results(&results, "summary.md");
+            print(&results);
             github::annotate(&results);
         }
     }
     Ok(ExitCode::from(results.exit_code()))
 }
 
+/// Prints what each test covered and found, then the table of all runs.
+fn print(results: &Results) {
+    for row in results.rows() {
+        if let Some(text) = batch::test::text(&row.planned, results.dir()) {
+            println!("{}:\n{text}\n", row.planned.run);
+        }
+    }
+    show::results(results, "summary.md");
+}
+
 /// The file, and every run of it that is ours.
 fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
-    let path = args.file.display().to_string();
-    let text = std::fs::read_to_string(&args.file).map_err(|e| {
-        format!("cannot read {path}: {e}; `fencepost ci --example` prints one to begin with")
-    })?;
-    let gate: Gate = crate::refusal::read(&path, &text).map_err(|e| e.to_string())?;
+    let (path, gate) = if args.systems.is_empty() {
+        let path = args.file.display().to_string();
+        let text = std::fs::read_to_string(&args.file).map_err(|e| {
+            format!("cannot read {path}: {e}; pass --system to run without a gate file, or start from `fencepost ci --example`")
+        })?;
+        let gate: Gate = crate::refusal::read(&path, &text).map_err(|e| e.to_string())?;
+        (path, gate)
+    } else {
+        (
+            "--system".into(),
+            Gate::of_test(&args.systems, args.thorough),
+        )
+    };
     let planned = gate
         .plan(&args.workers)
         .map_err(|e| format!("{path}: {e}"))?;
     let mut checked = BTreeSet::new();
     for one in planned.iter().filter(|one| checked.insert(one.kind())) {
-        run::check(&one.command()).map_err(|e| format!("{path}: {}: {e}", one.run))?;
+        let check = if one.test.is_some() {
+            test::check
+        } else {
+            run::check
+        };
+        check(&one.command()).map_err(|e| format!("{path}: {}: {e}", one.run))?;
     }
     let (k, n) = args.shard.unwrap_or((1, 1));
     let ours = planned.into_iter().skip(k - 1).step_by(n).collect();

@@ -208,8 +208,9 @@ impl FromStr for Limit {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let at = text.find(['<', '>']);
-        let at =
-            at.ok_or_else(|| format!("`{text}` is no limit: write it as `p99.acquire < 50ms`"))?;
+        let at = at.ok_or_else(|| {
+            format!("`{text}` is not a threshold: write it as `p99.acquire < 50ms`")
+        })?;
         let metric: Metric = text[..at].trim().parse()?;
         let (sign, rest) = match (&text[at..at + 1], text[at + 1..].strip_prefix('=')) {
             ("<", None) => (Sign::Below, &text[at + 1..]),
@@ -224,7 +225,7 @@ impl FromStr for Limit {
                 _ => "40/s",
             };
             format!(
-                "`{text}`: `{}` is no bound for `{metric}`: write it as {example}",
+                "`{text}`: `{}` is not a valid bound for `{metric}`: write it as {example}",
                 rest.trim()
             )
         })?;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::read::batch::limits::{Figures, Limit, Measured};
 
-/// What `fencepost run` is told, and what its figures have to be.
+/// The arguments of one `fencepost run` or `fencepost test`, and the thresholds that it must meet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Planned {
@@ -47,16 +47,40 @@ pub struct Planned {
     pub lasts: u64,
     /// Of the scenario: results of another one are none of this.
     pub fingerprint: String,
+    /// The servers' image, instead of the default one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// Present if this is a `fencepost test` rather than a scenario.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub test: Option<PlannedTest>,
+}
+
+/// The arguments that only `fencepost test` has.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlannedTest {
+    pub thorough: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<String>,
+    /// [`Planned::worker`], split into words.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub worker: Vec<String>,
 }
 
 impl Planned {
     /// The arguments of `fencepost` that carry it out, its folder left out.
     pub fn command(&self) -> Vec<String> {
-        let mut all = vec!["run".to_owned(), self.found_by.clone()];
+        let mut all = match self.test {
+            Some(_) => vec!["test".to_owned()],
+            None => vec!["run".to_owned(), self.found_by.clone()],
+        };
         let mut say = |flag: &str, value: &str| all.extend([flag.to_owned(), value.to_owned()]);
         say("--system", &self.system);
         if let Some(host) = &self.host {
             say("--on", host);
+        }
+        if let Some(image) = &self.image {
+            say("--image", image);
         }
         if let Some(rate) = self.rate {
             say("--rate", &rate.to_string());
@@ -66,6 +90,15 @@ impl Planned {
         }
         for param in &self.params {
             say("--param", param);
+        }
+        if let Some(test) = &self.test {
+            if let Some(ttl) = &test.ttl {
+                say("--ttl", ttl);
+            }
+            all.extend(test.thorough.then(|| "--thorough".to_owned()));
+            all.extend((!test.worker.is_empty()).then(|| "--".to_owned()));
+            all.extend(test.worker.iter().cloned());
+            return all;
         }
         if let Some(worker) = &self.worker {
             say("--worker", worker);
@@ -83,11 +116,13 @@ impl Planned {
     /// was set.
     pub fn kind(&self) -> [String; 3] {
         let host = self.host.iter().filter(|host| *host != "local");
+        let ttl = self.test.iter().flat_map(|test| &test.ttl);
         let settings = host
             .map(|host| format!("on {host}"))
             .chain(self.params.iter().cloned())
             .chain(self.rate.map(|rate| format!("{rate}/s")))
             .chain(self.duration.iter().map(|time| format!("for {time}")))
+            .chain(ttl.map(|ttl| format!("ttl {ttl}")))
             .chain(self.worker.iter().cloned());
         [
             self.scenario.clone(),
@@ -235,23 +270,33 @@ impl Row {
         )
     }
 
-    /// In one word, as the JSON has it; `over-limit` where only a limit was passed.
+    /// Whether its exit code comes from a threshold rather than from its outcome.
+    pub fn fails_by_threshold(&self) -> bool {
+        (self.outcome.judged()).is_some_and(|outcome| self.code() != Some(outcome.exit_code()))
+    }
+
+    /// The name of its exit code: its outcome, unless it fails by a threshold.
     pub fn word(&self) -> String {
         match self.code() {
-            Some(exit::OVER_LIMIT) if self.outcome == Came::WELL => "over-limit".into(),
+            Some(exit::OVER_LIMIT) => "over-limit".into(),
+            _ if self.fails_by_threshold() => Outcome::Unknown.name().into(),
             _ => self.outcome.name().into(),
         }
     }
 
-    /// Why it did not come out as expected, what else broke, and what was passed.
+    /// Why it did not come out as expected, what else broke, and which thresholds it exceeded.
     pub fn said(&self) -> String {
         let broke = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
         let named = |name: &&str| !self.reason.contains(name);
         let broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
-        let also = if self.reason.is_empty() { "" } else { "also " };
+        let label = if self.outcome == Came::WELL {
+            "allowed violations"
+        } else {
+            "also violated"
+        };
         let broke = match broke.is_empty() {
             true => None,
-            false => Some(format!("{also}violated: {}", broke.join(", "))),
+            false => Some(format!("{label}: {}", broke.join(", "))),
         };
         // Why it was tolerated is worth saying where something broke.
         let tolerated = if broke.is_some() {
@@ -264,13 +309,18 @@ impl Row {
             .into_iter()
             .chain(broke)
             .chain(tolerated.iter().cloned());
-        let passed = self.measured.iter().filter_map(Measured::complaint);
-        parts.chain(passed).collect::<Vec<_>>().join("; ")
+        let thresholds = self.measured.iter().filter_map(Measured::complaint);
+        let parts: Vec<String> = if self.fails_by_threshold() {
+            thresholds.chain(parts).collect()
+        } else {
+            parts.chain(thresholds).collect()
+        };
+        parts.join("; ")
     }
 }
 
 /// Codes of findings first, then of what kept a run from finding any: nothing hides a violation or
-/// a limit that was passed.
+/// an exceeded threshold.
 const ORDER: [u8; 9] = [
     exit::VIOLATED,
     exit::OVER_LIMIT,
@@ -337,10 +387,28 @@ mod tests {
             .insert("fence-monotonic".into(), Verdict::Violated);
         assert_eq!(
             row.said(),
-            "violated: fence-monotonic; not demanded of r: x"
+            "allowed violations: fence-monotonic; not demanded of r: x"
         );
         row.checks.insert("fence-monotonic".into(), Verdict::Holds);
         assert_eq!(row.said(), "");
+    }
+
+    #[test]
+    fn the_word_and_the_reason_follow_the_exit_code() {
+        for (outcome, within, word, start) in [
+            (Outcome::Unknown, Some(false), "over-limit", "granted"),
+            (Outcome::AsExpected, None, "unknown", "granted"),
+            (Outcome::Violated, Some(false), "violated", "why"),
+        ] {
+            let mut row = Row::new(&Planned::default(), Came::Judged(outcome), "why");
+            row.measured = vec![Measured {
+                limit: "granted > 90%".into(),
+                value: within.map(|_| 0.12),
+                within,
+            }];
+            assert_eq!(row.word(), word);
+            assert!(row.said().starts_with(start), "{}", row.said());
+        }
     }
 
     #[test]

@@ -1,0 +1,186 @@
+//! `fencepost test` as one run of a batch.
+
+use std::path::Path;
+
+use fencepost_checker::exit;
+use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_reports::row::{Came, Planned, PlannedTest, Row};
+use fencepost_reports::suite::{self, CaseStatus, RESULTS_FILE, Results};
+
+use super::folder;
+
+/// The name that stands for `fencepost test` in a list of scenarios.
+pub(crate) const NAME: &str = "test";
+/// The name that stands for `fencepost test --thorough`.
+pub(crate) const THOROUGH: &str = "test-thorough";
+
+/// Rough lengths of a test and of a thorough one, in leases. They also extend the batch's timeout.
+const LEASES: u64 = 30;
+const LEASES_THOROUGH: u64 = 180;
+
+pub(crate) fn is_named(word: &str) -> bool {
+    [NAME, THOROUGH].contains(&word)
+}
+
+/// Plans the test that `name` stands for.
+///
+/// # Errors
+/// If `worker` is not a command line, or `ttl` is not a duration.
+pub(crate) fn planned(
+    name: &str,
+    system: &str,
+    worker: Option<&str>,
+    ttl: Option<&str>,
+) -> Result<Planned, String> {
+    let split = |line| match shlex::split(line) {
+        None => Err(format!("worker {line:?} has an unclosed quote")),
+        Some(words) if words.is_empty() => Err("a worker is empty; give its command line".into()),
+        Some(words) => Ok(words),
+    };
+    let lease = humantime::parse_duration(ttl.unwrap_or("1s"))
+        .map_err(|e| format!("`ttl` must be a duration such as \"2s\": {e}"))?;
+    let thorough = name == THOROUGH;
+    let leases = if thorough { LEASES_THOROUGH } else { LEASES };
+    Ok(Planned {
+        system: system.into(),
+        scenario: name.into(),
+        found_by: name.into(),
+        worker: worker.map(Into::into),
+        lasts: lease.as_secs().max(1).saturating_mul(leases),
+        test: Some(PlannedTest {
+            thorough,
+            ttl: ttl.map(Into::into),
+            worker: worker.map(split).transpose()?.unwrap_or_default(),
+        }),
+        ..Planned::default()
+    })
+}
+
+/// The row of a test, or `None` if `dir` has no `test.json`.
+pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
+    if !dir.join(RESULTS_FILE).exists() {
+        return None;
+    }
+    Some(match Results::read(dir) {
+        Ok(results) => row_of(planned, results),
+        Err(e) => Row::new(
+            planned,
+            Came::Judged(Outcome::HarnessFailure),
+            e.to_string(),
+        ),
+    })
+}
+
+fn row_of(planned: &Planned, results: Results) -> Row {
+    let first = |status| {
+        let mut cases = results.with_status(status);
+        let case = cases.next()?;
+        let reason = match &case.failure {
+            Some(failure) => format!("{}: {}", failure.check, failure.explanation),
+            None => case.reason.clone(),
+        };
+        Some(match cases.count() {
+            0 => format!("{}: {reason}", case.id),
+            more => format!("{} and {more} more: {reason}", case.id),
+        })
+    };
+    let (outcome, reason) = match results.exit_code() {
+        exit::OK => (Outcome::AsExpected, None),
+        exit::VIOLATED => (Outcome::Violated, first(CaseStatus::Failed)),
+        exit::INTERRUPTED => (Outcome::Interrupted, Some("the test was stopped".into())),
+        exit::HARNESS => (
+            Outcome::HarnessFailure,
+            results.failure.clone().or_else(|| first(CaseStatus::Error)),
+        ),
+        exit::NOT_APPLIED => (Outcome::FaultNotApplied, first(CaseStatus::NotReached)),
+        _ => (
+            Outcome::Unknown,
+            first(CaseStatus::Unknown).or_else(|| Some("no case passed".into())),
+        ),
+    };
+    let mut row = Row::new(planned, Came::Judged(outcome), reason.unwrap_or_default());
+    let failures = results.cases.into_iter().filter_map(|case| case.failure);
+    row.checks = failures.map(|f| (f.check, Verdict::Violated)).collect();
+    row.figures.version = Some(results.lock.version.clone());
+    row.promises = Some(results.lock);
+    row
+}
+
+/// The row of a test that was killed after it had found a violation. Running it again could hide
+/// that finding.
+pub(super) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
+    if let Some(row) = row(planned, dir).filter(Row::is_final) {
+        return Some(row);
+    }
+    let folders = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
+    let cases = folders(dir).flat_map(|group| folders(&group.path()));
+    let violation = |case: std::fs::DirEntry| {
+        let verdict = folder::verdict(&case.path()).ok()?;
+        (verdict.outcome == Outcome::Violated).then(|| (case.path(), verdict.reason))
+    };
+    let (case, reason) = cases.filter_map(violation).min()?;
+    let case = case.strip_prefix(dir).unwrap_or(&case).display();
+    let reason = format!("{case}: {reason} (the test was killed before it finished)");
+    Some(Row::new(planned, Came::Judged(Outcome::Violated), reason))
+}
+
+/// What `fencepost test` prints for this run of the batch in `batch`, if it is a finished test.
+pub(crate) fn text(planned: &Planned, batch: &Path) -> Option<String> {
+    let dir = batch.join(&planned.run);
+    Some(suite::text(&dir, &Results::read(&dir).ok()?))
+}
+
+/// The arguments of `fencepost` that repeat the first failed case, if this run is a test with one.
+pub(crate) fn repeat_finding(planned: &Planned, batch: &Path) -> Option<Vec<String>> {
+    let results = Results::read(&batch.join(&planned.run)).ok()?;
+    let case = results.with_status(CaseStatus::Failed).next()?;
+    Some(case.repeat.get(1..)?.to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_history::run::Facts;
+    use fencepost_reports::suite::CaseResult;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_reserved_names_are_not_scenarios() {
+        for name in [NAME, THOROUGH] {
+            assert!(crate::scenario::find(name).is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_row_has_the_exit_code_of_its_test() {
+        for (status, interrupted) in CaseStatus::ALL.iter().flat_map(|s| [(s, false), (s, true)]) {
+            let mut case = CaseResult::new("release/1/reset", String::new(), "release");
+            case.status = *status;
+            let mut results = Results::new(Vec::new(), Facts::default());
+            (results.cases, results.interrupted) = (vec![case], interrupted);
+            let code = results.exit_code();
+            let row = row_of(&Planned::default(), results);
+            assert_eq!(row.code(), Some(code), "{status:?}");
+            assert_eq!(row.reason.is_empty(), code == exit::OK, "{status:?}");
+        }
+    }
+
+    #[test]
+    fn a_killed_test_is_kept_only_if_it_found_a_violation() {
+        let dir = tempfile::tempdir().unwrap();
+        let save = |name: &str, outcome: &str| {
+            let case = dir.path().join("cases").join(name);
+            std::fs::create_dir_all(&case).unwrap();
+            let verdict = json!({"format": 1, "outcome": outcome, "exit_code": 0,
+                                 "reason": "why", "checks": {}, "events": 1});
+            std::fs::write(case.join("verdict.json"), verdict.to_string()).unwrap();
+            left_behind(&Planned::default(), dir.path())
+        };
+        assert_eq!(save("a", "as-expected"), None);
+        let row = save("b", "violated").unwrap();
+        assert_eq!(row.code(), Some(exit::VIOLATED));
+        assert!(row.reason.starts_with("cases/b: why"), "{}", row.reason);
+    }
+}

@@ -1,0 +1,311 @@
+//! `fencepost test --thorough`: the proxy cases, followed by scenarios that fault the servers.
+//!
+//! Both stages run in child processes. The proxy cases enter a network namespace, and a scenario
+//! started from there could not reach external servers.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::process::{ExitCode, Stdio};
+use std::time::Instant;
+
+use fencepost_checker::checks::{DOUBLE_HOLDER_SERVICE, told};
+use fencepost_checker::exit;
+use fencepost_checker::judge::judge;
+use fencepost_checker::verdict::{Expected, Outcome, VerdictFile};
+use fencepost_history::FaultKind;
+use fencepost_reports::row::{Came, Not};
+use fencepost_reports::suite::{
+    CaseResult, CaseStatus, Failure, LineKind, Results, TRACE_FILE, TraceLine,
+};
+use indicatif::ProgressBar;
+
+use crate::batch::{self, Planned, Pool, Row, summary};
+use crate::cli::process::{block_on, fail};
+use crate::host::{HostKind, Site};
+use crate::out::raw;
+use crate::scenario::{self, Scenario};
+use crate::suite::Options;
+use crate::system::System;
+
+/// The start of each server case's id, and the folder of their batch within the test's.
+pub(super) const PREFIX: &str = "server/";
+const BATCH_FILE: &str = "ci.json";
+
+/// A crash, a failover, a partition and clock jumps.
+const SCENARIOS: [&str; 4] = [
+    "service-down",
+    "leader-kill",
+    "minority-partition",
+    "wall-clock-jumps",
+];
+
+/// What the scenarios take from the command line besides [`Options`].
+pub(super) struct Request<'a> {
+    pub system: &'a str,
+    pub on: Option<&'a str>,
+    pub params: &'a [String],
+    pub progress_bar: &'a dyn Fn() -> ProgressBar,
+}
+
+/// Runs both stages. Returns the test's folder, to which the results have not been written yet.
+///
+/// # Errors
+/// The exit code, if the first stage gave no results. The reason has been printed.
+pub(super) fn run(
+    request: &Request<'_>,
+    options: &Options,
+    system: Option<&dyn System>,
+) -> Result<(PathBuf, Results), ExitCode> {
+    block_on(async {
+        let started = Instant::now();
+        let (dir, mut results) = first_stage().await?;
+        results.command.insert(2, "--thorough".into());
+        match server_stage(request, options, system, &dir, results.interrupted).await {
+            Ok(interrupted) => results.interrupted = interrupted,
+            Err(e) => results.failure = Some(e),
+        }
+        results.seconds = started.elapsed().as_secs_f64();
+        let results = with_server_cases(&dir, results.clone()).unwrap_or_else(|e| {
+            results.failure.get_or_insert(e);
+            results
+        });
+        Ok((dir, results))
+    })?
+}
+
+/// Runs this command again with `--first-stage`.
+async fn first_stage() -> Result<(PathBuf, Results), ExitCode> {
+    let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let worker = args.iter().position(|arg| arg == "--");
+    args.insert(worker.unwrap_or(args.len()), "--first-stage".into());
+    let output = batch::output_of(&args, Stdio::inherit(), batch::interrupted()).await;
+    let output = output.map_err(|e| fail(exit::HARNESS, e))?;
+    if let Ok((dir, results)) = serde_json::from_slice(&output.stdout) {
+        return Ok((OsString::from_vec(dir).into(), results));
+    }
+    let code = output.status.code().and_then(|c| u8::try_from(c).ok());
+    Err(match code {
+        Some(code @ (exit::USAGE | exit::HARNESS | exit::INTERRUPTED)) => code.into(),
+        _ => {
+            let why = format!("the test exited without results ({})", output.status);
+            fail(exit::HARNESS, why)
+        }
+    })
+}
+
+/// The child's half of [`first_stage`]. The path is sent as bytes, because it may not be UTF-8.
+pub(super) fn print_first_stage((dir, results): (PathBuf, Results)) -> ExitCode {
+    raw(serde_json::json!([dir.as_os_str().as_bytes(), results]));
+    ExitCode::SUCCESS
+}
+
+/// Runs the scenarios as a batch, and returns whether the test has been interrupted.
+async fn server_stage(
+    request: &Request<'_>,
+    options: &Options,
+    system: Option<&dyn System>,
+    dir: &Path,
+    mut interrupted: bool,
+) -> Result<bool, String> {
+    let (mut planned, mut skipped) = (Vec::new(), Vec::new());
+    for name in SCENARIOS {
+        let scenario = scenario::find(name).map_err(|e| e.to_string())?;
+        let run = plan(&scenario, request, options, system);
+        let why = why_not_applicable(&scenario, system);
+        skipped.extend(why.map(|why| Row::new(&run, Came::UNFIT, why)));
+        planned.push(run);
+    }
+    let mut runs = batch::Results::create(&dir.join(PREFIX), BATCH_FILE, "server faults", planned)?;
+    skipped.into_iter().try_for_each(|row| runs.keep(row))?;
+    if !interrupted {
+        // One at a time, because the scenarios share the servers of an external system.
+        let pool = Pool {
+            jobs: 1,
+            until: None,
+            retries: 1,
+        };
+        let bar = (request.progress_bar)();
+        bar.set_length(runs.left().len() as u64);
+        bar.set_message("server faults");
+        let ended = batch::carry_out(&mut runs, pool, |_| bar.inc(1)).await;
+        bar.finish_and_clear();
+        interrupted = ended?;
+    }
+    runs.leave_out(interrupted);
+    runs.write()?;
+    Ok(interrupted)
+}
+
+fn plan(
+    s: &Scenario,
+    request: &Request<'_>,
+    options: &Options,
+    system: Option<&dyn System>,
+) -> Planned {
+    const NODES: &str = "nodes";
+    let mut params = request.params.to_vec();
+    // On its own system, a scenario would otherwise choose the size of the cluster.
+    let resizes = s.system.name() == request.system && s.params.contains_key(NODES);
+    if let Some(system) = system.filter(|_| resizes && !options.params.contains_key(NODES)) {
+        let nodes = system.nodes(&Site::planned(options.host)).len();
+        params.push(format!("{NODES}={nodes}"));
+    }
+    Planned {
+        run: s.name.clone(),
+        system: request.system.into(),
+        worker: (!options.worker.is_empty()).then(|| summary::shell(&options.worker)),
+        host: request.on.map(Into::into),
+        image: options.image.clone(),
+        params,
+        ..batch::planned(s, &s.name, 1)
+    }
+}
+
+/// The reasons that `fencepost run` cannot find by itself.
+fn why_not_applicable(s: &Scenario, system: Option<&dyn System>) -> Option<String> {
+    let Some(system) = system else {
+        return Some("the lock has no server".into());
+    };
+    let proof = skews_a_clock(s).then(|| wall_clock_demonstration(system))??;
+    Some(format!(
+        "this server expires leases by its wall clock, so a jump breaks every client (`fencepost run {proof}` shows it)"
+    ))
+}
+
+fn skews_a_clock(s: &Scenario) -> bool {
+    let mut faults = s.faults.iter().flat_map(|plan| plan.faults());
+    faults.any(|(fault, _)| fault.kind() == FaultKind::Clock)
+}
+
+/// A built-in scenario in which a clock jump makes this kind of server grant a held lock. Systems
+/// are of one kind if they have the same server program or the same built-in client.
+fn wall_clock_demonstration(system: &dyn System) -> Option<String> {
+    let site = Site::planned(HostKind::Local);
+    let program = |of: &dyn System| of.nodes(&site).pop().map(|node| node.program);
+    let is_alike = |other: &dyn System| {
+        program(other) == program(system) || other.client(&site).name == system.client(&site).name
+    };
+    scenario::builtins()
+        .filter_map(|(name, _)| scenario::find(name).ok())
+        .filter(|s| s.expect.get(DOUBLE_HOLDER_SERVICE) == Some(&Expected::Violated))
+        .filter(skews_a_clock)
+        .find(|s| (s.system.open(s.params.clone())).is_ok_and(|other| is_alike(&*other)))
+        .map(|s| s.name)
+}
+
+/// Checks the server runs in the folder of a test, and replaces the server cases of `results`.
+///
+/// # Errors
+/// If the batch or one of its runs cannot be read.
+pub(super) fn with_server_cases(dir: &Path, mut results: Results) -> Result<Results, String> {
+    let file = dir.join(PREFIX).join(BATCH_FILE);
+    let is_server_case = |case: &CaseResult| case.id.starts_with(PREFIX);
+    if file.exists() || results.cases.iter().any(is_server_case) {
+        results.cases.retain(|case| !is_server_case(case));
+        for row in batch::Results::rows_of(&file)? {
+            results.cases.push(case(dir, row)?);
+        }
+    }
+    Ok(results)
+}
+
+fn case(test: &Path, mut row: Row) -> Result<CaseResult, String> {
+    let id = format!("{PREFIX}{}", row.planned.run);
+    let about = scenario::builtin(&row.planned.scenario)
+        .and_then(|_| scenario::find(&row.planned.scenario).ok())
+        .map(|s| s.about);
+    let mut case = CaseResult::new(&id, about.unwrap_or_default(), "server");
+    case.repeat = [vec!["fencepost".into()], row.planned.command()].concat();
+    case.folder = Some(id);
+    // Only a run that reached its checks has a history.
+    match case.dir(test).filter(|_| !row.checks.is_empty()) {
+        Some(dir) => {
+            let verdict = judge(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+            case.failure = explain(&dir, &verdict, &case.method);
+            // The batch knows why it interrupted a run, and the folder does not.
+            if verdict.outcome != Outcome::Interrupted {
+                (row.outcome, row.reason) = (Came::Judged(verdict.outcome), verdict.reason);
+            }
+        }
+        None => case.folder = None,
+    }
+    case.status = status(row.outcome);
+    if !matches!(case.status, CaseStatus::Passed | CaseStatus::Failed) {
+        case.reason = row.reason;
+    }
+    let retries = row.failed_before.iter();
+    let retries = retries.map(|why| format!("It was repeated after a harness failure: {why}"));
+    let notes = row.undemanded.into_iter().chain(retries);
+    case.notes = notes.map(|note| format!("{}: {note}", case.id)).collect();
+    Ok(case)
+}
+
+fn status(outcome: Came) -> CaseStatus {
+    match outcome {
+        Came::Judged(Outcome::AsExpected) => CaseStatus::Passed,
+        Came::Judged(Outcome::Violated) => CaseStatus::Failed,
+        Came::Judged(Outcome::FaultNotApplied) | Came::Not(Not::Applicable) => {
+            CaseStatus::NotApplicable
+        }
+        Came::Judged(Outcome::Interrupted) | Came::Not(Not::Run) => CaseStatus::NotReached,
+        Came::Judged(Outcome::Unknown | Outcome::NotSeen) => CaseStatus::Unknown,
+        Came::Judged(Outcome::HarnessFailure | Outcome::Malformed) => CaseStatus::Error,
+    }
+}
+
+/// Returns the unexpected violation, if there is one, and writes its steps as the case's trace.
+fn explain(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
+    let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    let (name, check) = told(checks).into_iter().find(|(_, c)| !c.as_expected())?;
+    let mut steps = check.story.clone();
+    steps.sort_by_key(|step| step.time);
+    let end = steps.last().map_or(i64::MAX, |step| step.time);
+    let lines = steps.into_iter().map(|step| {
+        // A step names its own client, and a scenario has more clients than a trace has letters.
+        let text = format!("{:.3} s  {}", step.time as f64 / 1e9, step.text);
+        let line = TraceLine::new(step.time, String::new(), LineKind::Event, text);
+        format!("{}\n", serde_json::json!(line))
+    });
+    let path = dir.join(TRACE_FILE);
+    // A read-only copy of a folder can still be checked.
+    if let Err(e) = std::fs::write(&path, lines.collect::<String>()) {
+        tracing::warn!("{}: {e}", path.display());
+    }
+    Some(Failure::new(name, method, check.reason.clone(), end))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::system::{Params, Which};
+
+    fn skipped(system: &str) -> Vec<&'static str> {
+        let which = (system != "none").then(|| Which::find(system, Path::new("")).unwrap());
+        let system = which.map(|which| which.open(Params::new()).unwrap());
+        let is_skipped = |name: &&str| {
+            why_not_applicable(&scenario::find(name).unwrap(), system.as_deref()).is_some()
+        };
+        SCENARIOS.into_iter().filter(is_skipped).collect()
+    }
+
+    #[test]
+    fn clock_jumps_are_skipped_only_for_servers_known_to_expire_by_wall_clock() {
+        for system in ["redis", "redis-failover", "redlock", "valkey"] {
+            assert_eq!(skipped(system), ["wall-clock-jumps"], "{system}");
+        }
+        for system in ["raftlock", "etcd", "zookeeper", "postgres"] {
+            assert!(skipped(system).is_empty(), "{system}");
+        }
+        assert_eq!(skipped("none"), SCENARIOS);
+    }
+
+    #[test]
+    fn only_a_run_that_came_out_as_expected_passes() {
+        for outcome in Outcome::ALL {
+            let passed = status(Came::Judged(*outcome)) == CaseStatus::Passed;
+            assert_eq!(passed, *outcome == Outcome::AsExpected, "{outcome:?}");
+        }
+    }
+}
