@@ -61,6 +61,6 @@ fn the_final_read_may_be_an_event_of_the_controller() {
 #[test]
 fn an_update_that_is_overwritten_and_missing_at_the_end_counts_once() {
     let s = script().grant(0, "a", 1).wr(0, "a", 1, "v1", "v0").ok(0);
-    let s = s.wr(0, "a", 1, "v2", "v0").ok(0).last(r#""v2""#);
+    let s = s.wr(0, "a", 1, "v2", "v0").ok(0).last(r#"{"value":"v2"}"#);
     assert_eq!(answer(&s, CHECK).count, 1);
 }
