@@ -215,3 +215,16 @@ fn a_missing_case_folder_is_reported_in_place_of_the_trace() {
         assert!(!output.contains("href=\"./cases"));
     }
 }
+
+#[test]
+fn a_server_fault_has_no_request_diagram_and_keeps_the_report_of_its_load() {
+    let dir = tempfile::tempdir().unwrap();
+    let results = failing(dir.path(), "DEL orders");
+    let folder = dir.path().join("cases/one");
+    let step = json!({"time": 1, "actor": "", "kind": "event", "text": "node 0 is killed"});
+    std::fs::write(folder.join(suite::TRACE_FILE), step.to_string()).unwrap();
+    let [html, ..] = written(dir.path(), &results);
+    assert!(html.contains("node 0 is killed") && !html.contains("<svg"));
+    let summary = std::fs::read_to_string(folder.join("summary.md")).unwrap();
+    assert!(summary.contains("worker 1") && summary.contains("cycles/s"));
+}

@@ -48,7 +48,8 @@ impl Run {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
         }
         let mut run = Run {
-            is_case: folder.join(suite::TRACE_FILE).is_file(),
+            is_case: suite::read_trace(folder)
+                .is_ok_and(|trace| trace.iter().any(|line| !line.actor.is_empty())),
             ..Run::default()
         };
         if let Some((json, text)) = run.json(folder, "run.json") {

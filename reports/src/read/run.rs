@@ -21,7 +21,8 @@ pub struct Run {
     pub facts: RunFile,
     /// The resolved scenario in it, whose type is the harness's.
     pub scenario: serde_json::Value,
-    /// Whether the folder is one case of `fencepost test`, which has no load.
+    /// Whether the folder is a case of `fencepost test` with clients A to D. Such a case has no
+    /// load.
     pub(crate) is_case: bool,
     pub(crate) token: Token,
     pub verdicts: Option<Answers>,

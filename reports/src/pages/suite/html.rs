@@ -31,7 +31,7 @@ struct Page<'a> {
 
 struct Section<'a> {
     finding: Finding<'a>,
-    /// The diagram for wide and for narrow screens. It is empty if the trace cannot be read.
+    /// The diagram for wide and for narrow screens. It is empty if there is nothing to draw.
     diagrams: String,
     trace: String,
     remedy: Option<&'static str>,
@@ -63,7 +63,9 @@ fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'
     let rows = finding.rows(dir).unwrap_or_default();
     let diagram = sequence::requests(&rows, &grants, &results.lock.name);
     let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
-    let diagrams = (!rows.is_empty()).then(|| draw(false) + &draw(true));
+    // The trace of a server fault has no actors, and the report of its case has the diagram.
+    let has_actors = rows.iter().any(|row| !row.line.actor.is_empty());
+    let diagrams = has_actors.then(|| draw(false) + &draw(true));
     let remedy = (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run));
     Section {
         diagrams: diagrams.unwrap_or_default(),
