@@ -109,7 +109,7 @@ mod tests {
         assert!(figures.operations.is_empty());
         let short = figures.shortfall().unwrap_or_default();
         assert!(
-            short.contains("49 lock cycles/s of 50 wanted (98.0 %)"),
+            short.contains("49 of the requested 50 lock cycles/s (98.0 %)"),
             "{short}"
         );
         let other = json!({"format": 2, "achieved_rate": 49.0});
