@@ -436,7 +436,7 @@ fn what_a_foreign_client_breaks_is_the_locks() {
     let foreign = verdict(dir.path());
     for name in ["double-holder.service", "double-holder"] {
         let (ours, foreign) = (&ours.checks[name].reason, &foreign.checks[name].reason);
-        let said = format!("{ours}; the lock is to blame: its library or its service");
+        let said = format!("{ours}; the bug is in the library or the service");
         assert_eq!(*foreign, said, "{name}");
     }
     // Whose fault the others are is known.

@@ -1,4 +1,4 @@
-//! The lock can be had: violated when operations fail while no fault is in force, or when recovery
+//! The lock can be had: violated when operations fail while no fault is active, or when recovery
 //! after the heal marker takes longer than the scenario allows, for the service or for one of its
 //! workers.
 //!
@@ -21,7 +21,7 @@ use crate::fold::{F, Fold, Op, Recovery, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "available",
-    about: "operations fail while no fault is in force, or recovery after the heal takes too long",
+    about: "operations fail while no fault is active, or recovery after the heal takes too long",
     new: |run| Box::new(Available::new(run)),
     live: None,
 };
@@ -149,7 +149,7 @@ impl Available {
             self.findings.add(f);
         }
         for (what, tally) in self.quiet.iter().filter(|(_, t)| t.fails()) {
-            let f = tally.finding("", what, "with no fault in force");
+            let f = tally.finding("", what, "with no fault active");
             self.findings.add(f);
         }
     }
@@ -247,7 +247,7 @@ impl Check for Available {
             }
             None if self.calm.asked == 0 => Otherwise::Unknown("nobody asked for a lock".into()),
             _ => Otherwise::Holds(format!(
-                "{} of {} answered in the calm part{}",
+                "{} of {} answered after the faults ended{}",
                 self.calm.asked - self.calm.failed,
                 plural(self.calm.asked, "acquire"),
                 recovery.unwrap_or_default()

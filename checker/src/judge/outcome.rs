@@ -142,7 +142,7 @@ pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
         let whole = result.reason.clone();
         result
             .reason
-            .push_str("; the lock is to blame: its library or its service");
+            .push_str("; the bug is in the library or the service");
         let said = result.reason.clone();
         // The whole of a check says what its class says.
         if let Some((whole_name, _)) = name.split_once('.')

@@ -58,7 +58,7 @@ fn every_kind_of_operation_is_to_be_answered_and_a_right_refusal_is_an_answer() 
         ("write", "writes"),
         ("add", "adds"),
     ] {
-        let words = format!("3 of 3 {name} with no fault in force failed");
+        let words = format!("3 of 3 {name} with no fault active failed");
         fail(served(), 3, f, "down").answers(CHECK, Violated, &words);
         for refusal in ["stale-fence", "deadline", "not-held", "session-expired"] {
             fail(served(), 3, f, refusal).holds(CHECK);

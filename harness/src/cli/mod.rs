@@ -40,7 +40,7 @@ Examples:
 
 The exit code says how the verdicts compare with what the scenario expects: 0 as expected,
 1 an unexpected violation, 2 usage, 3 harness failure, 4 fault not applied, 5 unknown,
-6 malformed input, 7 an expected violation was not seen, 9 a limit was passed (docs/reference/outcomes.md).";
+6 malformed input, 7 an expected violation was not seen, 9 a threshold was exceeded (docs/reference/outcomes.md).";
 
 /// Puts lock services under faults and says, with evidence, whether they kept their promise.
 #[derive(Parser)]

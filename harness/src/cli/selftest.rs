@@ -18,7 +18,7 @@ use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 const FULL: u64 = 5;
 
 /// Prove the checks on this machine: mistakes that real locks had are made and must be flagged,
-/// their correct twins must not
+/// their correct versions must not
 ///
 /// Without an option: every control that this machine can run, once. What it cannot run is counted,
 /// with the reason (docs/reference/track-record.md). The exit code is 0 where every other one came

@@ -74,7 +74,7 @@ pub(crate) fn results(results: &Results, page: &str) {
         println!("{line}");
     }
     for c in results.compared() {
-        println!("{} beside the baseline: {}", c.metric, c.said());
+        println!("{} compared with the baseline: {}", c.metric, c.said());
     }
     for row in rows
         .iter()

@@ -19,7 +19,7 @@ use crate::fold::{F, Fold, Grant, GrantId, KeyId, Mode, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "lost-early",
-    about: "a client gives up a lease that surely stands, and nothing disturbed it",
+    about: "a client gives up a lease that is provably still valid, although no fault affected it",
     new: |run| Box::new(LostEarly::new(run)),
     live: Some(|run| Box::new(LostEarly::new(run))),
 };

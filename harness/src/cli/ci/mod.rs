@@ -117,7 +117,7 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let left = results.left();
     let seconds: u64 = left.iter().map(|p| p.lasts).sum::<u64>() / pool.jobs as u64;
     eprintln!(
-        "{} runs, {} at once: about {seconds} s",
+        "Runs: {}, {} at once, about {seconds} s",
         left.len(),
         pool.jobs
     );

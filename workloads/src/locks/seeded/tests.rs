@@ -215,17 +215,13 @@ async fn an_unknown_bug_is_named() {
 #[test]
 fn the_docs_list_them_all() {
     let text = include_str!("../../../../docs/reference/lock-clients.md");
-    let (_, rows) = text.split_once("| bug | id |").unwrap();
+    let (_, rows) = text.split_once("| bug | alias |").unwrap();
     let said: Vec<&str> = rows.lines().skip(2).collect();
     let row = |m: &Mistake| {
         let params: Vec<String> = m.params.iter().map(|p| format!("`{p}`")).collect();
+        let ids: Vec<String> = m.ids.iter().map(|id| format!("`{id}`")).collect();
         let of = m.of.unwrap_or("any");
-        let cells = [
-            m.ids.join(", "),
-            of.into(),
-            m.about.into(),
-            params.join(", "),
-        ];
+        let cells = [ids.join(", "), of.into(), m.about.into(), params.join(", ")];
         let cells = cells.map(|c| if c.is_empty() { c } else { format!("{c} ") });
         format!("| `{}` | {}|", m.name, cells.join("| "))
     };
