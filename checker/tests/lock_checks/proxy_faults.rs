@@ -55,3 +55,11 @@ fn a_grant_whose_response_a_proxy_delayed_past_its_lease_has_expired() {
     claimed(proxy_fault, 1300).violates(CLIENT);
     claimed(partition, 1300).clean();
 }
+
+#[test]
+fn a_lock_that_a_disturbed_acquire_left_taken_is_not_freed_in_time() {
+    let refused = |s: Script| s.t(3000).acq(1).t(3001).fail(1, "busy");
+    let disturbed = proxy_fault(script().acq(0)).fault_off("cut", "worker:0");
+    refused(disturbed.t(10).fail(0, "busy")).violates("freed-in-time");
+    refused(script().acq(0).t(10).fail(0, "busy")).clean();
+}

@@ -100,7 +100,10 @@ impl Lock {
                 ))
                 .or(of_operation(operation)),
             Case::Script(script) => match script {
-                Script::FractionalLease | Script::StaleRelease | Script::KleppmannPause => lease,
+                Script::FractionalLease
+                | Script::ExpiredWaiter
+                | Script::StaleRelease
+                | Script::KleppmannPause => lease,
                 Script::StaleRenew => {
                     renewal.or(unless(!facts.self_renewing, "the library renews by itself"))
                 }

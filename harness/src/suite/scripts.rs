@@ -54,6 +54,7 @@ pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
             stage.acquire(A, stage.leases(3.0));
             stage.returned(C, stage.lock.lease).await;
         }
+        Script::ExpiredWaiter => expired_waiter(stage).await?,
         Script::KleppmannPause => kleppmann_pause(stage).await?,
         Script::TimeoutAtHandoff => return at_handoff(stage, false).await,
         Script::CancelAtHandoff => return at_handoff(stage, true).await,
@@ -150,6 +151,20 @@ async fn dead_holder(stage: &mut Stage) -> Result<(), Stop> {
     }
     stage.kill(A).await?;
     stage.until(wait, Stage::rival_holds).await;
+    Ok(())
+}
+
+/// The session of a waiter expires. Its place in the queue must expire with it.
+async fn expired_waiter(stage: &mut Stage) -> Result<(), Stop> {
+    stage.take(B).await?;
+    stage.acquire(A, stage.leases(3.0));
+    stage.sleep(stage.leases(0.25)).await;
+    let pause = stage.pause().await?;
+    stage.sleep(stage.lock.expiry().mul_f64(1.4)).await;
+    stage.resume(pause);
+    stage.sleep(stage.leases(0.25)).await;
+    stage.release(B);
+    stage.returned(A, stage.leases(0.5)).await;
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::fault_free::{ANY_WORKER, FaultFree};
 use crate::checks::Cx;
-use crate::fold::{Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
+use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
 
 /// How long a lock may stay unavailable if it was due after `time`. Both are in nanoseconds.
 pub(super) fn allowance(run: &RunFile, time: i64) -> i64 {
@@ -190,6 +190,16 @@ impl Vacancies {
                 lock.uncertain = Some(now);
                 lock.prolonged = Some((now, "an acquire of unknown outcome returned"));
             }
+            // An acquire that a proxy interrupted may be the first to leave something behind.
+            What::Done(op, EventType::Fail) if op.f == F::Acquire && self.is_unused(op.key) => {
+                let mut faults = cx
+                    .fold
+                    .faults
+                    .affecting(Scope::Any, op.invoke.time, now.time);
+                if faults.any(Fault::is_proxy) {
+                    self.lock(op.key).prolonged = Some((now, "a disturbed acquire was refused"));
+                }
+            }
             What::Done(op, kind) if op.f == F::Release => {
                 if let Some(g) = op.grant.and_then(|id| cx.fold.grant(id)) {
                     self.lock(op.key).release(g, op, *kind, now);
@@ -231,6 +241,11 @@ impl Vacancies {
                 lock.abandon(g, now, "its holder died");
             }
         }
+    }
+
+    fn is_unused(&self, key: KeyId) -> bool {
+        let lock = self.locks.get(key as usize);
+        lock.is_some_and(|lock| lock.prolonged.is_none() && lock.holders.is_empty())
     }
 
     fn lock(&mut self, key: KeyId) -> &mut Lock {

@@ -82,7 +82,14 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
                 .is_some_and(|start| (start..=result.time).contains(&request.time))
     };
     let relevant = |line: &&TraceLine| match line.kind {
-        LineKind::Keepalive => line.disturbed.is_some(),
+        // A keepalive matters if it is all that an operation sent, as in a renewal of a session.
+        LineKind::Keepalive => {
+            let is_whole = |result: &&TraceLine| {
+                let mut requests = trace.iter().filter(|other| other.kind == LineKind::Request);
+                belongs_to(line, result) && !requests.any(|other| belongs_to(other, result))
+            };
+            line.disturbed.is_some() || (under_test(line) && results.iter().any(is_whole))
+        }
         LineKind::Request => {
             under_test(line) || results.iter().any(|result| belongs_to(line, result))
         }
