@@ -129,22 +129,7 @@ pub(super) async fn operation(
     let mut watch = stage.leases(0.3);
     for (nth, step) in steps.iter().enumerate() {
         running.proceed(stage, is_trapped).await;
-        let Some(trapped) = stage.victim.proxy.capture().trapped else {
-            stage.victim.proxy.remove_trap();
-            return Err(Stop::NotReached(format!(
-                "A did not send request {} ({})",
-                step.number, step.request.command
-            )));
-        };
-        if step.disturbance.stop_at() == crate::proxy::StopAt::Response {
-            let answered = |s: &Stage| {
-                s.victim.proxy.capture().exchanges[trapped]
-                    .response
-                    .is_some()
-            };
-            stage.until(RESPONSE, answered).await;
-        }
-        stage.victim.proxy.hold();
+        hold_traffic(stage, step).await?;
         set_trap(stage, None);
         // A late renewal can cut a rival's lease down to A's. That shows only if it was longer.
         if (operation, step.disturbance) == (Operation::Renew, Disturbance::DelayPastLease) {
@@ -175,6 +160,27 @@ pub(super) async fn operation(
     let requests = running.requests(stage);
     stage.observe(watch).await;
     Ok(requests)
+}
+
+/// Holds all of A's traffic from the request of `step`, or from its response.
+async fn hold_traffic(stage: &mut Stage, step: &Step) -> Result<(), Stop> {
+    let Some(trapped) = stage.victim.proxy.capture().trapped else {
+        stage.victim.proxy.remove_trap();
+        return Err(Stop::NotReached(format!(
+            "A did not send request {} ({})",
+            step.number, step.request.command
+        )));
+    };
+    if step.disturbance.stop_at() == crate::proxy::StopAt::Response {
+        let answered = |s: &Stage| {
+            s.victim.proxy.capture().exchanges[trapped]
+                .response
+                .is_some()
+        };
+        stage.until(RESPONSE, answered).await;
+    }
+    stage.victim.proxy.hold();
+    Ok(())
 }
 
 /// Applies a disturbance while the proxy holds all of A's traffic.

@@ -307,12 +307,19 @@ impl Stage {
         }
         let (now, interval) = (Instant::now(), self.lock.lease / 8);
         let mut contenders = std::mem::take(&mut self.contenders);
+        // Contenders take turns, unless one blocks. A race between two of them could fail any case
+        // by chance, and that case would not point at the bug.
+        let is_trying = |rival| {
+            let call = self.client(rival).call;
+            call.is_some_and(|call| call.f == F::Acquire && call.invoked.elapsed() < 2 * interval)
+        };
+        contenders.sort_by_key(|(_, next)| *next);
         for (rival, next) in &mut contenders {
             *next = (*next).max(self.contend_from);
-            if *next <= now && self.is_idle(*rival) && !self.holds(*rival) {
+            let has_turn = *next <= now && ![B, B2, C, C2].into_iter().any(is_trying);
+            if has_turn && self.is_idle(*rival) && !self.holds(*rival) {
                 self.acquire(*rival, Duration::ZERO);
-                // The jitter keeps two Redlock clients from splitting the vote every time.
-                *next = now + interval.mul_f64(rand::random_range(0.7..1.3));
+                *next = now + interval;
             }
         }
         self.contenders = contenders;
