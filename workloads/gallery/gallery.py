@@ -13,7 +13,6 @@ written on the page beside the table.
 from __future__ import annotations
 
 import argparse
-import datetime
 import glob
 import json
 import os
@@ -150,7 +149,7 @@ def table(rows: list[Row], results: dict[tuple[str, str], list[Path]], seeds: in
         on = f"{row.system} {facts['system'].get('version') or ''}".strip()
         name = facts["versions"]["worker:0"] + (", Semaphore" if row.name.endswith("semaphore") else "")
         lines.append(f"| [{name}](#{row.name}) | {on} | " + " | ".join(cell(results.get((row.name, f), [])) for f in FAULTS) + " |")
-    return "\n".join([*lines, "", f"{datetime.date.today()}, up to {seeds} runs of each."])
+    return "\n".join([*lines, "", f"Up to {seeds} runs of each."])
 
 
 def write(text: str) -> None:
