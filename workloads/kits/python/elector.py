@@ -15,11 +15,11 @@ from __future__ import annotations
 import argparse
 import secrets
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event, Thread
 from time import monotonic
-from typing import Callable, ClassVar
+from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 

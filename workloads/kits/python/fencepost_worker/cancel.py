@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Callable
 from threading import Event, Lock, Thread
-from typing import Any, Callable
+from typing import Any
 
 from .lock import NoEffect
 from .settle import settled

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from threading import Condition, Event, Thread
 from time import monotonic
-from typing import Callable
 
 from .lines import Lines
 from .lock import NoEffect
