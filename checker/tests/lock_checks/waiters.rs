@@ -174,3 +174,12 @@ fn a_reentrant_lock_may_be_refused_to_all_but_its_exclusive_holder() {
     refused("exclusive", 1).unknown("reentrant");
     refused("shared", 0).unknown("reentrant");
 }
+
+#[test]
+fn a_wake_up_that_was_reported_in_time_was_not_lost() {
+    let released = || queued(fifo().grant(0, "a", 1), 1).gives_back(0, "a", 1);
+    released().t(700).got(1, "b", 2).violates("fair");
+    let woken = |ms| is(released().t(ms), 1, "woken");
+    woken(350).t(700).got(1, "b", 2).clean();
+    woken(600).t(700).got(1, "b", 2).violates("fair");
+}

@@ -31,6 +31,8 @@ struct Waiter {
     queued: Stamp,
     /// Until when it surely has its place, if it says how long it waits.
     until: Option<i64>,
+    /// When it last reported a wake-up.
+    woken: Option<Stamp>,
     /// The first grant to somebody who asked later.
     overtaken: Option<Arc<Grant>>,
 }
@@ -109,7 +111,10 @@ impl Fair {
         let Some(w) = mine.filter(|w| w.queued.index < asked.index) else {
             return;
         };
-        if slept <= limit || cx.fold.faults.any_between(w.queued.time, b.ok.time) {
+        // A slow service needs time both to wake a waiter and to grant it the lock.
+        let woken = w.woken.map_or(freed.time, |at| at.time.max(freed.time));
+        let silent = (woken - freed.time).max(b.ok.time - woken);
+        if silent <= limit || cx.fold.faults.any_between(w.queued.time, b.ok.time) {
             return;
         }
         let f = Finding::new(format!(
@@ -156,9 +161,15 @@ impl Check for Fair {
                         invoke: op.invoke,
                         queued: cx.seen.now,
                         until: (op.wait() > 0).then(|| op.wait_over()),
+                        woken: None,
                         overtaken: None,
                     };
                     self.waiting.entry(*p).or_insert(waiter);
+                }
+            }
+            What::Woken(p) => {
+                if let Some(waiter) = self.waiting.get_mut(p) {
+                    waiter.woken = Some(cx.seen.now);
                 }
             }
             What::Done(op, _) => {
