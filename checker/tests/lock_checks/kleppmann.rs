@@ -139,3 +139,18 @@ fn a_late_write_with_no_other_grant_is_late_not_violated() {
         r.reason
     );
 }
+
+#[test]
+fn a_write_that_stood_at_its_point_until_a_late_pause_is_not_the_clients_bug() {
+    let written_at = |ms| {
+        let s = script().grant(0, "a", 33).t(ms);
+        let s = s.wr(0, "a", 33, "v1", "null").point(0, "reached");
+        let s = s.t(1200).fault_on("pause", "worker:0").point(0, "go");
+        let s = s.t(1300).grant(1, "b", 34).t(1500);
+        s.fault_off("pause", "worker:0").t(1510).ok(0)
+    };
+    written_at(100)
+        .violates("double-holder.limit")
+        .holds("double-holder.client");
+    written_at(1100).violates("double-holder.client");
+}

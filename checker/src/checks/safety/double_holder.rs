@@ -5,14 +5,14 @@
 //! - `limit`: the same, but a fault hid the expiry, or the server ended an idle session. No lease
 //!   can prevent this.
 
-use fencepost_history::RunFile;
+use fencepost_history::{FaultKind, RunFile};
 use hashbrown::HashSet;
 
 use super::overlapping_grants::{OverlappingGrants, overlaps};
 use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Stamp, What};
+use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Scope, Stamp, What};
 use crate::store::StoreOp;
 use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
@@ -214,8 +214,19 @@ struct Proof {
 /// The fault that may have kept the holder of `a` from knowing that it had lost the lock.
 fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
     let faults = &fold.faults;
+    // An operation that began in time can stand at a point until a pause takes over, even if the
+    // lease ends before that.
+    let paused_in_operation = || {
+        let in_time = |from: &Stamp| {
+            a.earliest_expiry().is_some_and(|expiry| from.time < expiry)
+                && a.end.is_none_or(|(_, ended)| from.index < ended.index)
+        };
+        let from = proof.from.filter(in_time)?;
+        let mut during = faults.affecting(Scope::Worker(a.worker?), from.time, proof.at.time);
+        during.find(|fault| fault.is(FaultKind::stops))
+    };
     match proof.believed {
-        _ if !a.self_renewing => faults.hid_expiry(a),
+        _ if !a.self_renewing => faults.hid_expiry(a).or_else(paused_in_operation),
         Some(at) => faults.misled(a, at.time),
         // A network fault can delay a write that was sent in time.
         None => faults
