@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_checker::exit;
-use fencepost_workloads::stores;
+use fencepost_workloads::{locks, stores};
 
 use super::process::{block_on, fail};
 use super::{progress, show};
@@ -160,6 +160,10 @@ fn options(args: Args) -> Result<Options, String> {
     }
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let own = s.system.clone();
+    let is_builtin = scenario::builtins().any(|(name, _)| name == args.scenario);
+    let unchecked = (is_builtin && args.worker.is_some())
+        .then(|| run::fits::waive_unchecked_deadline(&mut s))
+        .flatten();
     let delayed = own
         .open(s.params.clone())
         .is_ok_and(|system| system.facts().lock_delay_ms > 0);
@@ -169,7 +173,8 @@ fn options(args: Args) -> Result<Options, String> {
         repeat("--system", &other);
         if other != s.system.name() {
             // What one system calls its own parameters means nothing to another.
-            s.params.retain(|name, _| system::is_of_disk(name));
+            s.params
+                .retain(|name, _| system::is_of_disk(name) || locks::is_system_independent(name));
             s.system = Which::find(&other, Path::new("")).map_err(|e| e.to_string())?;
         }
     }
@@ -203,7 +208,8 @@ fn options(args: Args) -> Result<Options, String> {
         command.push("--fail-fast".into());
     }
     valid(&s)?;
-    let undemanded = suit(&mut s, &own, delayed);
+    let mut undemanded = suit(&mut s, &own, delayed);
+    undemanded.extend(unchecked);
     Ok(Options {
         scenario: s,
         seed,
@@ -347,6 +353,32 @@ mod tests {
         let own = read("disk-full").unwrap().scenario.params;
         assert_eq!((other.len(), &other["disk_mb"]), (1, &own["disk_mb"]));
         assert!(own.len() > 1);
+    }
+
+    #[test]
+    fn another_system_keeps_the_parameters_of_the_worker() {
+        let params = |line| read(line).unwrap().scenario.params;
+        assert_eq!(
+            params("single-writer-log --system redis")["deadline_check"],
+            false
+        );
+        assert!(params("delayed-unlock --system etcd").is_empty());
+    }
+
+    #[test]
+    fn a_users_lock_is_not_blamed_for_a_deadline_check_that_the_scenario_turns_off() {
+        let waived = |line| {
+            read(line)
+                .unwrap()
+                .scenario
+                .expect
+                .contains_key("double-holder.client")
+        };
+        assert!(waived("single-writer-log --worker mine"));
+        assert!(!waived("single-writer-log"));
+        assert!(!waived(
+            "healthy --worker mine --param deadline_check=false"
+        ));
     }
 
     #[test]

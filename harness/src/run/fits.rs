@@ -145,6 +145,20 @@ pub(crate) fn undelay(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     why
 }
 
+/// Waives `double-holder.client` if the scenario turns the worker's deadline check off, and returns
+/// why. A user's lock that does not renew then outlives its lease through no bug of its own.
+pub(crate) fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
+    let check = checks::DOUBLE_HOLDER_CLIENT;
+    let named = s.expect.contains_key(check) || s.expect.contains_key(checks::DOUBLE_HOLDER);
+    if named || *s.params.get("deadline_check")? != false {
+        return None;
+    }
+    s.expect.insert(check.into(), Expected::Any);
+    Some(format!(
+        "{check} is waived, because the scenario turns off the worker's deadline check"
+    ))
+}
+
 fn undemanded(s: &Scenario, checks: &[&str], reason: &str) -> Option<String> {
     let which = checks.join(", ");
     (!checks.is_empty()).then(|| format!("not demanded of {}: {which}: {reason}", s.system))

@@ -44,6 +44,12 @@ pub fn params_of(name: &str) -> impl Iterator<Item = &'static str> {
     all.chain(seeded::params_of(name)).copied()
 }
 
+/// Whether a parameter says how a worker treats its grants, which is the same on every system.
+#[must_use]
+pub fn is_system_independent(param: &str) -> bool {
+    param != "bug" && OF_THE_WORKER.contains(&param)
+}
+
 /// The lock client of this name.
 ///
 /// # Errors
