@@ -10,6 +10,7 @@ use ::redis::{Value, from_redis_value};
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderHint, Promote, TransferLeader};
+use futures_util::future::join_all;
 use serde::Deserialize;
 
 use super::redis::{self, Aof, Clock, PORT};
@@ -262,8 +263,6 @@ impl Control {
     async fn follow(&self, sentinel: SocketAddr, ip: &str) -> Result<(), String> {
         let port = PORT.to_string();
         let set = |name, value| ["SENTINEL", "SET", MASTER, name, value];
-        // Unknown already, where an earlier attempt was cut short.
-        let _ = ask(sentinel, &["SENTINEL", "REMOVE", MASTER]).await;
         ask(
             sentinel,
             &["SENTINEL", "MONITOR", MASTER, ip, &port, QUORUM],
@@ -324,10 +323,20 @@ impl Promote for Control {
         {
             let _ = ask(*other, &["REPLICAOF", &ip, &port]).await;
         }
-        let mut told = 0;
-        for sentinel in &self.sentinels {
-            told += usize::from(self.follow(*sentinel, &ip).await.is_ok());
-        }
+        // Every sentinel forgets the old primary first. One that still knew it would tell the
+        // others, who would prefer its higher epoch. After an interrupted attempt it is unknown.
+        let remove = ["SENTINEL", "REMOVE", MASTER];
+        join_all(
+            self.sentinels
+                .iter()
+                .map(|sentinel| ask(*sentinel, &remove)),
+        )
+        .await;
+        let follow = self
+            .sentinels
+            .iter()
+            .map(|sentinel| self.follow(*sentinel, &ip));
+        let told = join_all(follow).await.iter().flatten().count();
         if told >= 2 {
             return Ok(());
         }
