@@ -139,3 +139,15 @@ fn a_call_hangs_only_if_its_worker_answered_a_ping_after_the_wait() {
     let releasing = script().grant(0, "a", 1).holds(RETURNS).rel(0, "a", 1);
     abandoned(releasing, 8000, overdue).answers(RETURNS, Violated, "release of lock \"L0\"");
 }
+
+#[test]
+fn an_acquire_that_a_partition_blocked_may_take_the_lock_long_after_the_heal() {
+    let refused_at = |ms| {
+        let s = script().fault_on("cut", "worker:0").acq(0).t(1000).info(0);
+        let s = s.t(4000).fault_off("cut", "worker:0");
+        let s = cycle(cycle(s, 1, ms - 1000), 2, ms - 900);
+        s.t(ms).acq(5).t(ms + 1).fail(5, "busy")
+    };
+    refused_at(8500).clean();
+    refused_at(13_000).violates(LEAK);
+}

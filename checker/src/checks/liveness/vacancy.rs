@@ -47,11 +47,36 @@ struct Lock {
     orphan: Option<(GrantId, Mode, Stamp)>,
     /// The last acquire or release of unknown outcome.
     uncertain: Option<Stamp>,
+    /// The invocation of the first acquire of unknown outcome that a network fault still blocks.
+    blocked_since: Option<i64>,
+    /// Until when an acquire that a network fault blocked may still reach the service.
+    retransmitted_by: Option<i64>,
     /// When its last exclusive grant was requested. Nothing older can still block it.
     last_exclusive: Stamp,
 }
 
+/// TCP's first retransmission timeout on a new connection, in nanoseconds.
+const FIRST_RETRANSMISSION: i64 = 1_000_000_000;
+
+fn blocks_packets(fault: &Fault) -> bool {
+    matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets)) && !fault.is_proxy()
+}
+
 impl Lock {
+    /// A network fault has ended. TCP doubles its wait after each retransmission, even for a closed
+    /// socket, so a request can arrive as long after the heal as it was blocked before it.
+    fn unblock(&mut self, healed: i64) {
+        let latest = |sent: i64| {
+            let backoff = healed
+                .saturating_sub(sent)
+                .saturating_add(FIRST_RETRANSMISSION);
+            healed.saturating_add(backoff)
+        };
+        self.retransmitted_by = self
+            .retransmitted_by
+            .max(self.blocked_since.take().map(latest));
+    }
+
     fn abandon(&mut self, g: &Grant, now: Stamp, cause: &'static str) {
         self.holders.retain(|id| *id != g.id);
         self.orphan = Some((g.id, g.mode, now));
@@ -142,6 +167,8 @@ impl Vacancies {
             lock.orphan.map(|(.., at)| after(at, timeout)),
             // A session that stays open can keep an unreported grant forever.
             lock.uncertain.map(|at| after(at, lease)),
+            lock.retransmitted_by
+                .map(|at| Some(at.saturating_add(lease?))),
         ];
         let mut leftovers = leftovers.into_iter().flatten();
         let uncertain = lock
@@ -189,6 +216,16 @@ impl Vacancies {
                 let lock = self.lock(op.key);
                 lock.uncertain = Some(now);
                 lock.prolonged = Some((now, "an acquire of unknown outcome returned"));
+                let faults = cx
+                    .fold
+                    .faults
+                    .affecting(Scope::Any, op.invoke.time, now.time);
+                for fault in faults.filter(|fault| blocks_packets(fault)) {
+                    lock.blocked_since.get_or_insert(op.invoke.time);
+                    if let Some(healed) = fault.end {
+                        lock.unblock(healed.time);
+                    }
+                }
             }
             // An acquire that a proxy interrupted may be the first to leave something behind.
             What::Done(op, EventType::Fail) if op.f == F::Acquire && self.is_unused(op.key) => {
@@ -210,6 +247,11 @@ impl Vacancies {
                 let fault = &cx.fold.faults.all[*i];
                 if fault.is(FaultKind::ends) && fault.sure == Some(now) {
                     self.died(cx.fold, &fault.workers, now);
+                }
+                if blocks_packets(fault) && fault.end == Some(now) {
+                    self.locks
+                        .iter_mut()
+                        .for_each(|lock| lock.unblock(now.time));
                 }
             }
             _ => {}
