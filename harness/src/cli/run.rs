@@ -151,11 +151,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
 /// The scenario with everything that the command line changes, and the command that repeats it.
 fn options(args: Args) -> Result<Options, String> {
     let mut s = scenario::find(&args.scenario).map_err(|e| e.to_string())?;
-    if args
-        .worker
-        .as_ref()
-        .is_some_and(|line| line.trim().is_empty())
-    {
+    if let Some("") = args.worker.as_deref().map(str::trim) {
         return Err("--worker is empty: give the command line of a worker".into());
     }
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
