@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Recorded, Results};
+use fencepost_reports::suite::{CaseResult, CaseStatus, RESULTS_FILE, Recorded, Results};
 use indicatif::ProgressBar;
 
 use self::case::Context;
@@ -140,7 +140,11 @@ async fn test(
             )
         })
         .collect();
-    schedule.results.sort_by_key(|(case, _)| case.rank());
+    // A case about the faulty method explains a bug better than one that met it on the way.
+    let is_incidental = |r: &CaseResult| r.failure.as_ref().is_some_and(|f| f.method != r.method);
+    schedule
+        .results
+        .sort_by_key(|(case, result)| (is_incidental(result), case.rank()));
     results.cases = schedule
         .results
         .into_iter()

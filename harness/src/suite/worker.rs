@@ -183,6 +183,10 @@ impl Worker {
     }
 
     pub(super) fn resume(&self) {
+        // This read shows that it reported no loss while it was stopped.
+        if let Err(why) = self.read() {
+            return self.ended(why);
+        }
         let _ = killpg(self.group, Signal::SIGCONT);
     }
 
