@@ -100,7 +100,7 @@ pub const MISTAKES: &[Mistake] = &[
     of_a_holder(
         "hung-renewal",
         &["A26"],
-        "no own deadline, and a renewal that hangs for ever",
+        "no own deadline, and a renewal that hangs forever",
     ),
     of_a_holder(
         "told-losses",
