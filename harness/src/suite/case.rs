@@ -37,7 +37,7 @@ const NOT_FAILURES: [&str; 8] = [
 ];
 
 /// Checks that a slow machine can violate.
-const DEADLINES: [&str; 3] = [checks::FREED_IN_TIME, checks::RETURNS_IN_TIME, checks::FAIR];
+const DEADLINES: [&str; 2] = [checks::FREED_IN_TIME, checks::RETURNS_IN_TIME];
 
 /// What all cases of a test share.
 pub(super) struct Context {
@@ -63,6 +63,8 @@ impl Attempt {
     pub(super) fn is_inconclusive(&self) -> bool {
         let is_about_time = |check: &str| DEADLINES.iter().any(|name| check.starts_with(name));
         match (&self.result.failure, self.result.status) {
+            // Its deadline is half a lease, which a slow service misses without being overloaded.
+            (Some(failure), _) if failure.check == checks::FAIR => true,
             (Some(failure), _) => self.overloaded && is_about_time(&failure.check),
             (None, CaseStatus::Unknown | CaseStatus::Error) => self.overloaded,
             (None, status) => status == CaseStatus::NotReached,

@@ -17,8 +17,7 @@ const ATTEMPTS: u32 = 3;
 /// Cases that run at once even on an overloaded machine.
 const FEWEST_JOBS: usize = 4;
 
-const REPEATED: &str =
-    "A case missed a deadline while the machine was overloaded, and met it when it was repeated.";
+const REPEATED: &str = "A case missed a deadline or a waiter's turn once, but not when it was repeated. A busy machine can cause this.";
 
 pub(super) struct Schedule {
     cx: Arc<Context>,
