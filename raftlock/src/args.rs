@@ -8,68 +8,69 @@ use std::time::Duration;
 use crate::Config;
 use crate::config::ConfigFile;
 
-/// Arguments of `raftlock serve`. Each goes before the same key of the configuration file.
+/// Arguments of `raftlock serve`. Each overrides the same key in the configuration file.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ServeArgs {
-    /// Configuration, TOML; holds what has no flag: namespaces, bearer tokens, certificates, some
-    /// limits
+    /// A TOML configuration file; namespaces, bearer tokens, certificates and some limits can only
+    /// be set there
     #[arg(long)]
     pub config: Option<PathBuf>,
-    /// Address for clients, for example 127.0.0.1:7400 or localhost:7400; of a name's addresses
-    /// the first of IPv4, if there is one
+    /// The address for clients, such as 127.0.0.1:7400 or localhost:7400; a host name resolves to
+    /// its first IPv4 address, if it has one
     #[arg(long, value_name = "HOST:PORT", value_parser = crate::config::resolve)]
     pub listen: Option<SocketAddr>,
-    /// Directory of this node's state
+    /// The directory for this node's data
     #[arg(long)]
     pub data: Option<PathBuf>,
-    /// This node's number, from 1 [default: 1]
+    /// This node's id, starting at 1 [default: 1]
     #[arg(long)]
     pub id: Option<u64>,
-    /// All replicas with their peer addresses, this one too: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
+    /// The peer addresses of all replicas, including this one: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
     #[arg(long, value_delimiter = ',', value_parser = parse_peer)]
     pub peers: Vec<(u64, String)>,
-    /// With a new directory, wait to be added to a cluster that runs (`raftlock member add`)
-    /// instead of forming one; --peers may name this replica only
+    /// If the data directory is new, wait to be added to a running cluster by `raftlock member
+    /// add` instead of forming one; --peers then only needs to list this replica
     #[arg(long)]
     pub join: bool,
-    /// Name of the cluster; replicas of another name are refused [default: raftlock]
+    /// The cluster's name; replicas with a different name are rejected [default: raftlock]
     #[arg(long)]
     pub cluster: Option<String>,
-    /// Base URL under which clients reach this node [default: http://LISTEN, with [tls] https://LISTEN]
+    /// The base URL at which clients reach this node [default: http://LISTEN, or https://LISTEN
+    /// with TLS]
     #[arg(long)]
     pub client_url: Option<String>,
-    /// Heartbeat interval between replicas, ms; an election begins 8 to 10 of them after the last
-    /// one heard [default: 80]
+    /// The heartbeat interval between replicas, in ms; an election starts after 8 to 10 missed
+    /// heartbeats [default: 80]
     #[arg(long)]
     pub heartbeat_ms: Option<u64>,
-    /// A group takes a snapshot after so many KiB of its log, which the disk must have room for
-    /// [default: 32768]
+    /// Take a snapshot when a group's log has grown by this many KiB; the disk needs room for that
+    /// much log [default: 32768]
     #[arg(long)]
     pub snapshot_kb: Option<u32>,
-    /// Groups that share the name space [default: 1]
+    /// How many Raft groups the lock names are spread over [default: 1]
     #[arg(long)]
     pub groups: Option<u32>,
-    /// Threads that serve; one answers soonest, more can share several busy groups or much TLS
-    /// among cores [default: 1]
+    /// How many threads serve requests; one gives the lowest latency, and more help with several
+    /// busy groups or heavy TLS traffic [default: 1]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..))]
     pub threads: Option<u8>,
-    /// Shortest session TTL granted, ms [default: 5000]
+    /// The shortest session TTL to grant, in ms [default: 5000]
     #[arg(long)]
     pub min_ttl_ms: Option<u64>,
-    /// Longest session TTL granted, ms [default: 60000]
+    /// The longest session TTL to grant, in ms [default: 60000]
     #[arg(long)]
     pub max_ttl_ms: Option<u64>,
-    /// How long a lock is kept back after its holder failed, ms [default: 0]
+    /// How long to withhold a lock after its holder fails, in ms [default: 0]
     #[arg(long)]
     pub lock_delay_ms: Option<u64>,
-    /// Waiters for one lock before more are refused [default: 500]
+    /// The maximum number of waiters for one lock [default: 500]
     #[arg(long)]
     pub max_waiters: Option<u32>,
-    /// Listen beyond loopback without authentication: everyone who reaches the ports may do
-    /// everything
+    /// Allow a non-loopback address without authentication; anyone who can reach the ports has
+    /// full access
     #[arg(long)]
     pub trust_network: bool,
-    /// Answer before the log is on disk: loses grants at a power cut
+    /// Respond before the log is synced to disk; a power failure can then lose grants
     #[arg(long)]
     pub unsafe_no_fsync: bool,
 }

@@ -20,7 +20,7 @@ const WRONG_CONFIG: u8 = 78;
 #[derive(Parser)]
 #[command(version)]
 struct Cli {
-    /// How logs are written to stderr
+    /// The format of the logs on standard error
     #[arg(long, value_enum, default_value = "text", global = true)]
     log_format: LogFormat,
     #[command(subcommand)]

@@ -10,7 +10,7 @@ use fencepost_checker::verdict::Verdict;
 use super::process::fail;
 use crate::batch::{Results, Row, folder, noise, table};
 
-/// Compare runs, gates or matrices, and show the differences that exceed noise
+/// Show significant differences between runs, gates or matrices
 ///
 /// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
 /// is the subject of the comparison. A result is called better or worse only if it differs by more

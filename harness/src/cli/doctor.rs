@@ -9,10 +9,10 @@ use super::process::block_on;
 use crate::doctor;
 use crate::out::raw;
 
-/// Show what this machine can do, what is missing, and the command that brings it
+/// Show which optional tools are missing, and how to install them
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// One JSON array on standard output
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }
@@ -30,12 +30,12 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     table
         .load_style(UTF8_HORIZONTAL_ONLY)
         .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_header(["", "what", "found", "needed for", "to get it"]);
+        .set_header(["", "requirement", "status", "needed for", "how to fix"]);
     for f in &findings {
         let mark = if f.ok { "ok" } else { "--" };
         table.add_row([mark, &f.name, &f.detail, &f.needed_for, &f.fix]);
     }
     println!("{table}");
-    println!("`fencepost run kleppmann-pause` needs none of them.");
+    println!("`fencepost run kleppmann-pause` needs none of these.");
     ExitCode::SUCCESS
 }

@@ -8,15 +8,17 @@ use super::process::{block_on, fail};
 use crate::heal::{self, Healed};
 use crate::out::raw;
 
-/// Remove what runs left behind whose controller was killed
+/// Clean up after runs whose controller was killed
 ///
-/// Processes, containers, networks and firewall tables of those runs, and nothing else; servers of
-/// others that they had disturbed are brought back. The next run does
-/// it by itself. A run whose controller lives is not touched. On a swarm's manager: on every
-/// engine, and also after the controllers of other machines.
+/// This removes the processes, containers, networks and firewall tables of those runs, and restores
+/// any external servers that they had faulted. Runs that are still in progress are not affected.
+/// The next run does the same cleanup automatically.
+///
+/// On a swarm manager, this cleans up every engine, including runs that were started on other
+/// machines.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// One JSON object on standard output
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }

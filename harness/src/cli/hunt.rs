@@ -19,42 +19,44 @@ use crate::batch::{
 use crate::hunt::vary;
 use crate::scenario::{self, Scenario, longest};
 
-/// Repeat a scenario with other seeds and other schedules of its faults until it shows a violation
+/// Repeat a scenario with varied faults until a check is violated
 ///
-/// Every third run has the schedule as it is written; in the others times are a quarter to four
-/// times as long, and faults hit others of the same kind. There, what no lease can prevent is no
-/// finding. The exit code is 1 for a finding and 0 if most runs passed. Otherwise it is that of the
+/// Each run has a new seed. Every third run uses the scenario's own fault schedule. The other runs
+/// scale its times by 0.25 to 4 and choose other targets of the same kind; in those runs, a
+/// violation that no lease can prevent does not count as a finding.
+///
+/// The exit code is 1 for a finding and 0 if most runs passed. Otherwise it is the exit code of the
 /// inconclusive runs.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Name of a built-in scenario, or the path of your own .toml
+    /// A built-in scenario (see `fencepost list scenarios`), or the path of a scenario file
     scenario: String,
-    /// Lock service to test, instead of the scenario's
+    /// The lock service to test, instead of the scenario's
     #[arg(long)]
     system: Option<String>,
-    /// Where its servers run, instead of the scenario's host
+    /// Where the servers run, instead of the scenario's host
     #[arg(long, value_name = "HOST", value_parser = ["local", "docker", "swarm"])]
     on: Option<String>,
-    /// Command line of your own worker
+    /// Your worker's command line (see `fencepost explain worker-protocol`)
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
-    /// Parameter of the system, as name=value; may be given several times
+    /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
-    /// Begin no run after so long
+    /// Start no run after this time
     #[arg(long, value_name = "TIME", default_value = "10m")]
     budget: Span,
-    /// After the first run, aim all faults at states of the lock that they have met least, and say
-    /// which they met
+    /// After the first run, aim faults at the lock states that have been hit least often, and
+    /// report which states were hit
     #[arg(long)]
     explore: bool,
-    /// Runs at once
+    /// How many runs execute at once
     #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
     jobs: NonZeroUsize,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Folder of what is found; runs/hunt when not given, where earlier findings are moved aside
+    /// The results folder [default: runs/hunt, after moving earlier results aside]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -14,7 +14,7 @@ use crate::host::{HostError, docker};
 use crate::images::{self, AGENT, Image, RECIPES, Recipe, Say};
 use crate::out::raw;
 
-/// Build or list the images that --on docker starts servers from
+/// Build or list the server images for --on docker
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -23,17 +23,17 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Cmd {
-    /// Build images from Debian packages (a run does it by itself when it needs one)
+    /// Build images from Debian packages; a run also builds any image that it lacks
     Build {
-        /// Images to build; those of all servers when none is named. `agent` is for --on swarm
+        /// The images to build; `agent` is the image for --on swarm [default: all server images]
         names: Vec<String>,
-        /// One JSON object on standard output
+        /// Print JSON instead of text
         #[arg(long)]
         json: bool,
     },
-    /// List the images, what they are made of, and whether they are built
+    /// List the images, their packages, and whether they are built
     List {
-        /// One JSON array on standard output
+        /// Print JSON instead of text
         #[arg(long)]
         json: bool,
     },

@@ -1,26 +1,32 @@
 //! `fencepost list`.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use comfy_table::presets::NOTHING;
-use comfy_table::{ContentArrangement, Table};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table};
 use fencepost_checker::checks::CHECKS;
-use fencepost_checker::{MODELS, ModelEntry};
+use fencepost_checker::{MODELS, ModelEntry, exit};
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_workloads::locks::client::Mistake;
 use fencepost_workloads::locks::seeded::MISTAKES;
 use fencepost_workloads::stores::STORES;
 
+use super::manual::PAGES;
+use super::process::fail;
 use crate::out::raw;
-use crate::scenario::{self, builtins};
+use crate::scenario::{self, Purpose, builtins};
 use crate::system;
 
-/// List what can be used in scenarios and on the command line
+/// List the built-in scenarios, systems, faults, checks and more
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// One kind only
+    /// List only this kind
     kind: Option<Kind>,
-    /// Print one JSON object and nothing else
+    /// List only the scenarios that use this lock service by default
+    #[arg(long)]
+    system: Option<String>,
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }
@@ -35,6 +41,7 @@ enum Kind {
     Bugs,
     Models,
     Checks,
+    Guides,
 }
 
 type Rows = Vec<(String, String)>;
@@ -42,46 +49,38 @@ type Rows = Vec<(String, String)>;
 const WORKLOADS: [(&str, &str); 5] = [
     (
         "register",
-        "read the whole value, work, write {value, prev} under one grant",
+        "under one grant, read a value, work, and write {value, prev}",
     ),
     (
         "set",
-        "read the set, work, write it back with one element more, under one grant",
+        "under one grant, read a set, work, and write it back with one more element",
     ),
-    ("mixed", "register and set by turns"),
+    ("mixed", "alternate between register and set"),
     (
         "jobs",
-        "each lock is a job, offered until it has a result: read, and if it has none, work and write one",
+        "treat each lock as a job: if the job has no result yet, work and write one",
     ),
-    ("lock", "acquire, hold, release"),
+    (
+        "lock",
+        "acquire, hold and release the lock without using a store",
+    ),
 ];
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let kinds = [
-        (Kind::Scenarios, "scenarios", scenarios()),
-        (Kind::Systems, "systems", system::all()),
-        (
-            Kind::Faults,
-            "faults",
-            rows(FAULTS.iter().map(|f| (f.name, f.about))),
-        ),
-        (Kind::Workloads, "workloads", rows(WORKLOADS)),
-        (
-            Kind::Stores,
-            "stores",
-            rows(STORES.iter().map(|s| (s.name, s.about))),
-        ),
-        (Kind::Bugs, "bugs", bugs()),
-        (Kind::Models, "models", models()),
-        (
-            Kind::Checks,
-            "checks",
-            rows(CHECKS.iter().map(|c| (c.name, c.about))),
-        ),
-    ];
+    let only = args.kind.or(args.system.as_ref().map(|_| Kind::Scenarios));
+    if let Some(name) = &args.system {
+        if only != Some(Kind::Scenarios) {
+            return fail(exit::USAGE, "--system applies only to `list scenarios`");
+        }
+        if let Err(e) = system::open(name, system::Params::new()) {
+            return fail(exit::USAGE, e);
+        }
+    }
+    let groups = scenario_groups(args.system.as_deref());
+    let kinds = all_kinds(groups.values().flatten().cloned().collect());
     let chosen = kinds
         .into_iter()
-        .filter(|(k, ..)| args.kind.is_none_or(|wanted| wanted == *k));
+        .filter(|(k, ..)| only.is_none_or(|wanted| wanted == *k));
     if args.json {
         let all = chosen.map(|(_, name, rows)| {
             (
@@ -92,18 +91,64 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         raw(serde_json::Value::Object(all.collect()));
         return ExitCode::SUCCESS;
     }
-    for (n, (_, title, rows)) in chosen.enumerate() {
-        println!("{}{title}", if n == 0 { "" } else { "\n" });
-        let mut table = Table::new();
-        table
-            .load_style(NOTHING)
-            .set_content_arrangement(ContentArrangement::Dynamic);
-        for (name, about) in rows {
-            table.add_row([format!("  {name}"), about]);
+    for (kind, title, rows) in chosen {
+        if kind != Kind::Scenarios {
+            print_section(title, &rows);
+            continue;
         }
-        println!("{table}");
+        for (purpose, rows) in &groups {
+            print_section(&format!("scenarios: {}", purpose.heading()), rows);
+        }
+    }
+    if let Some(name) = &args.system {
+        if groups.is_empty() {
+            println!("No built-in scenario uses {name} by default.");
+        }
+        println!("To run another scenario on it: fencepost run NAME --system {name}");
+    }
+    if !matches!(
+        only,
+        Some(Kind::Workloads | Kind::Stores | Kind::Bugs | Kind::Models)
+    ) {
+        println!(
+            "For details of a check, fault, scenario, system or guide: fencepost explain NAME"
+        );
     }
     ExitCode::SUCCESS
+}
+
+fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 9] {
+    let faults = rows(FAULTS.iter().map(|f| (f.name, f.about)));
+    let stores = rows(STORES.iter().map(|s| (s.name, s.about)));
+    let checks = rows(CHECKS.iter().map(|c| (c.name, c.about)));
+    let title = |page: &'static str| page.lines().next().unwrap_or("").trim_start_matches("# ");
+    let guides = rows(PAGES.iter().map(|(name, page)| (*name, title(page))));
+    [
+        (Kind::Scenarios, "scenarios", scenarios),
+        (Kind::Systems, "systems", system::all()),
+        (Kind::Faults, "faults", faults),
+        (Kind::Workloads, "workloads", rows(WORKLOADS)),
+        (Kind::Stores, "stores", stores),
+        (Kind::Bugs, "bugs", bugs()),
+        (Kind::Models, "models", models()),
+        (Kind::Checks, "checks", checks),
+        (Kind::Guides, "guides", guides),
+    ]
+}
+
+fn print_section(title: &str, rows: &Rows) {
+    let mut table = Table::new();
+    table
+        .load_style(NOTHING)
+        .set_content_arrangement(ContentArrangement::Dynamic);
+    for (name, about) in rows {
+        table.add_row([&format!("  {name}"), about]);
+    }
+    if let Some(names) = table.column_mut(0) {
+        // A name is meant to be copied, so it is never wrapped.
+        names.set_constraint(ColumnConstraint::ContentWidth);
+    }
+    println!("{title}\n{}\n", table.trim_fmt());
 }
 
 fn rows<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> Rows {
@@ -126,20 +171,21 @@ fn models() -> Rows {
     let row = |m: &ModelEntry| {
         let mut about = format!("{}: {}", m.operations.join(", "), m.about);
         if !m.members.is_empty() {
-            about += &format!(" (members of values: {})", m.members.join(", "));
+            about += &format!(" (fields of a value: {})", m.members.join(", "));
         }
         (m.name.to_owned(), about)
     };
     MODELS.iter().map(row).collect()
 }
 
-fn scenarios() -> Rows {
-    let about = |name: &str, text: &str| {
-        scenario::parse(name, text)
-            .map(|s| s.about)
-            .unwrap_or_else(|e| e.to_string())
-    };
-    builtins()
-        .map(|(name, text)| (name.to_owned(), about(name, text)))
-        .collect()
+/// The built-in scenarios by purpose, optionally only those that use `system` by default.
+fn scenario_groups(system: Option<&str>) -> BTreeMap<Purpose, Rows> {
+    let mut groups = BTreeMap::<Purpose, Rows>::new();
+    // A test verifies that every built-in scenario parses.
+    let all = builtins().filter_map(|(name, text)| Some((name, scenario::parse(name, text).ok()?)));
+    for (name, s) in all.filter(|(_, s)| system.is_none_or(|name| name == s.system.name())) {
+        let group = groups.entry(s.purpose()).or_default();
+        group.push((name.to_owned(), s.about));
+    }
+    groups
 }

@@ -5,11 +5,14 @@ mod check;
 mod ci;
 mod compare;
 mod doctor;
+mod explain;
 mod explored;
 mod heal;
+mod help;
 mod hunt;
 mod images;
 mod list;
+mod manual;
 mod matrix;
 mod parts;
 mod process;
@@ -27,24 +30,11 @@ mod worker_check;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-const AFTER: &str = "\
-Examples:
-  fencepost test --system redis -- python3 my_lock.py        find the bugs in your own lock
-  fencepost run kleppmann-pause                              the main scenario, nothing to install
-  fencepost run kleppmann-pause --system redis --on docker   the same on a Redis in a container
-  fencepost run my.toml --worker \"python3 my_lock.py\"        your own lock under your own scenario
-  fencepost ci gate.toml                                     every run that a change has to pass
-  fencepost check runs/latest                                judge a run again
-
-The exit code says how the verdicts compare with what the scenario expects: 0 as expected,
-1 an unexpected violation, 2 usage, 3 harness failure, 4 fault not applied, 5 unknown,
-6 malformed input, 7 an expected violation was not seen, 9 a threshold was exceeded (docs/reference/outcomes.md).";
-
-/// Puts lock services under faults and says, with evidence, whether they kept their promise.
+/// Test distributed locks: inject faults, record what happens, and check the record
 #[derive(Parser)]
-#[command(name = "fencepost", version, after_help = AFTER)]
+#[command(name = "fencepost", version, after_help = help::EXAMPLES_AND_EXIT_CODES)]
 struct Cli {
     #[command(subcommand)]
     command: Cmd,
@@ -58,6 +48,7 @@ enum Cmd {
     Report(report::Args),
     Serve(serve::Args),
     List(list::Args),
+    Explain(explain::Args),
     Matrix(matrix::Args),
     Ci(ci::Args),
     Selftest(selftest::Args),
@@ -76,9 +67,13 @@ enum Cmd {
     Part(parts::Part),
 }
 
+fn command() -> clap::Command {
+    help::grouped(Cli::command())
+}
+
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|e| e.exit());
     // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
     raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
     match cli.command {
@@ -88,6 +83,7 @@ pub fn main() -> ExitCode {
         Cmd::Report(args) => report::main(&args),
         Cmd::Serve(args) => serve::main(&args),
         Cmd::List(args) => list::main(&args),
+        Cmd::Explain(args) => explain::main(&args),
         Cmd::Matrix(args) => matrix::main(&args),
         Cmd::Ci(args) => ci::main(&args),
         Cmd::Selftest(args) => selftest::main(&args),
@@ -118,9 +114,21 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_codes_in_the_help_are_the_documented_ones() {
-        for (code, name, _) in exit::ALL.iter().filter(|(c, ..)| *c < 8) {
-            assert!(AFTER.contains(&code.to_string()), "{name}");
+    fn the_help_lists_every_command_once_and_fits_80_columns() {
+        let help = command().term_width(80).render_help().to_string();
+        for name in command().get_subcommands().filter(|c| !c.is_hide_set()) {
+            let row = format!("\n  {name:<12}  ", name = name.get_name());
+            assert_eq!(help.matches(&row).count(), 1, "{row}");
+        }
+        assert!(help.contains("\nTest a lock:\n  test "), "{help}");
+        assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    }
+
+    #[test]
+    fn the_help_lists_every_exit_code() {
+        for (code, name, _) in exit::ALL {
+            let entry = format!("  {code}  ");
+            assert!(help::EXAMPLES_AND_EXIT_CODES.contains(&entry), "{name}");
         }
     }
 }

@@ -17,14 +17,13 @@ use crate::proxy;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Part {
-    /// Carry connections out of a run's own network
+    /// Forward connections out of a run's private network
     #[command(hide = true)]
     Relay,
     /// Measure the time that the proxy of `fencepost test` adds to a request
     #[command(hide = true)]
     ProxyLatency,
-    /// Carry out a run's part on one engine of a swarm (a run starts it;
-    /// docs/guides/many-machines.md)
+    /// Manage one engine of a swarm for a run (see `fencepost explain many-machines`)
     #[command(hide = true)]
     Agent {
         /// The run, as JSON
@@ -33,45 +32,45 @@ pub(crate) enum Part {
         #[command(subcommand)]
         role: Role,
     },
-    /// Lay a disk that can be slow, fail and lie over a directory
+    /// Mount a file system that can delay, fail or lose disk operations
     #[command(hide = true)]
     Disk {
-        /// Where its data is kept
+        /// The directory that stores the data
         below: PathBuf,
-        /// Where it is mounted
+        /// The mount point
         at: PathBuf,
-        /// The mount namespace in which that is
+        /// The mount namespace of the mount point
         #[arg(long)]
         inside: Option<PathBuf>,
     },
-    /// Carry lock clients for a controller (docs/reference/worker-protocol.md)
+    /// Run the built-in lock clients for a controller (see `fencepost explain worker-protocol`)
     #[command(hide = true)]
     Worker {
-        /// Lock client to use, whatever the controller names
+        /// The lock client to use, instead of the one that the controller requests
         #[arg(long)]
         system: Option<String>,
     },
-    /// Serve a fenced register and set, and keep their serial log
+    /// Run the reference store: a fenced register and set that log every operation
     #[command(hide = true)]
     Witness {
-        /// Address to listen on; port 0 picks a free one
+        /// The address to listen on; port 0 picks a free port
         #[arg(long)]
         listen: String,
-        /// The serial log, store.jsonl
+        /// The operation log, store.jsonl
         #[arg(long)]
         log: PathBuf,
-        /// Accept every fence
+        /// Accept stale fencing tokens
         #[arg(long)]
         unfenced: bool,
-        /// Check and raise the fence on writes only
+        /// Check and raise the highest fencing token on writes only
         #[arg(long)]
         no_raise_on_read: bool,
-        /// Ask this server of raftlock whether a fence is current, instead of comparing fences;
-        /// once for each server
+        /// Ask this raftlock server whether a token is current, instead of comparing tokens;
+        /// repeat for each server
         #[arg(long, value_name = "HOST:PORT")]
         sequencer: Vec<String>,
     },
-    /// Serve one node of a lock service that is part of this program
+    /// Run one server of a built-in lock service
     #[command(hide = true)]
     Node {
         #[command(subcommand)]
@@ -83,15 +82,15 @@ pub(crate) enum Part {
 pub(crate) enum Role {
     /// Start the agent in a privileged container, and clean up after it
     Keep { subnet: Ipv4Addr },
-    /// Be the agent
+    /// Run the agent
     Serve { subnet: Ipv4Addr, engine: u8 },
-    /// Remove what the run has left on this engine
+    /// Remove what the run left on this engine
     Sweep,
 }
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Node {
-    /// Our own lock service
+    /// The built-in Raft-based lock service
     Raftlock(raftlock::ServeArgs),
 }
 

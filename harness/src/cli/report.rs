@@ -10,7 +10,9 @@ use fencepost_reports::suite::{self, RESULTS_FILE, Results};
 use super::process::fail;
 use super::show;
 
-/// Write the report.html, summary.md and junit.xml of a run or a test again
+/// Regenerate the reports of a run or a test
+///
+/// This writes report.html, summary.md and junit.xml.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The folder of a run or a test

@@ -18,20 +18,19 @@ use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named, 
 use crate::hunt::{Place, to_toml};
 use crate::scenario::longest;
 
-/// Measure how often a holder that stops writes over newer data: lease × length of the stop ×
-/// requests a second
+/// Measure how often a paused holder overwrites newer data
 ///
-/// The store checks no fences, so that each stale write is accepted and seen. Writes a page,
-/// risk.html.
+/// This runs every combination of lease, pause length and request rate, and writes risk.html. The
+/// store does not check fencing tokens, so every stale write is accepted and counted.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Lock service to test
+    /// The lock service to test
     #[arg(long, default_value = crate::system::DEFAULT)]
     system: String,
-    /// Where its servers run
+    /// Where the servers run
     #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker", "swarm"])]
     on: String,
-    /// Leases, separated by commas
+    /// The lease lengths, separated by commas
     #[arg(
         long,
         value_name = "TIMES",
@@ -39,7 +38,7 @@ pub(crate) struct Args {
         default_value = "1s,2s,4s"
     )]
     ttl: Vec<Span>,
-    /// How long the holder stops, separated by commas
+    /// How long the holder is paused, separated by commas
     #[arg(
         long,
         value_name = "TIMES",
@@ -47,7 +46,7 @@ pub(crate) struct Args {
         default_value = "500ms,1500ms,3s,5s"
     )]
     pause: Vec<Span>,
-    /// How often each of two clients asks for the lock a second, separated by commas
+    /// Lock requests per second from each of two clients, separated by commas
     #[arg(
         long,
         value_name = "RATES",
@@ -55,22 +54,22 @@ pub(crate) struct Args {
         default_value = "1,10"
     )]
     rate: Vec<f64>,
-    /// How often the holder is stopped in each run
+    /// How many times the holder is paused in each run
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     times: u32,
-    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
+    /// Your worker's command line (see `fencepost explain worker-protocol`)
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
-    /// Parameter of the system, as name=value; may be given several times
+    /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
-    /// Runs at once
+    /// How many runs execute at once
     #[arg(long, value_name = "N", default_value_t = 1)]
     jobs: usize,
-    /// Seed of all runs
+    /// The seed for all runs
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Folder of the runs, risk.json and risk.html
+    /// The folder for the runs, risk.json and risk.html
     #[arg(long, value_name = "DIR", default_value = "runs/risk")]
     out: PathBuf,
 }

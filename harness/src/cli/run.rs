@@ -19,49 +19,49 @@ use crate::run::{self, Options};
 use crate::scenario::{self, HostKind, Scenario};
 use crate::system::{self, System, Which};
 
-/// Carry a scenario out, judge it and write its report
+/// Run one scenario, check its history and write a report
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Name of a built-in scenario (`fencepost list scenarios`), or the path of your own .toml
+    /// A built-in scenario (see `fencepost list scenarios`), or the path of a scenario file
     scenario: String,
-    /// Lock service to test, instead of the scenario's (`fencepost list systems`), or the path of
-    /// the .toml that describes yours
+    /// The lock service to test, instead of the scenario's: a name from `fencepost list systems`,
+    /// or the path of a system file
     #[arg(long)]
     system: Option<String>,
-    /// Where its servers run
+    /// Where the servers run, instead of the scenario's host
     #[arg(long, value_name = "HOST")]
     on: Option<On>,
-    /// Seed of load and faults; drawn when not given
+    /// The seed for the load and the faults [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
+    /// Your worker's command line (see `fencepost explain worker-protocol`)
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
-    /// The run's folder; a new one below runs/ when not given
+    /// The results folder [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Image for the servers, instead of one built from Debian's packages (with --on docker)
+    /// The servers' image, instead of one built from Debian's packages (with --on docker)
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
-    /// Follow a recorded schedule.jsonl instead of the scenario's faults
+    /// Replay a recorded schedule.jsonl instead of the scenario's faults
     #[arg(long, value_name = "FILE")]
     replay: Option<PathBuf>,
-    /// Lock cycles a second, instead of the scenario's
+    /// Lock cycles per second, instead of the scenario's rate
     #[arg(long, allow_negative_numbers = true)]
     rate: Option<f64>,
-    /// Length of the load, such as 30s, instead of the scenario's
+    /// How long the load runs, such as 30s, instead of the scenario's duration
     #[arg(long)]
     duration: Option<fencepost_nemesis::schedule::Span>,
-    /// Parameter of the system, as name=value; may be given several times
+    /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
-    /// End the run at the first certain violation that the scenario does not allow
+    /// Stop at the first proven violation that the scenario does not allow
     #[arg(long)]
     fail_fast: bool,
-    /// Say what the run would start, attach to, break and heal, and touch nothing
+    /// Print which servers the run would use and which faults it would inject, without running it
     #[arg(long)]
     plan: bool,
-    /// Print one JSON object and nothing else
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }

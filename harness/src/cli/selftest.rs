@@ -17,39 +17,40 @@ use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 /// Seeds of `--full`.
 const FULL: u64 = 5;
 
-/// Prove the checks on this machine: mistakes that real locks had are made and must be flagged,
-/// their correct versions must not
+/// Verify that the checks detect known bugs on this machine
 ///
-/// Without an option: every control that this machine can run, once. What it cannot run is counted,
-/// with the reason (docs/reference/track-record.md). The exit code is 0 where every other one came
-/// out as it must.
+/// Each self-test case reproduces a bug that a real lock had. The checks must report the bug, and
+/// must pass the correct version of the same lock.
+///
+/// By default, each case runs once. A case that this machine cannot run is skipped with a reason.
+/// The exit code is 0 if all other cases give the expected result.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Only what needs nothing installed but Python
+    /// Run only the cases that need nothing but Python
     #[arg(long)]
     quick: bool,
-    /// Everything with five seeds
+    /// Run every case with five seeds
     #[arg(long, conflicts_with = "quick")]
     full: bool,
-    /// Controls by name or by their id in the list of known bugs, separated by commas
+    /// Run only these cases, given by name or id and separated by commas
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     only: Vec<String>,
-    /// Where servers run
+    /// Where the servers run
     #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker"])]
     on: String,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many seeds each control is run with
+    /// How many seeds to run for each case
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: Option<u64>,
-    /// Runs at once
+    /// How many runs execute at once
     #[arg(long, value_name = "N", default_value_t = 3)]
     jobs: usize,
-    /// Folder of the runs, selftest.json, .md and .html, and the files of the controls
+    /// The folder for the runs, the cases' files, and selftest.json, .md and .html
     #[arg(long, value_name = "DIR", default_value = "runs/selftest")]
     out: PathBuf,
-    /// What is printed
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }

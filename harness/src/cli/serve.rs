@@ -9,15 +9,15 @@ use fencepost_checker::exit;
 use super::process::{block_on, fail};
 use crate::serve::Serving;
 
-/// Show a folder of runs in a browser: find, compare, read and download them
+/// Browse, compare and download saved runs in a web browser
 ///
-/// Nothing can be changed there, and nothing outside the folder be read.
+/// The server is read-only, and serves nothing outside the folder.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Folder that holds the runs, also those of gates and matrices
+    /// The folder that contains the runs, gates and matrices
     #[arg(default_value = "runs")]
     folder: PathBuf,
-    /// Address and port to listen on; only this machine reaches it by default
+    /// The address and port to listen on; the default is reachable only from this machine
     #[arg(long, default_value = "127.0.0.1:7357")]
     addr: SocketAddr,
 }

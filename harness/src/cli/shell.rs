@@ -10,7 +10,7 @@ use fencepost_checker::exit;
 use super::process::fail;
 use crate::out::raw;
 
-/// Print what completes this command line in a shell
+/// Print a shell completion script
 ///
 /// For bash: fencepost completions bash > ~/.local/share/bash-completion/completions/fencepost
 #[derive(clap::Args)]
@@ -18,10 +18,10 @@ pub(crate) struct Completions {
     shell: Shell,
 }
 
-/// Print the manual page
+/// Print the man page
 #[derive(clap::Args)]
 pub(crate) struct Man {
-    /// Write it into this folder instead, with a page for every command
+    /// Write a man page for every command to this folder instead
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

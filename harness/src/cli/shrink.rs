@@ -16,27 +16,26 @@ use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, folder, 
 use crate::hunt::{Size, Smaller, smaller, to_toml};
 use crate::scenario::{Scenario, longest};
 
-/// Find a smaller scenario that still shows a run's violation: fewer faults, workers, clients,
-/// operations
+/// Reduce a failing run to a smaller scenario that still fails
 ///
-/// A step is kept when the same check is violated again in at least half as many of its repeats as
-/// with the run's own scenario. What comes out is measured once more, and how often it shows is
-/// said, as is what could not be left out.
+/// Each step removes faults, workers, clients or operations. A step is kept if it violates the same
+/// check at least half as often as the original scenario does. The result shows how often the final
+/// scenario fails, and which parts could not be removed.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Folder of the run that showed it
+    /// The folder of the failing run
     run: PathBuf,
-    /// Runs of each step
+    /// How many times to run each step
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     repeats: u64,
-    /// Begin no step after so long
+    /// Start no step after this time
     #[arg(long, value_name = "TIME", default_value = "20m")]
     budget: Span,
-    /// Runs at once
+    /// How many runs execute at once
     #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
     jobs: NonZeroUsize,
-    /// Folder of the smaller scenario and its last run; runs/shrink when not given, where an
-    /// earlier one is moved aside
+    /// The folder for the smaller scenario and its last run [default: runs/shrink, after moving
+    /// earlier results aside]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -24,7 +24,7 @@ use crate::system::{System, Which};
 const LEASES: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// Find the bugs in a lock client by disturbing each of its requests in turn
+/// Find bugs in a lock client by disturbing each of its requests
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
 /// and release, while two rivals compete for the lock. The exit code is 0 if all cases pass and 1

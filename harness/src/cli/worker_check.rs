@@ -30,30 +30,32 @@ const TTL: Duration = Duration::from_secs(30);
 /// Last lines of a standard error that are told.
 const LINES: usize = 3;
 
-/// Check that a worker keeps to docs/reference/worker-protocol.md: what is wrong, what was asked
-/// and answered
+/// Check that your worker follows the worker protocol
+///
+/// Each problem is shown with the request and the worker's response. `fencepost explain
+/// worker-protocol` describes the protocol.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Lock service that is started for the worker (`fencepost list systems`), or the path of the
-    /// .toml that describes yours
+    /// The lock service to start for the worker: a name from `fencepost list systems`, or the path
+    /// of a system file
     #[arg(long, default_value = crate::system::DEFAULT)]
     system: String,
-    /// Where its servers run
+    /// Where the servers run
     #[arg(long, value_name = "HOST", default_value = "local")]
     on: On,
-    /// Parameter of the system, as name=value; may be given several times
+    /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
-    /// Longest time that the worker may take to answer `init`
+    /// How long the worker may take to respond to `init`
     #[arg(long, value_name = "TIME", default_value = "20s")]
     start_timeout: Span,
-    /// Longest time for any other answer
+    /// How long the worker may take to respond to any other request
     #[arg(long, value_name = "TIME", default_value = "10s")]
     timeout: Span,
-    /// Print one JSON object and nothing else
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
-    /// Command line of the worker
+    /// The worker's command line
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

@@ -5,6 +5,7 @@ mod builtin;
 mod doc_tests;
 mod mix;
 mod parse;
+mod purpose;
 #[cfg(test)]
 mod table_tests;
 mod types;
@@ -13,4 +14,5 @@ pub(crate) use fencepost_history::{HostKind, Mode, Workload};
 
 pub(crate) use self::builtin::{builtin, builtins};
 pub(crate) use self::parse::{ScenarioError, find, parse, validate};
+pub(crate) use self::purpose::Purpose;
 pub(crate) use self::types::{Kind, Scenario, longest, shortest};

@@ -12,33 +12,35 @@ use tempfile::NamedTempFile;
 
 use super::look::{NodeArgs, admin};
 
-/// Write snapshots of all groups of a node now, and with --out a backup to a file here
+/// Snapshot all groups of a node, and optionally download a backup
 #[derive(Debug, clap::Args)]
 pub struct SnapshotArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Fetch a backup of all groups into this file
+    /// Download a backup of all groups to this file
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
-/// Make a new replica's directory from a backup; do it alike for every replica of the new cluster,
-/// before its first start
+/// Create a replica's data directory from a backup
 ///
-/// Start the cluster no sooner than the longest TTL after the old one stopped: until then clients
-/// may hold what was granted after the backup.
+/// Run this with the same options for every replica of the new cluster, before its first start.
+///
+/// After stopping the old cluster, wait for the longest TTL before you start the new one. Until
+/// then, clients may still hold locks that were granted after the backup.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// The backup
+    /// The backup file
     file: PathBuf,
-    /// The new replica's directory
+    /// The new replica's data directory
     #[arg(long)]
     data: PathBuf,
-    /// Top 16 bits of all tokens from now on: above that of every earlier restore, 1 at the first
+    /// The top 16 bits of all future fencing tokens; use 1 for the first restore, and a higher
+    /// number for each later one
     #[arg(long)]
     restore_epoch: u16,
-    /// Begin without sessions and locks: a client that gave a lock back after the backup would
-    /// still seem to hold it for as long as it keeps its session alive
+    /// Drop all sessions and locks; otherwise, a client that released a lock after the backup
+    /// appears to hold it for as long as its session lives
     #[arg(long)]
     without_sessions: bool,
 }

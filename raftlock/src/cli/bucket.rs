@@ -10,7 +10,10 @@ use raftlock_client::{Buckets, CallError};
 
 use super::{Endpoints, LOOK, told};
 
-/// Show or change which groups keep the 4,096 buckets of names, while the cluster serves
+/// Show or change how lock names are spread over Raft groups
+///
+/// Each lock name belongs to one of 4,096 buckets, and each bucket to one group. Buckets can be
+/// moved while the cluster is serving.
 #[derive(Debug, clap::Args)]
 pub struct BucketArgs {
     #[command(subcommand)]
@@ -19,31 +22,31 @@ pub struct BucketArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Verb {
-    /// Show how many buckets each group keeps
+    /// Show how many buckets each group has
     List {
         #[command(flatten)]
         at: Endpoints,
-        /// Print JSON
+        /// Print JSON instead of text
         #[arg(long)]
         json: bool,
     },
-    /// Move buckets to a group, with the locks that are held in them
+    /// Move buckets and their held locks to a group
     Move {
-        /// Buckets, such as 17 or 0-255
+        /// The buckets to move, such as 17 or 0-255
         #[arg(value_parser = range, required_unless_present = "lock")]
         buckets: Vec<RangeInclusive<Bucket>>,
-        /// The bucket of this lock; may be repeated
+        /// Move the bucket that contains this lock; may be repeated
         #[arg(long, value_name = "NAME")]
         lock: Vec<String>,
-        /// The group
+        /// The destination group
         #[arg(long, value_name = "GROUP")]
         to: u32,
         #[command(flatten)]
         rest: Rest,
     },
-    /// Deal all buckets out evenly, moving as few as can be
+    /// Spread the buckets evenly, moving as few as possible
     Spread {
-        /// Over these groups, separated by commas [default: all]
+        /// The groups to use, separated by commas [default: all]
         #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
         over: Vec<u32>,
         #[command(flatten)]
@@ -53,12 +56,12 @@ enum Verb {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit code: 0 once all buckets are there; 1 if it was refused, or took longer, in which case it goes on; 69 if no node was reached."
+    after_help = "The exit code is 0 once all buckets have moved, 1 if the move was rejected or --wait ran out, and 69 if no node was reachable. If --wait runs out, the move continues in the background."
 )]
 struct Rest {
     #[command(flatten)]
     at: Endpoints,
-    /// Wait so long for the buckets to arrive, in seconds; 0 does not wait
+    /// How many seconds to wait for the move to finish; 0 returns immediately
     #[arg(long, default_value_t = 120)]
     wait: u32,
 }

@@ -14,7 +14,9 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::{Endpoints, NODE_DOWN, family, nobody};
 
-/// Run a command while holding a lock; kill it, and all that it started, if the lock is lost
+/// Run a command while holding a lock
+///
+/// If the lock is lost, the command and all of its child processes are killed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct LockArgs {
@@ -22,24 +24,29 @@ pub struct LockArgs {
     name: String,
     #[command(flatten)]
     at: Endpoints,
-    /// Session TTL, ms
+    /// The session's TTL, in ms
     #[arg(long, default_value_t = 15_000)]
     ttl_ms: u64,
-    /// How long to wait for the lock, ms, at most 300000; 0 tries only
+    /// How long to wait for the lock, in ms (at most 300000); 0 tries once without waiting
     #[arg(long, default_value_t = 60_000)]
     wait_ms: u64,
-    /// The command; it finds the fencing token in RAFTLOCK_FENCE and the name in RAFTLOCK_NAME
+    /// The command to run; it receives the fencing token in RAFTLOCK_FENCE and the lock's name in
+    /// RAFTLOCK_NAME
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }
 
 const EXIT_CODES: &str = "\
-SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go to the command; the lock is given back when it has ended. While this program stands still \
-(SIGSTOP) it cannot kill: only the fencing token protects then.
+SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are forwarded to the command, and the lock is released when the command exits. \
+If raftlock itself is paused (SIGSTOP), it cannot kill the command, and only the fencing token protects the resource.
 
-Exit code: the command's, or 128 + the signal that ended it; 69 if no node was reached that could give the lock, 75 if \
-another had it for too long, 78 if it was refused for what was asked (name, token, namespace) or for its certificate (--ca): trying again is no use; 76 if it was lost and the \
-command was killed, 126 if the command cannot be run, 127 if there is none of that name.";
+The exit code is the command's, or 128 plus the signal that killed it, except:
+  69   no node that could grant the lock was reachable
+  75   another client held the lock for longer than --wait-ms
+  76   the lock was lost, and the command was killed
+  78   the name, token, namespace or certificate was rejected; do not retry
+  126  the command could not be executed
+  127  the command was not found";
 
 /// Exit code where the lock was not had: another had it, or it may be had later.
 const NOT_HELD: u8 = 75;

@@ -11,63 +11,63 @@ use serde_json::Value;
 use super::{Endpoints, NODE_DOWN, Secure, nobody};
 
 const EXIT_CODES: &str = "\
-Exit code: 0 if every node answered; 69 if one did not, what the others said is printed; 1 if none did.";
+The exit code is 0 if every node responded, 69 if only some did (their responses are printed), and 1 if none did.";
 
-/// Show every node's members, groups, leaders and sizes
+/// Show each node's members, groups, leaders and sizes
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct StatusArgs {
     #[command(flatten)]
     at: Endpoints,
-    /// Print JSON
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }
 
-/// List held locks, or show those that are named
+/// List the held locks, or show the named locks
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct LocksArgs {
-    /// Locks to show, held or not
+    /// The locks to show, whether or not they are held
     names: Vec<String>,
-    /// List held locks whose names begin so; at most 1,000 of each node
+    /// List the held locks whose names start with this prefix, up to 1,000 per node
     #[arg(long)]
     prefix: Option<String>,
     #[command(flatten)]
     at: Endpoints,
 }
 
-/// Take a lock from its holders, or end a session: takes an administrator's token
+/// Forcibly release a lock or end a session (needs an admin token)
 ///
-/// They are told at once where they listen, and `raftlock lock` kills its command; one that is
-/// paused or cut off does not hear it. Until the next holder's fencing token has reached the
-/// resource, or where the resource checks none, nothing keeps it from acting: make sure that it is
-/// dead.
+/// Connected holders are notified immediately, and `raftlock lock` kills its command. A paused or
+/// partitioned holder is not notified. It can keep using the resource until the resource has seen
+/// the next holder's fencing token, or indefinitely if the resource does not check tokens. Make
+/// sure that the holder is dead.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit code: 0 if it was broken, 1 if there was nothing to break or it was refused, 69 if no node was reached."
+    after_help = "The exit code is 0 on success, 1 if there was nothing to release or the request was rejected, and 69 if no node was reachable."
 )]
 pub struct BreakArgs {
     /// The lock's name
     #[arg(required_unless_present = "session", conflicts_with = "session")]
     name: Option<String>,
-    /// Take only the grant with this fencing token
+    /// Release only the grant that has this fencing token
     #[arg(long, requires = "name")]
     fence: Option<u64>,
-    /// End this session instead, with all its locks and waits
+    /// End this session instead, releasing its locks and cancelling its waits
     #[arg(long)]
     session: Option<String>,
-    /// Who breaks it, for the events and logs
+    /// Your name, which is recorded in events and logs
     #[arg(long, env = "USER", default_value = "")]
     by: String,
     #[command(flatten)]
     at: Endpoints,
 }
 
-/// Hand the leaderships of a node to the others
+/// Transfer a node's leaderships to the other nodes
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
-    /// The node, HOST:PORT
+    /// The node, as HOST:PORT
     pub node: String,
     #[command(flatten)]
     pub secure: Secure,

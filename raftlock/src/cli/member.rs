@@ -10,7 +10,7 @@ use raftlock_client::Members;
 
 use super::{Endpoints, LOOK, told};
 
-/// Show or change which replicas the cluster has, while it serves
+/// Show, add or remove the replicas of a running cluster
 #[derive(Debug, clap::Args)]
 pub struct MemberArgs {
     #[command(subcommand)]
@@ -23,34 +23,37 @@ enum Verb {
     List {
         #[command(flatten)]
         at: Endpoints,
-        /// Print JSON
+        /// Print JSON instead of text
         #[arg(long)]
         json: bool,
     },
-    /// Add replicas that wait for it: each was started with --join, an empty directory and a number
-    /// that was never used
+    /// Add replicas
+    ///
+    /// First start each new replica with --join, an empty data directory and an id that has never
+    /// been used.
     Add {
-        /// Their numbers and peer addresses
+        /// The ids and peer addresses of the new replicas
         #[arg(required = true, value_name = "ID=HOST:PORT", value_parser = parse_peer)]
         new: Vec<(u64, String)>,
         #[command(flatten)]
         rest: Rest,
     },
-    /// Remove replicas, dead or alive; they stop, and are never let in again
+    /// Remove replicas, whether or not they are running; they stop and can never rejoin
     Remove {
-        /// Their numbers
+        /// The ids of the replicas
         #[arg(required = true, value_name = "ID")]
         old: Vec<u64>,
         #[command(flatten)]
         rest: Rest,
     },
-    /// Replace a replica that is dead, or lost its directory, by a new one that waits for it (see
-    /// `add`)
+    /// Replace a replica that is dead or has lost its data
+    ///
+    /// First start the new replica as described for `add`.
     Replace {
-        /// Number of the old one
+        /// The id of the old replica
         #[arg(value_name = "OLD")]
         old: u64,
-        /// Number and peer address of the new one
+        /// The id and peer address of the new replica
         #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
         new: (u64, String),
         #[command(flatten)]
@@ -60,12 +63,12 @@ enum Verb {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit code: 0 once all groups have these replicas; 1 if it was refused or took longer, in which case it goes on; 69 if no node was reached."
+    after_help = "The exit code is 0 once all groups have applied the change, 1 if it was rejected or --wait ran out, and 69 if no node was reachable. If --wait runs out, the change continues in the background."
 )]
 struct Rest {
     #[command(flatten)]
     at: Endpoints,
-    /// Wait so long for all groups to follow, in seconds; 0 does not wait
+    /// How many seconds to wait for all groups to apply the change; 0 returns immediately
     #[arg(long, default_value_t = 120)]
     wait: u64,
 }

@@ -57,7 +57,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 /// Where the cluster is.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Endpoints {
-    /// Nodes of the cluster, HOST:PORT, separated by commas
+    /// The cluster's nodes, as HOST:PORT, separated by commas
     #[arg(
         long,
         env = "RAFTLOCK_ENDPOINTS",
@@ -69,13 +69,14 @@ pub struct Endpoints {
     pub secure: Secure,
 }
 
-/// What this program shows and whom it trusts.
+/// The client's credentials, and the certificate authority that it trusts.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Secure {
-    /// Bearer token; better in the environment than among the arguments, which others can read
+    /// The bearer token; prefer the environment variable, because other users can read a command's
+    /// arguments
     #[arg(long, env = "RAFTLOCK_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Authority that signed the nodes' certificates, PEM; the nodes are then reached by TLS
+    /// Connect with TLS, and trust the certificate authority in this PEM file
     #[arg(long, env = "RAFTLOCK_CA")]
     ca: Option<PathBuf>,
 }

@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use super::{Endpoints, told};
 
-/// Put the new release's format in force, once every replica runs it; the release before cannot be
-/// gone back to afterwards
+/// Activate the new data format after upgrading every replica
+///
+/// After this, the cluster cannot be rolled back to the previous release.
 #[derive(Debug, clap::Args)]
 pub struct UpgradeArgs {
     #[command(flatten)]

@@ -9,12 +9,12 @@ use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Which locks the clients want.
+/// Which locks the clients request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Work {
-    /// Each client a lock of its own
+    /// Each client has its own lock
     Free,
-    /// All clients one lock, for which they wait
+    /// All clients wait for the same lock
     Contended,
 }
 

@@ -21,32 +21,35 @@ use crate::host::{self, HostKind};
 use crate::out::raw;
 use crate::system::Params;
 
-/// Measure lock services beside each other: clients in closed loops, the services in turns
+/// Compare the throughput and latency of lock services
+///
+/// Each client acquires and releases a lock in a closed loop. The services are measured one at a
+/// time, in alternating rounds.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Lock services (`fencepost list systems`); the others are compared with the first
+    /// The lock services to measure (see `fencepost list systems`); the first is the baseline
     #[arg(required = true, value_name = "SYSTEM")]
     systems: Vec<String>,
-    /// Clients, each with connections of its own; several numbers, separated by commas, one after
-    /// the other
+    /// How many clients to run, each with its own connections; a comma-separated list measures
+    /// each number in turn
     #[arg(long, value_delimiter = ',', default_value = "64", value_parser = clap::value_parser!(u32).range(1..=4096))]
     clients: Vec<u32>,
-    /// Which locks they want: both, one after the other, when not given
+    /// Which locks the clients request, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["free", "contended"])]
     work: Vec<Work>,
-    /// Seconds of a turn, after one of warming up
+    /// How many seconds to measure in each round, after a one-second warm-up
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Turns of each service
+    /// How many times to measure each service
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
     /// Where the servers run
     #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker"])]
     on: String,
-    /// Parameter of one of the systems, as system.name=value; may be given several times
+    /// A parameter of one of the systems, such as raftlock.nodes=3; may be repeated
     #[arg(long = "param", value_name = "SYSTEM.NAME=VALUE")]
     params: Vec<String>,
-    /// Print one JSON object and nothing else
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }

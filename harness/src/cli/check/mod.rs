@@ -27,58 +27,67 @@ use super::show;
 use crate::out::raw;
 use crate::scenario::longest;
 
-/// Judge a run folder again, or check one history file against a model
+/// Check a saved run again, or check a history file
 ///
-/// A run folder is judged by all its checks, and verdict.json is written. A file (JSON lines or an
-/// array, Jepsen EDN, text or test.jepsen, also gzip or zstd; `-` is standard input) or a Jepsen
-/// store folder is checked for linearizability against --model; `fencepost list models` names them.
+/// For a run folder, this repeats all checks and writes verdict.json.
+///
+/// A history file or Jepsen store folder is checked for linearizability against --model. The file
+/// may be JSON lines, a JSON array, Jepsen's EDN or text format, or test.jepsen, and may be
+/// compressed with gzip or zstd.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// A run folder, a history file, or - for standard input
     #[arg(default_value = "runs/latest")]
     path: PathBuf,
-    /// Model that a file is checked against, such as owner-mutex, fenced-mutex or register
+    /// The model to check a file against, such as owner-mutex, fenced-mutex or register (see
+    /// `fencepost list models`)
     #[arg(long)]
     model: Option<String>,
-    /// Value that a register, map, queue or set starts from, or who holds the lock, as JSON
+    /// The initial value of a register, map, queue or set, or the initial holder of a lock, as
+    /// JSON
     #[arg(long)]
     initial: Option<String>,
-    /// Longest time to search, such as 30s
+    /// Stop searching after this time, such as 30s
     #[arg(long)]
     limit: Option<Span>,
-    /// Most memory that reading and searching may hold, such as 4G
+    /// The memory limit for reading and searching, such as 4G
     #[arg(long, value_parser = bytes, default_value = "4G")]
     memory: u64,
-    /// auto, fast, search, or both to compare them
+    /// The algorithm: auto, fast, search, or both to compare their results
     #[arg(long, default_value = "auto")]
     engine: Engine,
-    /// Leave out operations of this name; they are counted (repeatable)
-    #[arg(long, value_name = "F")]
+    /// Skip and count the operations with this name; may be repeated
+    #[arg(long, value_name = "NAME")]
     ignore: Vec<String>,
-    /// Read operations of one name as another, such as get=read (repeatable)
-    #[arg(long, value_name = "F=F", value_parser = mapped)]
+    /// Rename an operation, such as get=read; may be repeated
+    #[arg(long, value_name = "OLD=NEW", value_parser = mapped)]
     map: Vec<(String, String)>,
-    /// Values are [key value], as Jepsen's independent keys are, or maps of key and value
+    /// Check each key separately; values are [key value] pairs, as with Jepsen's independent keys,
+    /// or objects with a key and a value
     #[arg(long)]
     independent: bool,
-    /// Member of a lock's values that names the owner, or `process`; found by itself where it is
-    /// owner, client or client_id
-    #[arg(long, value_name = "MEMBER")]
+    /// The field of a value that names the lock's owner, or `process` [default: a field named
+    /// owner, client or client_id]
+    #[arg(long, value_name = "FIELD")]
     owner: Option<OwnerBy>,
-    /// Member of values that is the fence, such as token, or `value` where the whole value is
-    #[arg(long, value_name = "MEMBER")]
+    /// The field of a value that holds the fencing token, or `value` if the whole value is the
+    /// token
+    #[arg(long, value_name = "FIELD")]
     fence: Option<String>,
-    /// A fence that means that there is none, such as Hazelcast's 0
+    /// A token value that means "no token", such as Hazelcast's 0
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     no_fence: Option<i128>,
-    /// Other names for the members of events, such as process=client,time=ts,f=op; or of whole
-    /// operations, with call=start,return=end,output=result; and words for types, ok=success
+    /// Read a history that uses other field names
+    ///
+    /// For events, write a mapping such as process=client,time=ts,f=op. If each record is a whole
+    /// operation, write call=start,return=end,output=result. Event types can be renamed too, such
+    /// as ok=success.
     #[arg(long, value_name = "OURS=THEIRS,…")]
     fields: Option<Shape>,
-    /// Write a page with a picture of the violation to this file
+    /// Write an HTML page with a diagram of the violation to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Print one JSON object and nothing else
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }

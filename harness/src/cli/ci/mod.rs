@@ -19,14 +19,14 @@ use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise, t
 use crate::out::raw;
 use crate::scenario::longest;
 
-/// Run the tests and scenarios of a gate file, and report one result for CI
+/// Run a gate file of tests and scenarios, with one result for CI
 ///
 /// The results folder has ci.json, junit.xml, summary.md and a folder for each run. The exit code
 /// is 0 for a pass, 1 for a violation and 9 if a run exceeds a threshold. Other codes mean that a
-/// run gave no result (docs/guides/ci.md).
+/// run gave no result (see `fencepost explain outcomes`).
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The gate file (docs/guides/ci.md)
+    /// The gate file (see `fencepost explain ci`)
     #[arg(default_value = "gate.toml")]
     file: PathBuf,
     /// Print an example gate file and exit

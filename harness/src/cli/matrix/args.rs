@@ -5,18 +5,26 @@ use std::path::PathBuf;
 
 use fencepost_nemesis::schedule::Span;
 
-/// Run services × faults, or scenarios × seeds, and print what held, what broke and how fast it was
+/// Run several services under several faults, and print a table
+///
+/// Each cell of the table shows which checks were violated and how fast the service was. With
+/// --scenarios, the columns are scenarios instead of faults.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Services, separated by commas; all when not given (with --scenarios: each scenario's own)
+    /// The lock services, separated by commas [default: all, or with --scenarios each scenario's
+    /// own]
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,
-    /// Columns, separated by commas: none, pause, cut, kill, packets, down, leader, partition; all
-    /// when not given
+    /// The faults, separated by commas: none, pause, cut, kill, packets, down, leader, partition
+    /// [default: all]
+    ///
+    /// `pause`, `cut` and `kill` pause, partition or kill a client. `packets` delays and drops the
+    /// clients' packets. `down` stops all servers, `leader` kills the leader, and `partition`
+    /// isolates a minority of the servers.
     #[arg(long, value_delimiter = ',', conflicts_with = "scenarios")]
     pub faults: Vec<String>,
-    /// Scenarios instead of columns, separated by commas; `all`, or `hold` for those that expect
-    /// no violation
+    /// Run these scenarios instead of --faults: a comma-separated list, `all`, or `hold` for those
+    /// that expect no violation
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
     /// Where the servers run
@@ -25,30 +33,30 @@ pub(crate) struct Args {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How many seeds each cell is run with
+    /// How many seeds to run for each cell
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
-    /// Begin all over with the next seeds until so long has passed, such as 10m
+    /// Repeat the matrix with new seeds until this time has passed, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     pub go_on: Option<Span>,
-    /// From the second round on, aim the faults at states of the lock that they have met least,
-    /// and say which they met
+    /// After the first round, aim faults at the lock states that have been hit least often, and
+    /// report which states were hit
     #[arg(long, requires = "go_on")]
     pub explore: bool,
-    /// Command line of your own worker, which speaks docs/reference/worker-protocol.md
+    /// Your worker's command line (see `fencepost explain worker-protocol`)
     #[arg(long, value_name = "CMD", requires = "systems")]
     pub worker: Option<String>,
-    /// Runs at once: they share the machine, and its latencies
+    /// How many runs execute at once; concurrent runs affect each other's latencies
     #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
     pub jobs: NonZeroUsize,
-    /// Parameter of the system, as name=value; may be given several times
+    /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     pub params: Vec<String>,
-    /// Folder of the runs, matrix.json, matrix.html, junit.xml and summary.md; runs/matrix when
-    /// not given, where earlier ones are moved aside
+    /// The folder for the runs, matrix.json, matrix.html, junit.xml and summary.md [default:
+    /// runs/matrix, after moving earlier results aside]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Print matrix.json and nothing else
+    /// Print matrix.json instead of text
     #[arg(long)]
     pub json: bool,
 }

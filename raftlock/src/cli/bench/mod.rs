@@ -20,46 +20,47 @@ use self::cluster::{Cluster, Setup};
 use self::load::{Outcome, Plan, drive, round};
 use self::stream::Work;
 
-/// Measure a cluster started for this on this machine
+/// Start a cluster on this machine and measure its performance
 #[derive(Debug, clap::Args)]
 pub struct BenchArgs {
-    /// Replicas, each a process of its own
+    /// How many replicas to start, each in its own process
     #[arg(long, default_value_t = 3, value_parser = replicas)]
     replicas: u64,
-    /// Groups
+    /// How many Raft groups to create
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     groups: u32,
-    /// Of the groups, so many get no load
+    /// How many of the groups get no load
     #[arg(long, default_value_t = 0, conflicts_with = "scenario")]
     idle_groups: u32,
-    /// Seconds measured, after two of warming up
+    /// How many seconds to measure, after a two-second warm-up
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Measure until so many operations were answered, however long it takes
+    /// Measure until this many operations have completed, however long that takes
     #[arg(long, conflicts_with_all = ["seconds", "scenario"])]
     operations: Option<u64>,
-    /// Clients in closed loops
+    /// How many clients to run, each in a closed loop
     #[arg(long, default_value_t = 512, value_parser = count)]
     clients: usize,
-    /// Connections to each node that they share; with as many as clients, each has its own
+    /// How many connections to each node the clients share; if this equals --clients, each client
+    /// has its own
     #[arg(long, default_value_t = 4, value_parser = count)]
     connections: usize,
-    /// What they do
+    /// The workload
     #[arg(long, value_enum, default_value = "mix")]
     work: Work,
-    /// Cycles a second in all, instead of as fast as answers come
+    /// Total cycles per second [default: as fast as possible]
     #[arg(long)]
     rate: Option<f64>,
-    /// As of `serve`; with less, a modest load comes to many snapshots
+    /// The same as for `serve`; a low value causes frequent snapshots under a modest load
     #[arg(long)]
     snapshot_kb: Option<u32>,
-    /// Something else than a load's speed
+    /// Run a special benchmark instead of the workload
     #[arg(long, value_enum)]
     scenario: Option<scenario::Scenario>,
     /// Where the replicas keep their data [default: the system's temporary directory]
     #[arg(long)]
     data: Option<PathBuf>,
-    /// Print JSON
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }

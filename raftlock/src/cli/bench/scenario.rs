@@ -17,14 +17,15 @@ use super::stream::name_in;
 /// Scenarios with a cluster of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scenario {
-    /// A million locks held by 20,000 sessions: memory, cost of keepalives, expiry of one session
+    /// Hold a million locks in 20,000 sessions, and measure memory, keepalive cost and the expiry
+    /// of one session
     Million,
-    /// A thousand waiters on one lock: the time of a hand-over beside that with ten
+    /// Compare the handoff time of a lock that has 1,000 waiters with one that has 10
     Waiters,
-    /// The leader killed twenty times under load: how long until acquires succeed again
+    /// Kill the leader 20 times under load, and measure how soon acquires succeed again
     LeaderKill,
-    /// What the disk and the loopback alone allow: the chain of one hand-over without Raft, locks
-    /// or a runtime
+    /// Measure only the disk and loopback steps of a handoff, without Raft, locks or an async
+    /// runtime
     Floor,
 }
 

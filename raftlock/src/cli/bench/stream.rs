@@ -8,11 +8,12 @@ use raftlock_client::{AcquireOptions, Stream};
 /// What the clients do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Work {
-    /// Acquires, releases, keepalives and reads, 20:20:4:6, each client on a lock of its own
+    /// Acquires, releases, keepalives and reads in the ratio 20:20:4:6; each client has its own
+    /// lock
     Mix,
-    /// Acquire and release, each client on a lock of its own
+    /// Acquire and release; each client has its own lock
     Cycles,
-    /// Acquire and release, all clients waiting for one lock
+    /// Acquire and release; all clients wait for the same lock
     Contended,
 }
 

@@ -1,0 +1,153 @@
+//! `fencepost explain`: describes a check, fault, scenario or system, or prints a manual page.
+
+use std::process::ExitCode;
+
+use clap::ValueEnum;
+use fencepost_checker::checks::{meaning, result_names};
+use fencepost_checker::exit;
+use fencepost_nemesis::registry::FAULTS;
+
+use super::manual::{self, render};
+use super::process::fail;
+use crate::refusal::nearest;
+use crate::{scenario, system};
+
+/// Describe a check, fault, scenario or system, or print a guide
+///
+/// A scenario is printed as its TOML file, so you can start your own from it:
+///
+/// fencepost explain kleppmann-pause > my.toml
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// A name from `fencepost list checks`, `faults`, `scenarios`, `systems` or `guides`
+    name: String,
+    /// What the name refers to, if it has several meanings [default: print all of them]
+    #[arg(long)]
+    kind: Option<Kind>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    Check,
+    Fault,
+    Scenario,
+    System,
+    Guide,
+}
+
+impl Kind {
+    fn word(self) -> &'static str {
+        match self {
+            Kind::Check => "check",
+            Kind::Fault => "fault",
+            Kind::Scenario => "scenario",
+            Kind::System => "system",
+            Kind::Guide => "guide",
+        }
+    }
+
+    fn names(self) -> Vec<String> {
+        match self {
+            Kind::Check => result_names().map(Into::into).collect(),
+            Kind::Fault => FAULTS.iter().map(|f| f.name.into()).collect(),
+            Kind::Scenario => scenario::builtins().map(|(n, _)| n.into()).collect(),
+            Kind::System => system::all().into_iter().map(|(n, _)| n).collect(),
+            Kind::Guide => manual::PAGES.iter().map(|(n, _)| (*n).into()).collect(),
+        }
+    }
+
+    fn describe(self, name: &str) -> Option<String> {
+        match self {
+            Kind::Check => describe_check(name),
+            Kind::Fault => describe_fault(name),
+            Kind::Scenario => scenario::builtin(name).map(|file| {
+                format!("# Scenario {name}. To run it: fencepost run {name}\n\n{file}")
+            }),
+            Kind::System => describe_system(name),
+            Kind::Guide => manual::page(name).map(render),
+        }
+    }
+}
+
+pub(crate) fn main(args: &Args) -> ExitCode {
+    let name = &args.name;
+    let kinds = match &args.kind {
+        Some(kind) => std::slice::from_ref(kind),
+        None => Kind::value_variants(),
+    };
+    let describe = |kind: &Kind| Some((kind.word(), kind.describe(name)?.trim_end().to_owned()));
+    let (words, texts): (Vec<_>, Vec<_>) = kinds.iter().filter_map(describe).unzip();
+    if texts.is_empty() {
+        return fail(exit::USAGE, unknown_name(name, kinds));
+    }
+    println!("{}", texts.join("\n\n"));
+    if words.len() > 1 {
+        let words = words.join(" and a ");
+        eprintln!("\nnote: `{name}` is a {words}; --kind prints only one of them");
+    }
+    ExitCode::SUCCESS
+}
+
+/// A class, such as `double-holder.limit`, is described with its check.
+fn describe_check(name: &str) -> Option<String> {
+    let check = result_names().find(|n| *n == name)?.split('.').next()?;
+    Some(render(&format!("# Check {check}\n\n{}", meaning(check)?)))
+}
+
+fn describe_fault(name: &str) -> Option<String> {
+    let about = FAULTS.iter().find(|f| f.name == name)?.about;
+    let (needs, details) = (
+        manual::fault_requirements(name)?,
+        manual::fault_section(name)?,
+    );
+    Some(render(&format!(
+        "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\n\
+         `fencepost explain faults` describes targets and the rules for all faults."
+    )))
+}
+
+fn describe_system(name: &str) -> Option<String> {
+    let (_, about) = system::all().into_iter().find(|(n, _)| n == name)?;
+    Some(render(&format!(
+        "# System {name}: {about}\n\nTo see its scenarios, its servers and its client's parameters:\n\n\
+         ```\nfencepost list scenarios --system {name}\n\
+         fencepost run healthy --system {name} --plan\n\
+         fencepost explain lock-clients\n```"
+    )))
+}
+
+/// The error for an unknown name. It suggests a close spelling and the names that contain it.
+fn unknown_name(name: &str, kinds: &[Kind]) -> String {
+    let names: Vec<String> = kinds.iter().flat_map(|kind| kind.names()).collect();
+    let names = names.iter().map(String::as_str);
+    let lower = name.to_lowercase();
+    let mut similar = Vec::from_iter(nearest(&lower, names.clone()));
+    for candidate in names.filter(|n| lower.len() > 2 && n.contains(&lower)) {
+        if similar.len() < 5 && !similar.contains(&candidate) {
+            similar.push(candidate);
+        }
+    }
+    let (what, list) = match kinds {
+        [kind] => (kind.word(), format!("fencepost list {}s", kind.word())),
+        _ => ("name", "fencepost list".to_owned()),
+    };
+    if similar.is_empty() {
+        return format!("unknown {what} `{name}`; see `{list}`");
+    }
+    let similar = similar.join("` or `");
+    format!("unknown {what} `{name}`; did you mean `{similar}`?")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_listed_name_has_a_description() {
+        for kind in Kind::value_variants() {
+            for name in kind.names() {
+                assert!(kind.describe(&name).is_some(), "{} {name}", kind.word());
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The top-level `--help`, which groups the commands by task.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// Each heading and its commands. Clap itself can only print one flat list.
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("Test a lock", &["test", "run", "ci", "worker-check"]),
+    ("Search for bugs", &["matrix", "hunt", "shrink"]),
+    ("Read results", &["check", "report", "compare", "serve"]),
+    ("Measure", &["bench", "risk"]),
+    ("Look things up", &["list", "explain", "man"]),
+    (
+        "Set up this machine",
+        &["doctor", "selftest", "images", "heal", "completions"],
+    ),
+];
+
+pub(super) const EXAMPLES_AND_EXIT_CODES: &str = "\
+Examples:
+  fencepost run kleppmann-pause                 See a lock lose an update
+  fencepost run healthy --system redis          Run a scenario on Redis
+  fencepost test --system redis -- ./my_worker  Find bugs in your own lock
+  fencepost explain lost-update                 Read what a check means
+  fencepost help run                            Show a command's options
+
+Exit codes (see `fencepost explain outcomes`):
+  0  result as expected        5    undecided
+  1  unexpected violation      6    malformed history or saved result
+  2  invalid argument or file  7    expected violation not seen
+  3  harness failure           8    internal error in the checker
+  4  fault not applied         9    threshold exceeded
+                               130  interrupted";
+
+/// Replaces the flat list of commands in the help of `program` with [`GROUPS`].
+pub(super) fn grouped(program: Command) -> Command {
+    let style = program.get_styles().get_header();
+    let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        let _ = writeln!(text, "\n{style}{heading}:{style:#}");
+        for name in names {
+            let about = program.find_subcommand(name).and_then(Command::get_about);
+            let _ = writeln!(text, "  {name:<12}  {}", about.cloned().unwrap_or_default());
+        }
+    }
+    let _ = write!(
+        text,
+        "\n{style}Options:{style:#}\n{{options}}{{after-help}}"
+    );
+    program.help_template(text)
+}
