@@ -72,8 +72,13 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         if only != Some(Kind::Scenarios) {
             return fail(exit::USAGE, "--system applies only to `list scenarios`");
         }
-        if let Err(e) = system::open(name, system::Params::new()) {
-            return fail(exit::USAGE, e);
+        let known: Vec<String> = system::all().into_iter().map(|(n, _)| n).collect();
+        if !known.contains(name) {
+            let known = known.join(", ");
+            return fail(
+                exit::USAGE,
+                format!("unknown system {name:?}; use one of {known}"),
+            );
         }
     }
     let groups = scenario_groups(args.system.as_deref());
@@ -162,7 +167,11 @@ fn rows<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> Rows {
 fn bugs() -> Rows {
     let row = |m: &Mistake| {
         let of = m.of.unwrap_or("any lock client");
-        (m.to_string(), format!("{of}: {}", m.about))
+        let mut about = format!("{of}: {}", m.about);
+        if !m.params.is_empty() {
+            about += &format!(" (parameters: {})", m.params.join(", "));
+        }
+        (m.to_string(), about)
     };
     MISTAKES.iter().map(row).collect()
 }

@@ -2,76 +2,38 @@
 //! Checks that docs/reference/scenarios.md, up to its first second-level heading, matches the
 //! built-in scenarios. With FENCEPOST_FIX=1, the test regenerates that part.
 
-use fencepost_checker::verdict::Expected;
-use fencepost_nemesis::Targets;
-use fencepost_nemesis::schedule::Plan;
+use std::collections::BTreeMap;
 
-use super::{Scenario, builtins, parse};
+use super::{Purpose, builtins, parse};
 
 const INTRO: &str = "\
 # Built-in scenarios
 
-`fencepost run NAME` runs a scenario on the system and host in its row. Use `--system` and `--on` to choose another service or host.
-The *expected* column gives the result that each check must have. A check that is not listed must not be violated.
-A test generates this table from the files in `scenarios/`.
+```sh
+fencepost list scenarios                      # describes every scenario
+fencepost list scenarios --system etcd        # only those that use etcd by default
+fencepost explain leader-kill > my.toml       # prints one, to read or to edit
+fencepost run leader-kill --system zookeeper  # runs one on another service
+```
 
-| scenario | shows | system | host | faults | expected | source |
-|---|---|---|---|---|---|---|
+Each [scenario file](scenario.md) has a description, the faults, the expected results and the source that it is based on.
+If a name is also that of a fault, such as `packets`, add `--kind scenario` to `explain`. A test generates this index.
+
+| purpose | scenarios |
+|---|---|
 ";
 
 fn table() -> String {
-    let mut text = INTRO.to_owned();
+    let mut groups = BTreeMap::<Purpose, Vec<String>>::new();
     for (name, toml) in builtins() {
-        let s = parse(&format!("scenarios/{name}.toml"), toml).unwrap();
-        text.push_str(&format!(
-            "| `{name}` | {} | {} | {} | {} | {} | {} |\n",
-            s.about,
-            s.system,
-            s.host.name(),
-            faults(&s),
-            expected(&s),
-            s.source
-        ));
+        let path = format!("scenarios/{name}.toml");
+        let group = groups.entry(parse(&path, toml).unwrap().purpose());
+        group.or_default().push(format!("[{name}](../../{path})"));
     }
-    text
-}
-
-fn faults(s: &Scenario) -> String {
-    let one = |name: &str, target: &Targets| {
-        let targets: Vec<String> = target.0.iter().map(ToString::to_string).collect();
-        format!("{name} of {}", targets.join(", "))
-    };
-    let word = |p: &Plan| match &p.fault {
-        Some(name) => one(name, &p.target),
-        None => {
-            let choices: Vec<String> = p.mix.iter().map(|c| one(&c.fault, &c.target)).collect();
-            choices.join(" or ")
-        }
-    };
-    let all: Vec<String> = s.faults.iter().map(word).collect();
-    if all.is_empty() {
-        "none".into()
-    } else {
-        all.join("; ")
-    }
-}
-
-fn expected(s: &Scenario) -> String {
-    let named = |wanted: Expected, word: &str| {
-        let names: Vec<String> = s
-            .expect
-            .iter()
-            .filter(|(_, e)| **e == wanted)
-            .map(|(n, _)| format!("`{n}`"))
-            .collect();
-        (!names.is_empty()).then(|| format!("{word}: {}", names.join(", ")))
-    };
-    let parts = [
-        named(Expected::Violated, "violated"),
-        named(Expected::Holds, "holds"),
-        named(Expected::Any, "any"),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    let rows = groups
+        .iter()
+        .map(|(purpose, links)| format!("| {} | {} |\n", purpose.heading(), links.join(", ")));
+    INTRO.to_owned() + &rows.collect::<String>()
 }
 
 #[test]

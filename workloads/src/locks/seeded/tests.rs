@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use crate::locks::client::{BoxedLock, CallError, Grant, Mistake};
+use crate::locks::client::{BoxedLock, CallError, Grant};
 use crate::testing::{Server, lock_context, redis, want};
 
 const TTL: u64 = 150;
@@ -209,22 +209,4 @@ async fn an_unknown_bug_is_named() {
             .contains("no bug \"A99\" of redis; known: separate-expire (A1), "),
         "{e}"
     );
-}
-
-/// Every mistake has its row in the docs, and no other has one.
-#[test]
-fn the_docs_list_them_all() {
-    let text = include_str!("../../../../docs/reference/lock-clients.md");
-    let (_, rows) = text.split_once("| bug | alias |").unwrap();
-    let said: Vec<&str> = rows.lines().skip(2).collect();
-    let row = |m: &Mistake| {
-        let params: Vec<String> = m.params.iter().map(|p| format!("`{p}`")).collect();
-        let ids: Vec<String> = m.ids.iter().map(|id| format!("`{id}`")).collect();
-        let of = m.of.unwrap_or("any");
-        let cells = [ids.join(", "), of.into(), m.about.into(), params.join(", ")];
-        let cells = cells.map(|c| if c.is_empty() { c } else { format!("{c} ") });
-        format!("| `{}` | {}|", m.name, cells.join("| "))
-    };
-    let wanted: Vec<String> = super::MISTAKES.iter().map(row).collect();
-    assert_eq!(said, wanted);
 }
