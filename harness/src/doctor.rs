@@ -37,7 +37,7 @@ pub(crate) async fn examine() -> Vec<Finding> {
             "docker",
             engine
                 .as_ref()
-                .map(|_| "the engine answers".into())
+                .map(|_| "the engine is running".into())
                 .map_err(ToString::to_string),
             "--on docker",
             "apt-get install docker.io, or start the engine",
@@ -53,13 +53,13 @@ pub(crate) async fn examine() -> Vec<Finding> {
                 there
                     .then(|| tag.clone())
                     .ok_or_else(|| "not built".to_string()),
-                "nothing: it is built when a run needs it",
+                "optional; a run builds it on demand",
                 "fencepost images build",
             ));
         }
         all.push(program(
             "debootstrap",
-            "building images where no registry answers",
+            "building images without a registry",
             "apt-get install debootstrap",
         ));
     }
@@ -91,11 +91,11 @@ fn program(name: &str, needed_for: &str, fix: &str) -> Finding {
 /// Tried by a process of its own: a user namespace cannot be left.
 fn namespaces() -> Finding {
     let found = if NetNs::create().is_ok() {
-        Ok("network namespaces by privilege".to_string())
+        Ok("network namespaces are available".to_string())
     } else if try_user_namespace() {
-        Ok("network namespaces inside a user namespace".into())
+        Ok("network namespaces are available in a user namespace".into())
     } else {
-        Err("refused: units would share loopback addresses".into())
+        Err("not permitted, so all processes share the loopback interface".into())
     };
     finding(
         "namespaces",
@@ -130,7 +130,7 @@ fn queue() -> Finding {
         "nfqueue",
         loaded
             .then(|| "the kernel has netfilter queues".to_string())
-            .ok_or_else(|| "no sign of netfilter queues".into()),
+            .ok_or_else(|| "netfilter queues were not found".into()),
         "packet faults (delay, loss, duplicates, reordering)",
         "modprobe nfnetlink_queue",
     )
@@ -142,9 +142,9 @@ fn fuse() -> Finding {
     finding(
         "fuse",
         opened
-            .map(|_| "file systems of our own".into())
+            .map(|_| "FUSE is available".into())
             .map_err(|e| format!("{device}: {e}")),
-        "disks that are slow, fail or lie",
+        "disk faults (delays, errors, lost fsyncs)",
         "modprobe fuse",
     )
 }
@@ -156,9 +156,9 @@ fn ptrace() -> Finding {
     finding(
         "ptrace",
         match scope {
-            3 => Err("switched off until the next boot (ptrace_scope 3)".into()),
+            3 => Err("disabled until the next boot (ptrace_scope 3)".into()),
             2 if !root => Err("for root only (ptrace_scope 2)".into()),
-            n => Ok(format!("own children may be traced (ptrace_scope {n})")),
+            n => Ok(format!("child processes can be traced (ptrace_scope {n})")),
         },
         "clock faults",
         "sysctl kernel.yama.ptrace_scope=1",
@@ -169,8 +169,8 @@ fn docker_workers() -> Finding {
     let root = nix::unistd::geteuid().is_root() && NetNs::create().is_ok();
     finding(
         "docker workers",
-        root.then(|| "can be plugged into docker's bridges".to_string())
-            .ok_or_else(|| "cannot be plugged into docker's bridges without root".into()),
+        root.then(|| "workers can join Docker networks".to_string())
+            .ok_or_else(|| "workers cannot join Docker networks without root".into()),
         "--on docker",
         "run as root (sudo)",
     )

@@ -56,7 +56,7 @@ fn with_suggestion(message: &str) -> String {
     match nearest(word, known.iter().copied()) {
         Some(near) => format!("unknown key `{word}`; did you mean `{near}`?"),
         None if known.is_empty() => format!("unknown key `{word}`"),
-        None => format!("unknown key `{word}`; known here: {}", known.join(", ")),
+        None => format!("unknown key `{word}`; valid keys: {}", known.join(", ")),
     }
 }
 

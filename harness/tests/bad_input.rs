@@ -53,7 +53,7 @@ fn scenarios() {
     refused("run kleppman-pause", 2, "did you mean `kleppmann-pause`?");
     refused("run no/such.toml", 2, "cannot read scenario no/such.toml");
     refused("run healthy --rate -3", 2, "rate");
-    refused("run healthy --system redsi", 2, "no system");
+    refused("run healthy --system redsi", 2, "unknown system");
     refused("run healthy --out taken", 2, "already holds a run");
     refused(
         "run healthy --param x=1 --system redis",

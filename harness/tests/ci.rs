@@ -350,7 +350,7 @@ fn a_gate_that_makes_no_sense_is_refused_before_anything_runs() {
         ),
         (
             "[[runs]]\nscenarios = [\"healthy\"]\nsystems = [\"redsi\"]\n",
-            "no system",
+            "unknown system",
         ),
         (
             "[[runs]]\nscenarios = [\"healthy\"]\nlimits = [\"recovery < 1s\"]\n",

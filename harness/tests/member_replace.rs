@@ -87,5 +87,9 @@ fn a_server_of_zookeeper() {
 fn the_only_server_is_refused_before_the_load() {
     let (_dir, out) = run("raftlock");
     assert_eq!(code(&out), 2, "{}", told(&out));
-    assert!(stderr(&out).contains("it takes three"), "{}", told(&out));
+    assert!(
+        stderr(&out).contains("three running servers are needed"),
+        "{}",
+        told(&out)
+    );
 }

@@ -134,7 +134,7 @@ fn another_controller_heals_a_run_once_its_own_is_dead() {
     // With a register of its own it knows only what the swarm does.
     let register = format!("XDG_RUNTIME_DIR={}", dir.path().display());
     let heal = || said(&["on", "0", &register, PROGRAM, "heal"]);
-    assert!(heal().contains("1 under way and left alone"));
+    assert!(heal().contains("runs in progress were left alone (1)"));
     assert!(said(&["left"]).contains("1: container"));
     // As an engine leaves it that dies while it makes a container.
     let run = json(&dir.path().join("run/run.json"));
@@ -143,7 +143,7 @@ fn another_controller_heals_a_run_once_its_own_is_dead() {
     let pid = std::fs::read_to_string(dir.path().join("pid")).unwrap();
     said(&["on", "0", "kill", "-9", pid.trim()]);
     controller.wait().unwrap();
-    until(heal, |said| said.contains("2 engines of the swarm swept"));
+    until(heal, |said| said.contains("cleaned 2 swarm engines"));
     both_are_clean();
     // Its scratch directory is its own machine's matter.
     said(&["on", "0", PROGRAM, "heal"]);

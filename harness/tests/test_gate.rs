@@ -90,7 +90,7 @@ fn keys_that_do_not_apply_are_refused_before_anything_runs() {
         ("ttl = '2s'", "`ttl` applies only to `test`"),
         ("ttl = 'soon'", "`ttl` must be a duration"),
         ("on = 'swarm'", "invalid value 'swarm'"),
-        ("systems = ['redsi']", "no system"),
+        ("systems = ['redsi']", "unknown system"),
         ("systems = ['none']", "no built-in client"),
         ("workers = ['']", "a worker is empty"),
         ("workers = ['a \"b']", "unclosed quote"),

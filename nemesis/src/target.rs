@@ -99,7 +99,7 @@ impl FromStr for Target {
         s.parse().map(Target::Proc).map_err(|_| {
             let words: Vec<&str> = WORDS.iter().map(|(w, _)| *w).collect();
             format!(
-                "{s:?} is no target: write worker:N, node:N, engine:N, engine:N:nodes or one of {}",
+                "{s:?} is not a target: write worker:N, node:N, engine:N, engine:N:nodes or one of {}",
                 words.join(", ")
             )
         })

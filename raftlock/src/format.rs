@@ -73,7 +73,7 @@ pub(crate) fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
     check_known("it", format)?;
     match oldest() {
         oldest if format < oldest => Err(io::Error::other(format!(
-            "it is of format {format}, and this release knows none below {oldest}; see \"Upgrading\" in docs/reference/raftlock.md"
+            "it is of format {format}, but this release supports none below {oldest}; upgrade one format at a time, and run `raftlock upgrade` after each"
         ))),
         _ => Ok(format),
     }

@@ -45,17 +45,17 @@ fn words(h: &Healed) -> String {
         return match h.alive.len() {
             0 => "nothing to clean up".into(),
             n => format!(
-                "nothing to clean up; {n} under way and left alone: {}",
+                "nothing to clean up; runs in progress were left alone ({n}): {}",
                 h.alive.join(", ")
             ),
         };
     }
     let swept = match h.engines {
         0 => String::new(),
-        n => format!("; {n} engines of the swarm swept"),
+        n => format!("; cleaned {n} swarm engines"),
     };
     format!(
-        "cleaned up after {}: {} processes, {} containers, {} networks, {} interfaces, {} nft tables; {} servers of others brought back{swept}",
+        "cleaned up after {}: {} processes, {} containers, {} networks, {} interfaces, {} nft tables; restored {} external servers{swept}",
         if h.runs.is_empty() {
             "builds".into()
         } else {

@@ -70,7 +70,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Recipe<'static>>, String> {
         .map(|n| {
             images::recipe_of(n)
                 .or((n == AGENT.name).then_some(&AGENT))
-                .ok_or_else(|| format!("no image is called {n:?}: there are {}; that of a system in a file is built by its first run --on docker", known()))
+                .ok_or_else(|| format!("unknown image {n:?}; use one of {}; the image of a system file is built by its first run with --on docker", known()))
         })
         .collect()
 }

@@ -165,7 +165,7 @@ fn refused(name: &str, reason: &str) -> HostError {
     HostError::Unavailable {
         what: format!("container {name}"),
         reason: reason.into(),
-        hint: "`docker ps` shows what runs; see docs/guides/your-own.md".into(),
+        hint: "check the name with `docker ps`, or see `fencepost explain your-own`".into(),
     }
 }
 

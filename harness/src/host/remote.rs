@@ -36,8 +36,8 @@ impl Remote {
     fn untouched(&self, index: usize) -> HostError {
         HostError::Unavailable {
             what: format!("node:{index}"),
-            reason: "it runs elsewhere and is not ours to touch".into(),
-            hint: "give hooks that can (docs/guides/your-own.md)".into(),
+            reason: "it is a remote server that Fencepost does not control".into(),
+            hint: "define hooks for it (see `fencepost explain your-own`)".into(),
         }
     }
 }

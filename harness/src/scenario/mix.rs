@@ -44,7 +44,7 @@ pub(super) fn validate(s: &Scenario) -> Result<(), String> {
         let locks = s.load.locks.min(MOST);
         if kind.holds == 0 || kind.holds > locks {
             let what = format!(
-                "{}; it must be from 1 to {locks}, of `load.locks`",
+                "{}; it must be from 1 to {locks}, and at most `load.locks`",
                 kind.holds
             );
             return wrong("holds", what);
@@ -64,7 +64,7 @@ pub(super) fn validate(s: &Scenario) -> Result<(), String> {
     }
     let modes = s.modes();
     if modes.len() > 1 && modes.contains(&Mode::Semaphore) {
-        return Err("`load.mix` has semaphores beside other modes; a lock is one for all".into());
+        return Err("`load.mix` mixes semaphores with other modes; use semaphores in all entries or in none".into());
     }
     Ok(())
 }
@@ -100,7 +100,7 @@ mod tests {
             ("[[load.mix]]\nttl = \"1ms\"\n", "`load.mix[0].ttl` is 1ms"),
             (
                 "[[load.mix]]\nmode = \"semaphore\"\n[[load.mix]]\n",
-                "semaphores beside other modes",
+                "mixes semaphores with other modes",
             ),
             ("[[load.mix]]\nshares = 1\n", "unknown key `shares`"),
         ] {

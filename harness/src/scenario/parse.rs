@@ -13,7 +13,7 @@ use crate::system::FileError;
 /// What can be wrong with a scenario: one line each, with the place and a hint.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ScenarioError {
-    #[error("no scenario `{name}`: {hint}")]
+    #[error("unknown scenario `{name}`; {hint}")]
     NotFound { name: String, hint: String },
     #[error("cannot read scenario {path}: {cause}")]
     Unreadable { path: String, cause: std::io::Error },
@@ -49,8 +49,8 @@ pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
 
 fn suggestion(word: &str) -> String {
     match nearest(word, builtins().map(|(n, _)| n)) {
-        Some(near) => format!("did you mean `{near}`? `fencepost list scenarios` names them all"),
-        None => "`fencepost list scenarios` names them all; a file's name ends in .toml".into(),
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "see `fencepost list scenarios`, or give a path that ends in .toml".into(),
     }
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
     at_most("load.locks", s.load.locks.into(), 100_000)?;
     if !(s.load.rate >= 0.0 && s.load.rate <= 1e6) {
         return Err(format!(
-            "`load.rate` is {}; it must be from 0 to 1000000 cycles a second",
+            "`load.rate` is {}; it must be from 0 to 1000000 cycles per second",
             s.load.rate
         ));
     }
@@ -104,17 +104,17 @@ pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
         ));
     }
     if s.timeout().is_zero() {
-        return Err("`timeout` is zero; give a call at least 1ms".into());
+        return Err("`timeout` is zero; it must be at least 1ms".into());
     }
     if longest(&s.load.duration, ttl) > Duration::from_secs(24 * 3600) {
         return Err(format!(
-            "`load.duration` is {}; a run lasts at most 24h",
+            "`load.duration` is {}; it must be at most 24h",
             s.load.duration
         ));
     }
     if s.permits > 1 && s.mode != Mode::Semaphore {
         return Err(format!(
-            "`permits` is {} but `mode` is no semaphore; set mode = \"semaphore\"",
+            "`permits` is {} but `mode` is not semaphore; set mode = \"semaphore\"",
             s.permits
         ));
     }
@@ -142,11 +142,11 @@ fn known_check(name: &str) -> Result<(), String> {
     let hint = match nearest(name, result_names()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
-            "there are {}",
+            "the checks are {}",
             result_names().collect::<Vec<_>>().join(", ")
         ),
     };
-    Err(format!("`expect.{name}` is about no check; {hint}"))
+    Err(format!("`expect.{name}` is not a check; {hint}"))
 }
 
 #[cfg(test)]
@@ -174,7 +174,7 @@ mod tests {
         assert!(refused("workers = \"three\"").starts_with("own.toml:1:11: invalid type"));
         let length = refused("[load]\nwait = \"5 fortnights\"\n");
         assert!(
-            length.starts_with("own.toml:2:8: \"5 fortnights\" is no length"),
+            length.starts_with("own.toml:2:8: \"5 fortnights\" is not a duration"),
             "{length}"
         );
         assert!(refused("= 3").starts_with("own.toml:1:1: "));
@@ -197,10 +197,10 @@ mod tests {
     fn an_expectation_about_no_check_is_refused_with_the_nearest() {
         assert_eq!(
             refused("[expect]\ndouble-holder.servce = \"holds\"\n"),
-            "own.toml: `expect.double-holder.servce` is about no check; did you mean `double-holder.service`?"
+            "own.toml: `expect.double-holder.servce` is not a check; did you mean `double-holder.service`?"
         );
         let far = refused("[expect]\nsafety = \"holds\"\n");
-        assert!(far.contains("there are double-holder, "), "{far}");
+        assert!(far.contains("the checks are double-holder, "), "{far}");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::host::{Host, NodeSpec, Running, Site};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
-    #[error("no system is called {name:?}: there are {known}; the path of a file ends in .toml")]
+    #[error("unknown system {name:?}; use one of {known}, or a path that ends in .toml")]
     Unknown { name: String, known: String },
     #[error("system {system}: {reason}")]
     Params { system: String, reason: String },
@@ -145,7 +145,7 @@ pub(crate) fn odd(system: &str, nodes: usize) -> Result<(), SystemError> {
     }
     Err(SystemError::Params {
         system: system.into(),
-        reason: format!("nodes = {nodes}: write 1, 3, 5 or 7"),
+        reason: format!("nodes = {nodes}: it must be 1, 3, 5 or 7"),
     })
 }
 

@@ -26,7 +26,7 @@ impl Cluster {
     pub(crate) fn index(&self, id: ProcId) -> Result<usize, String> {
         match id {
             ProcId::Node(n) if (n as usize) < self.addrs.len() => Ok(n as usize),
-            _ => Err(format!("{id} is no server of this service")),
+            _ => Err(format!("{id} is not a server of this service")),
         }
     }
 

@@ -127,10 +127,10 @@ impl System for Configured {
             Some(wanted) if !is_release(&service.version, wanted) => Err(SystemError::Params {
                 system: self.common.system.clone(),
                 reason: format!(
-                    "release {wanted} was asked for, but the server is {}{}",
+                    "release {wanted} was requested, but the server is {}{}",
                     service.version,
                     match host.site().kind {
-                        HostKind::Local => ": PATH has no other, use --on docker",
+                        HostKind::Local => ": PATH has no other release, so use --on docker",
                         HostKind::Docker | HostKind::Swarm => ": see `fencepost images list`",
                     }
                 ),

@@ -46,7 +46,7 @@ impl Default for Etcd {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "etcd",
-    about: "etcd, three or five nodes; its lock service, fence = create revision",
+    about: "an etcd cluster of three or five nodes and its lock service; the fencing token is the key's create revision",
     make,
 };
 
@@ -132,7 +132,7 @@ async fn status(node: SocketAddr) -> Result<Value, String> {
 
 async fn post(node: SocketAddr, path: &str, body: Value) -> Result<Value, String> {
     let answer = tokio::time::timeout(ASK, http::json(node, path, Some(&body))).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not answer")))
+    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
 }
 
 /// The gateway writes 64-bit numbers as text.
@@ -173,10 +173,10 @@ impl Control {
         let from = from.ok_or("no node leads now")?;
         let target = match to {
             Some(ProcId::Node(n)) => ids.get(n as usize).copied().flatten(),
-            Some(other) => return Err(format!("{other} is no etcd node")),
+            Some(other) => return Err(format!("{other} is not an etcd node")),
             None => ids.iter().copied().flatten().find(|id| *id != leader),
         };
-        let target = target.ok_or("no node to hand over to answers")?;
+        let target = target.ok_or("no candidate for leadership responds")?;
         let body = json!({ "targetID": target.to_string() });
         post(
             self.0.addrs[from],

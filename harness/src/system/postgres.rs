@@ -39,7 +39,7 @@ impl Default for Postgres {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "postgres",
-    about: "PostgreSQL; advisory and row locks that end with the connection",
+    about: "one PostgreSQL server, with advisory or row locks that end with the connection",
     make,
 };
 
@@ -164,7 +164,7 @@ impl ServerClock for Clock {
     async fn server_time(&self, _id: ProcId) -> Result<Duration, String> {
         let ask = query(self.0, "SELECT extract(epoch FROM clock_timestamp())::text");
         let answer = tokio::time::timeout(Duration::from_secs(2), ask).await;
-        let text = answer.map_err(|_| "no answer within 2 s".to_string())??;
+        let text = answer.map_err(|_| "no response within 2 s".to_string())??;
         let seconds: f64 = text.parse().map_err(|e| format!("{text:?}: {e}"))?;
         Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
     }

@@ -55,7 +55,7 @@ impl Default for Raftlock {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "raftlock",
-    about: "our own lock service, embedded: nothing to install",
+    about: "the built-in Raft-based lock service, which needs no installation",
     make,
 };
 
@@ -174,7 +174,7 @@ async fn bounded(
     ask: impl Future<Output = Result<Value, String>>,
 ) -> Result<Value, String> {
     let answer = tokio::time::timeout(ASK, ask).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not answer")))
+    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
 }
 
 /// The leader of each group as a node sees it, by replica number.

@@ -44,7 +44,7 @@ struct Redis {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "redis",
-    about: "one Redis server; SET NX PX, fence by INCR",
+    about: "one Redis server, locked with SET NX PX; the fencing token comes from INCR",
     make,
 };
 
@@ -160,7 +160,7 @@ pub(super) struct Versions(pub Cluster);
 impl ServerVersion for Versions {
     async fn version(&self, id: ProcId) -> Result<String, String> {
         let answer = tokio::time::timeout(Duration::from_secs(2), serving(self.0.addr(id)?)).await;
-        answer.map_err(|_| format!("{id} does not answer"))?
+        answer.map_err(|_| format!("{id} does not respond"))?
     }
 }
 
@@ -171,16 +171,16 @@ pub(super) struct Clock(pub Vec<Ipv4Addr>);
 impl ServerClock for Clock {
     async fn server_time(&self, id: ProcId) -> Result<Duration, String> {
         let ProcId::Node(n) = id else {
-            return Err(format!("{id} is no server"));
+            return Err(format!("{id} is not a server"));
         };
         let ip = *self
             .0
             .get(n as usize)
-            .ok_or_else(|| format!("{id} is no Redis server"))?;
+            .ok_or_else(|| format!("{id} is not a Redis server"))?;
         let ask = ask((ip, PORT).into(), &["TIME"]);
         let (seconds, micros) = tokio::time::timeout(Duration::from_secs(2), ask)
             .await
-            .map_err(|_| "TIME: no answer within 2 s".to_string())??;
+            .map_err(|_| "TIME: no response within 2 s".to_string())??;
         Ok(Duration::from_secs(seconds) + Duration::from_micros(micros))
     }
 }

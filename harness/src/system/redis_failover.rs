@@ -63,7 +63,7 @@ impl Default for Failover {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "redis-failover",
-    about: "Redis primary, two replicas, three sentinels with a quorum of two",
+    about: "a Redis primary with two replicas, and three sentinels with a quorum of two",
     make,
 };
 
@@ -223,7 +223,7 @@ struct Control {
 
 async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
     let answer = tokio::time::timeout(ASK, redis::ask(addr, command)).await;
-    answer.unwrap_or_else(|_| Err(format!("{addr} does not answer")))
+    answer.unwrap_or_else(|_| Err(format!("{addr} does not respond")))
 }
 
 impl Control {
@@ -246,10 +246,10 @@ impl Control {
     async fn replica(&self, to: Option<ProcId>) -> Result<SocketAddr, String> {
         if let Some(id) = to {
             let ProcId::Node(n) = id else {
-                return Err(format!("{id} is no server"));
+                return Err(format!("{id} is not a server"));
             };
             let server = self.servers.get(n as usize).copied();
-            return server.ok_or_else(|| format!("{id} is no Redis server"));
+            return server.ok_or_else(|| format!("{id} is not a Redis server"));
         }
         let primary = self.primary().await;
         for (i, server) in self.servers.iter().enumerate() {

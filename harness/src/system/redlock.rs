@@ -33,7 +33,7 @@ impl Default for Redlock {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "redlock",
-    about: "five independent Redis masters and the Redlock algorithm; no fence",
+    about: "the Redlock algorithm on five independent Redis masters, without a fencing token",
     make,
 };
 

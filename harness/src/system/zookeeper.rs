@@ -55,7 +55,7 @@ impl Default for ZooKeeper {
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "zookeeper",
-    about: "ZooKeeper, three nodes, tickTime 200 ms; the lock recipe, fence = czxid",
+    about: "three ZooKeeper nodes (tickTime 200 ms) with the standard lock recipe; the fencing token is the czxid",
     make,
 };
 
@@ -207,7 +207,7 @@ async fn srvr(node: SocketAddr) -> Result<String, String> {
     };
     match tokio::time::timeout(ASK, ask).await {
         Ok(answer) => answer.map_err(|e| e.to_string()),
-        Err(_) => Err(format!("{node} does not answer")),
+        Err(_) => Err(format!("{node} does not respond")),
     }
 }
 
@@ -238,7 +238,7 @@ impl Control {
         let connect = Client::connector().with_fail_eagerly().connect(&node);
         match tokio::time::timeout(SESSION, async { ask(connect.await?).await }).await {
             Ok(answer) => answer.map_err(|e| format!("{node}: {e}")),
-            Err(_) => Err(format!("{node} does not answer")),
+            Err(_) => Err(format!("{node} does not respond")),
         }
     }
 

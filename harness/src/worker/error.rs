@@ -8,7 +8,7 @@ const SHOWN: usize = 160;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum WorkerError {
     #[error(
-        "worker:{worker} printed line {line}, which is no line of the protocol ({why}): `{text}`; see docs/reference/worker-protocol.md"
+        "worker:{worker} printed line {line}, which is no line of the protocol ({why}): `{text}`; see `fencepost explain worker-protocol`"
     )]
     Rubbish {
         worker: usize,

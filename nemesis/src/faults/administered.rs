@@ -14,7 +14,8 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-const CANNOT: &str = "cannot be changed so while it serves (docs/reference/faults.md says who can)";
+const CANNOT: &str =
+    "does not support this change while it is running (see `fencepost explain faults`)";
 
 pub(crate) fn suits(service: Abilities) -> Result<(), Reason> {
     service

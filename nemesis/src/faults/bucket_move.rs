@@ -16,7 +16,7 @@ use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::Reason;
 
-pub(crate) const ABOUT: &str = "move all buckets of names to one group, or spread them again";
+pub(crate) const ABOUT: &str = "move all lock names to one Raft group, or spread them out again";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]

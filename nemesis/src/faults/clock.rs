@@ -20,7 +20,7 @@ use crate::vdso::bend::{self, Bend, Bends};
 use crate::vdso::patch::{self, Patched};
 use crate::vdso::readback;
 
-pub(crate) const ABOUT: &str = "bend the clocks that processes read: jump, drift, strobe";
+pub(crate) const ABOUT: &str = "skew a process's clocks with a jump, a drift or a strobe";
 
 /// A reading may be this far off what was asked for, nanoseconds.
 const SLACK: i64 = 2_000_000;
@@ -60,10 +60,10 @@ impl Clock {
             return wrong("strobe_ms is out of range: write 1 to 1e7");
         }
         if self.strobe_ms != 0.0 && self.jump_s == 0.0 {
-            return wrong("strobe_ms needs jump_s: how far the clock jumps");
+            return wrong("strobe_ms needs jump_s, the size of the jump");
         }
         if self.jump_s == 0.0 && (self.rate == 0.0 || self.rate == 1.0) {
-            return wrong("nothing to do: give jump_s or rate");
+            return wrong("nothing to do: set jump_s or rate");
         }
         Ok(())
     }
@@ -361,7 +361,7 @@ fn true_before(pid: i32) -> Result<(), Reason> {
         return Ok(());
     }
     Err(Reason(format!(
-        "the clock of process {pid} is not ours to begin with or still bent"
+        "the clock of process {pid} is still skewed, or was already different from the controller's"
     )))
 }
 

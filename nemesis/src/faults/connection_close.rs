@@ -34,7 +34,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str =
-    "close connections: at once, after a time or so many bytes; half-open, slowly";
+    "reset TCP connections, immediately or after a delay or byte count, or leave them half-open";
 
 /// For our own connections, and the rules.
 const LEAD: Duration = Duration::from_millis(150);

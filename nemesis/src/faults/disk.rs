@@ -23,7 +23,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "fill the disk under a node's data (a small file system of its own)";
+pub(crate) const ABOUT: &str = "fill the file system that holds a server's data";
 
 /// A larger file system is not one that was made for this.
 const LARGEST: u64 = 1 << 30;
@@ -75,7 +75,7 @@ fn place(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     let size = size_of(&reached)?;
     if device(&reached)? == device(&root)? || size > LARGEST {
         return Err(Reason(format!(
-            "the data of {} is not on a small file system of its own: `disk_mb` of its system's `params` gives it one",
+            "the data of {} is not on its own small file system; set `disk_mb` in the system's `params`",
             p.id
         )));
     }

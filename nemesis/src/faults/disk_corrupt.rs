@@ -25,7 +25,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "flip bits in a node's files while it is down, or live";
+pub(crate) const ABOUT: &str = "flip bits in a server's files, while it is stopped or running";
 
 /// What was written within this time of the last write is what the node works with.
 const RECENT: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ impl Fault for DiskCorrupt {
 
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         if self.bits == 0 {
-            return Err(Reason::new("bits = 0 flips none"));
+            return Err(Reason::new("bits must be at least 1"));
         }
         let mut dirs = targets.iter().map(|p| reached(env, p));
         dirs.try_for_each(|dir| dir.map(drop))?;

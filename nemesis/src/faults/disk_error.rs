@@ -18,7 +18,7 @@ use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str =
-    "fail reads, writes or fsyncs of a node's disk with EIO, once or all";
+    "fail a server's reads, writes or fsyncs with EIO, once or repeatedly";
 
 /// How long a node may take to meet the one failure.
 const SOON: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ impl Fault for DiskError {
 
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         if self.ops.is_empty() {
-            return Err(Reason::new("ops names none of read, write, fsync"));
+            return Err(Reason::new("ops must include read, write or fsync"));
         }
         Layered::all(env, order, targets, 0).map(drop)
     }

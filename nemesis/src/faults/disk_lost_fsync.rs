@@ -18,8 +18,7 @@ use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str =
-    "lose at the next kill what a node wrote, synced or not: a disk that lies";
+pub(crate) const ABOUT: &str = "ignore a server's fsyncs, so that the next kill loses its writes";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

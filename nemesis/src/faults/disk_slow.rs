@@ -17,7 +17,7 @@ use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "make reads, writes or fsyncs of a node's disk slow";
+pub(crate) const ABOUT: &str = "delay a server's reads, writes or fsyncs";
 
 /// Each probe is delayed by the median latency. Several are taken, because the disk itself varies.
 const PROBES: usize = 9;
@@ -57,7 +57,7 @@ impl DiskSlow {
             _ => return Err(Reason::new("give ms, or median_ms with p99_ms, not both")),
         };
         if self.ops.is_empty() {
-            return Err(Reason::new("ops names none of read, write, fsync"));
+            return Err(Reason::new("ops must include read, write or fsync"));
         }
         if median_ms > 0.0 && p99_ms >= median_ms && p99_ms <= Latency::MOST_MS {
             return Ok(Latency { median_ms, p99_ms });

@@ -17,7 +17,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "hand leadership over, or promote a replica";
+pub(crate) const ABOUT: &str = "transfer leadership, or promote a replica";
 
 const WAIT: Duration = Duration::from_secs(10);
 

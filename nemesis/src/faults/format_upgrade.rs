@@ -23,7 +23,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str =
-    "start servers again with their next format, one after another, then put it in force";
+    "restart the servers one at a time with the next data format, then activate it";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]

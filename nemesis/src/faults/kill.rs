@@ -17,7 +17,8 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId, Stat};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "kill processes and start them again with data kept, wiped or older";
+pub(crate) const ABOUT: &str =
+    "kill processes, then restart them with their data kept, wiped or rolled back";
 
 const WAIT: Duration = Duration::from_secs(10);
 

@@ -58,7 +58,7 @@ impl Layered {
         let dir = reached(env, p)?;
         let control = Control::open(&dir).map_err(|e| match e.kind() {
             io::ErrorKind::NotFound => Reason(format!(
-                "the data of {} is not on a disk that can be bent: `disk = \"layered\"` in its system's `params` gives it one",
+                "the data of {} is not on a layered disk; set `disk = \"layered\"` in the system's `params`",
                 p.id
             )),
             _ => Reason(format!("the disk of {}: {e}", p.id)),

@@ -14,7 +14,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-pub(crate) const ABOUT: &str = "add servers that wait for it to their cluster";
+pub(crate) const ABOUT: &str = "add standby servers to the cluster";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]

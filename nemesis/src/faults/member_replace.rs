@@ -23,7 +23,7 @@ use crate::receipt::Reason;
 pub(crate) const ABOUT: &str = "kill a server, wipe it, and add it to its cluster as a new member";
 
 const CANNOT: &str =
-    "cannot change its members as it is set up (docs/reference/faults.md says who can)";
+    "cannot change its members in this configuration (see `fencepost explain member-replace`)";
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -66,7 +66,7 @@ impl Fault for MemberReplace {
             < 3
         {
             return Err(Reason::new(
-                "it takes three that run, so that a majority is left",
+                "three running servers are needed to keep a majority",
             ));
         }
         rolling::only_nodes(targets)

@@ -2,6 +2,6 @@
 //! has written.
 
 pub(crate) const ABOUT: &str =
-    "start servers again as an older release, one after another, data kept";
+    "restart servers one at a time on an older release, keeping their data";
 
 pub(crate) type NodeDowngrade = super::node_upgrade::OtherRelease<false>;

@@ -21,7 +21,7 @@ use crate::receipt::{Reason, Receipt};
 use crate::release::{Release, compare, is_release};
 
 pub(crate) const ABOUT: &str =
-    "start servers again as a newer release, one after another, data kept";
+    "restart servers one at a time on a newer release, keeping their data";
 
 /// How long the targets may take to tell what they are, before anything is done.
 const ASKED: Duration = Duration::from_secs(20);

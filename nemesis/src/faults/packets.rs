@@ -29,7 +29,7 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str =
-    "delay, lose, double, reorder or slow packets; drop replies after apply";
+    "delay, drop, duplicate, reorder or throttle packets, or drop only responses";
 
 /// How long a reply may take before it counts as dropped.
 const REPLY: Duration = Duration::from_millis(400);
@@ -282,7 +282,7 @@ impl Bent {
                 .is_some_and(|before| is.still_bent(&before, &self.fault.shape));
             if bent || !same {
                 let what = if same {
-                    "packets are still bent"
+                    "packets are still affected"
                 } else {
                     "rules differ from before"
                 };

@@ -27,7 +27,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "cut links between nodes, or workers from nodes, by DROP or RST";
+pub(crate) const ABOUT: &str = "block traffic between servers, or between workers and servers";
 
 /// For the probes of whole links, and the rules of others.
 const LEAD: Duration = Duration::from_millis(100);

@@ -18,7 +18,7 @@ use crate::order::Order;
 use crate::process::{Members, Proc, Stat, thread_states};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "stop processes (SIGSTOP) and continue them (SIGCONT)";
+pub(crate) const ABOUT: &str = "pause processes (SIGSTOP), then resume them (SIGCONT)";
 
 /// How long a stop or a continue may take to show; a thread in state `D` stops late.
 const WAIT: Duration = Duration::from_secs(3);

@@ -43,7 +43,9 @@ impl Shape {
             ("reorder", self.reorder),
         ] {
             if !(0.0..=1.0).contains(&share) {
-                return Err(format!("{name} = {share} is no share: write 0 to 1"));
+                return Err(format!(
+                    "{name} = {share} is not a probability: write 0 to 1"
+                ));
             }
         }
         for (name, ms) in [

@@ -12,7 +12,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "copy a node's data for a later kill with data = \"snapshot\"";
+pub(crate) const ABOUT: &str = "copy a server's data, so that a later kill can roll it back";
 
 /// No parameters.
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -188,7 +188,7 @@ impl Plan {
             return wrong("needs either `fault` or `mix`");
         }
         if !self.mix.is_empty() && (!self.target.0.is_empty() || !self.params.is_empty()) {
-            return wrong("with `mix`, each choice carries its own `target` and `params`");
+            return wrong("with `mix`, each choice has its own `target` and `params`");
         }
         if self.mix.iter().map(|c| u64::from(c.weight)).sum::<u64>() == 0 && !self.mix.is_empty() {
             return wrong("every weight of `mix` is zero");
@@ -203,7 +203,7 @@ impl Plan {
             return wrong("`after` needs `on`");
         }
         if self.calm.is_some() && self.hold.is_none() && self.until.is_none() {
-            return wrong("a cycle (`calm`) needs `for` or `until`");
+            return wrong("a repeating fault (`calm`) needs `for` or `until`");
         }
         if self.at_most.is_some() && self.until.is_none() {
             return wrong("`at_most` needs `until`");
@@ -211,7 +211,7 @@ impl Plan {
         if let Some(on) = &self.on
             && (on.event == CueKind::Point) != on.point.is_some()
         {
-            return wrong("`on.event = \"point\"` and `on.point` go together");
+            return wrong("`on.event = \"point\"` and `on.point` must be set together");
         }
         for (name, params, _) in self.pieces() {
             registry::build_fault(name, params)

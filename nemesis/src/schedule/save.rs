@@ -40,7 +40,7 @@ pub enum SaveError {
     },
     #[error("schedule line 1 has no plans: not a schedule.jsonl")]
     NoPlans,
-    #[error("schedule format {0} is not known here: this version reads format 1")]
+    #[error("schedule format {0} is not supported: this version reads format 1")]
     Format(u32),
     #[error(transparent)]
     Plan(#[from] super::plan::PlanError),

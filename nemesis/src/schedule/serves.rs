@@ -40,7 +40,7 @@ impl Demand {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "`serves` is true, a share above 0 up to 1, or \"within 3s\""
+    expecting = "`serves` must be true, a fraction above 0 and at most 1, or a time such as \"within 3s\""
 )]
 enum Written {
     Yes(bool),
@@ -48,7 +48,8 @@ enum Written {
     Text(String),
 }
 
-const HOW: &str = "`serves` is true, a share above 0 up to 1, or \"within 3s\"";
+const HOW: &str =
+    "`serves` must be true, a fraction above 0 and at most 1, or a time such as \"within 3s\"";
 
 impl TryFrom<Written> for Demand {
     type Error = String;
@@ -61,7 +62,9 @@ impl TryFrom<Written> for Demand {
                 let span = t.strip_prefix("within ").ok_or(HOW)?;
                 let span: Span = span.parse().map_err(|e| format!("serves: {e}"))?;
                 match span {
-                    Span::Between(..) => Err("`serves` takes one length of time, no range".into()),
+                    Span::Between(..) => {
+                        Err("`serves` takes a single duration, not a range".into())
+                    }
                     span => Ok(Demand::Within(span)),
                 }
             }

@@ -20,7 +20,7 @@ pub enum Span {
 
 /// Why a text is no length of time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no length of time: write \"3s\", \"250ms\", \"2m\", \"0.2 ttl\" or \"2s..5s\"")]
+#[error("{0:?} is not a duration: write \"3s\", \"250ms\", \"2m\", \"0.2 ttl\" or \"2s..5s\"")]
 pub struct SpanError(String);
 
 /// Nothing in a run is longer than this: a week.

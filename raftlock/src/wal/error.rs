@@ -1,7 +1,7 @@
 //! Why a log cannot be used.
 
 /// What is to be done about a directory that is of no use any more.
-pub const RESTORE: &str = "replace this replica or restore all from a backup, see \"A replica that lost its disk\" in docs/reference/raftlock.md";
+pub const RESTORE: &str = "replace this replica (`raftlock member replace --help`) or restore all replicas from a backup (`raftlock restore --help`)";
 
 /// Why the log cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -238,7 +238,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
     );
     cluster.nodes[0] = None;
     is_refused(&mut cluster.serve(0, FORMAT), &too_new);
-    is_refused(&mut cluster.serve(0, next + 2), "knows none below");
+    is_refused(&mut cluster.serve(0, next + 2), "supports none below");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

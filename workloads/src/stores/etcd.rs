@@ -27,7 +27,7 @@ use crate::wire::etcd::{EtcdLink, created_at, etcdserverpb as pb, op, put};
 
 pub(crate) const KIND: StoreKind = StoreKind {
     name: "etcd",
-    about: "etcd: a transaction that compares the fence, or the lock's own key (guarded)",
+    about: "etcd, with a transaction that compares the fencing token or, if `guarded`, the lock's key",
     home: Home::Cluster,
     new,
     admin,

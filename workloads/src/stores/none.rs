@@ -10,7 +10,7 @@ use crate::protocol::{Hold, Item};
 
 pub(crate) const KIND: StoreKind = StoreKind {
     name: StoreFacts::NONE,
-    about: "accepts everything, remembers nothing",
+    about: "accepts every operation and stores nothing",
     home: Home::Nowhere,
     new,
     admin: no_admin,

@@ -21,7 +21,7 @@ use crate::wire::redis::{RedisLink, RespConn, eval};
 
 pub(crate) const KIND: StoreKind = StoreKind {
     name: "redis",
-    about: "a Redis server: fence checked in Lua, log in a list",
+    about: "Redis, with a Lua script that checks the fencing token and logs to a list",
     home: Home::Server,
     new,
     admin,

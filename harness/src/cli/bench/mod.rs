@@ -114,7 +114,7 @@ fn systems(args: &Args) -> Result<Vec<(String, Params)>, String> {
         let (_, params) = systems
             .iter_mut()
             .find(|(system, _)| system == name)
-            .ok_or_else(|| format!("--param {said}: {name} is not measured"))?;
+            .ok_or_else(|| format!("--param {said}: {name} is not among the systems to measure"))?;
         params.extend(run::parameters(&[param.to_owned()])?);
     }
     Ok(systems)
@@ -275,7 +275,10 @@ mod tests {
         assert_eq!(both[1].1["heartbeat_ms"], 50);
         for (line, said) in [
             ("raftlock --param nodes=3", "system.name=value"),
-            ("raftlock --param etcd.nodes=3", "etcd is not measured"),
+            (
+                "raftlock --param etcd.nodes=3",
+                "etcd is not among the systems",
+            ),
             ("raftlock raftlock", "named twice"),
         ] {
             assert!(read(line).unwrap_err().contains(said), "{line}");

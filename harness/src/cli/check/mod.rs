@@ -368,7 +368,7 @@ fn bytes(text: &str) -> Result<u64, String> {
         .parse()
         .map_err(|_| "write it as 500M or 4G".to_owned())?;
     n.checked_mul(1 << shift)
-        .ok_or_else(|| "more than there is".into())
+        .ok_or_else(|| "the size is too large".into())
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ impl Gate {
             runs.plan(workers, &mut all)?;
         }
         if all.is_empty() {
-            return Err("it has no runs: name `scenarios` in [[runs]]".into());
+            return Err("it has no runs; add a [[runs]] table with `scenarios`".into());
         }
         Ok(named(all))
     }

@@ -140,7 +140,7 @@ fn chosen_systems(args: &Args) -> Result<Vec<String>, String> {
 fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
     match words.iter().find(|w| !names.contains(&w.as_str())) {
         Some(w) => Err(format!(
-            "no {what} is called `{w}`: there are {}",
+            "unknown {what} `{w}`; use one of {}",
             names.join(", ")
         )),
         None => Ok(()),

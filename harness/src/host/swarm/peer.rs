@@ -71,7 +71,7 @@ impl Peer {
             Some((_, why)) => HostError::Unavailable {
                 what: "an agent was lost".into(),
                 reason: why.to_string(),
-                hint: "see with `docker node ls` that its engine is up, and run again (docs/guides/many-machines.md)".into(),
+                hint: "check with `docker node ls` that its engine is up, then retry (see `fencepost explain many-machines`)".into(),
             },
         }
     }
@@ -178,7 +178,7 @@ mod tests {
         let peer = Peer::new(agent, stay, PathBuf::new());
         let said = peer.call::<()>(Call::Images).await.unwrap_err().to_string();
         let advice =
-            "an agent was lost: engine:1: the connection was closed; see with `docker node ls`";
+            "an agent was lost: engine:1: the connection was closed; check with `docker node ls`";
         assert!(said.starts_with(advice), "{said}");
     }
 }

@@ -40,8 +40,8 @@ pub(crate) async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
         .and_then(|s| s.node_id)
         .ok_or_else(|| HostError::Unavailable {
             what: "host swarm".into(),
-            reason: "this machine's engine is no manager of a swarm".into(),
-            hint: "see docs/guides/many-machines.md".into(),
+            reason: "this machine's engine is not a swarm manager".into(),
+            hint: "see `fencepost explain many-machines`".into(),
         })?;
     let nodes = docker
         .list_nodes(None)

@@ -69,7 +69,7 @@ async fn meet(
         what: format!("the agent of {agent:?}"),
         reason,
         hint: format!(
-            "every engine needs the image {} and the swarm's ports (docs/guides/many-machines.md)",
+            "every engine needs the image {} and the swarm's ports (see `fencepost explain many-machines`)",
             brief.image
         ),
     };

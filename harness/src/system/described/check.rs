@@ -39,7 +39,7 @@ fn wrong(d: &Definition) -> Wrong {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
     if !d.name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !d.name.chars().all(plain) {
         let what = format!(
-            "`name` is {:?}; write it in a-z, 0-9, '-', '_' and '.'",
+            "`name` is {:?}; it must start with a letter or digit, and may contain only a-z, 0-9, '-', '_' and '.'",
             d.name
         );
         return said(&d.name, what);
@@ -47,12 +47,11 @@ fn wrong(d: &Definition) -> Wrong {
     if !d.client.is_empty() && !d.worker.is_empty() {
         return said(
             "worker",
-            "`client` and `worker` are both given; one is enough",
+            "`client` and `worker` are both set; remove one of them",
         );
     }
     if d.like.is_empty() && d.client.is_empty() && d.worker.is_empty() {
-        let what =
-            "say who speaks to it: `client`, one of ours, or `worker`, a command line of yours";
+        let what = "no lock client is set; set `client` to a built-in client, or `worker` to your worker's command line";
         return said("client", what);
     }
     if !d.client.is_empty()
@@ -66,11 +65,11 @@ fn wrong(d: &Definition) -> Wrong {
     if !d.image.is_empty() && !d.packages.is_empty() {
         return said(
             "image",
-            "`image` and `packages` are both given; one is enough",
+            "`image` and `packages` are both set; remove one of them",
         );
     }
     if d.promises.lease.is_none() && d.like.is_empty() {
-        let what = "`promises.lease` is not said: does a grant end by itself after a time (true), or not (false)?";
+        let what = "`promises.lease` is missing; set it to true if a grant expires unless it is renewed, and otherwise to false";
         return said("promises", what);
     }
     unknown_placeholder(d)
@@ -80,11 +79,11 @@ fn wrong_servers(d: &Definition) -> Wrong {
     let given = [&d.containers, &d.services, &d.endpoints];
     let given = given.into_iter().filter(|names| !names.is_empty()).count();
     if d.compose.is_empty() != d.services.is_empty() {
-        let what = "a compose project needs both: `compose`, its name, and `services`, those that are the servers";
+        let what = "a Compose project needs both `compose` (its name) and `services` (the lock servers in it)";
         return said("compose", what);
     }
     if given > 1 {
-        let what = "`containers`, `services` and `endpoints`: only one says where the servers run";
+        let what = "set only one of `containers`, `services` and `endpoints`";
         return said("endpoints", what);
     }
     let port = |e: &&String| {
@@ -93,13 +92,22 @@ fn wrong_servers(d: &Definition) -> Wrong {
             .is_none()
     };
     if let Some(wrong) = d.endpoints.iter().find(port) {
-        return said(wrong, format!("`{wrong}` is no endpoint; write host:port"));
+        return said(
+            wrong,
+            format!("`{wrong}` is not an endpoint; write host:port"),
+        );
     }
     if given == 0 && d.program.is_empty() && d.like.is_empty() {
-        return said("program", "`program` is not said: what is to be started?");
+        return said(
+            "program",
+            "`program` is missing; set it to the server's executable",
+        );
     }
     if d.size() == 0 || d.size() > 64 {
-        return said("nodes", format!("{} nodes; there may be 1 to 64", d.size()));
+        return said(
+            "nodes",
+            format!("{} nodes; there must be 1 to 64", d.size()),
+        );
     }
     None
 }
@@ -108,7 +116,7 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
     let own = || d.lists.keys().chain(d.params.keys()).map(String::as_str);
     for name in own() {
         if PLACEHOLDERS.iter().chain(TARGET).any(|p| p == &name) {
-            let what = format!("`{{{name}}}` has a meaning already; choose another name");
+            let what = format!("`{{{name}}}` is a built-in placeholder; choose another name");
             return Some((name.into(), what));
         }
     }
@@ -130,7 +138,7 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
             let hint = match nearest(name, known.iter().copied()) {
                 Some(near) => format!("did you mean `{{{near}}}`?"),
                 None => format!(
-                    "known here: {}; `{{{{{name}}}}}` stands for itself",
+                    "use one of {}, or write `{{{{{name}}}}}` for literal braces",
                     known.join(", ")
                 ),
             };

@@ -145,7 +145,7 @@ impl Runner {
         }
         match &command.says {
             Some(text) if !ran.output.contains(text.as_str()) => Err(format!(
-                "`{line}` did not say {text:?} but {:?}",
+                "`{line}` was expected to print {text:?}, but printed {:?}",
                 ran.output.trim()
             )),
             _ => Ok(ran.output),
@@ -165,7 +165,7 @@ impl Runner {
             ran.how
         );
         if let Err(e) = file.and_then(|mut f| f.write_all(text.as_bytes())) {
-            tracing::warn!("the output of `{line}` is not kept: {e}");
+            tracing::warn!("the output of `{line}` could not be saved: {e}");
         }
     }
 }

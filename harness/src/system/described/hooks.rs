@@ -99,7 +99,7 @@ impl Hooks {
         let size = self.system.size;
         match to {
             Some(ProcId::Node(n)) if (n as usize) < size => Ok(n as usize),
-            Some(other) => Err(format!("{other} is no server")),
+            Some(other) => Err(format!("{other} is not a server")),
             None => (0..size)
                 .find(|i| Some(*i) != leads)
                 .ok_or_else(|| "there is no other server".into()),
@@ -154,7 +154,7 @@ impl ServerClock for Hooks {
     async fn server_time(&self, id: ProcId) -> Result<Duration, String> {
         let command = self.system.definition.hooks.clock.as_ref().ok_or(MISSING)?;
         let ProcId::Node(n) = id else {
-            return Err(format!("{id} is no server"));
+            return Err(format!("{id} is not a server"));
         };
         let said = self.run(command, n as usize, None).await?;
         time(&said).ok_or_else(|| format!("no time in {:?}", said.trim()))

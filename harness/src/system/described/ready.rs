@@ -38,18 +38,18 @@ pub(super) async fn serves(
         .map(|port| SocketAddr::from((host.site().node_addr(node), port)));
     if let Some(addr) = addr {
         let connected = timeout(ASK, TcpStream::connect(addr)).await;
-        let connected = connected.map_err(|_| format!("{addr} does not answer"))?;
+        let connected = connected.map_err(|_| format!("{addr} does not respond"))?;
         let stream = connected.map_err(|e| format!("{addr}: {e}"))?;
         if matches!(system.definition.running(), Some(Running::Endpoints(_)))
             && ends_at_once(stream).await
         {
-            return Err(format!("{addr}: nobody is there"));
+            return Err(format!("{addr}: nothing is listening"));
         }
     }
     if let Some(path) = &d.ready.http {
         let addr = addr.ok_or("`ready.http` needs a `port`")?;
         let answered = timeout(ASK, http::get(addr, path)).await;
-        answered.map_err(|_| format!("{addr}{path}: no answer"))??;
+        answered.map_err(|_| format!("{addr}{path}: no response"))??;
     }
     if !d.ready.run.is_empty() {
         let command = Command {
@@ -65,7 +65,7 @@ pub(super) async fn serves(
         let path = host.logs().join(format!("node-{node}.log"));
         let log = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
         if !String::from_utf8_lossy(&log).contains(text.as_str()) {
-            return Err(format!("its log does not say {text:?} yet"));
+            return Err(format!("its log does not contain {text:?} yet"));
         }
     }
     Ok(())

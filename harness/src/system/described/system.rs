@@ -104,7 +104,7 @@ impl Described {
         };
         if count(like.as_ref()) != wanted {
             given.insert("nodes".into(), wanted.into());
-            let why = format!("`{}` is no service of {wanted} servers", d.like);
+            let why = format!("`{}` cannot run with {wanted} servers", d.like);
             like = by_name(&d.like, given).map_err(|_| self.wrong(why))?;
         }
         self.known.size = wanted;

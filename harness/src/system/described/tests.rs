@@ -110,10 +110,14 @@ fn a_wrong_table_is_refused_at_its_place() {
             "box.toml:2:11: no lock client \"etcdd\"",
         ),
         ("nodes = 3", "nodes = -1", "box.toml:4:9: invalid value"),
-        ("beat = 100", "data = 100", "`{data}` has a meaning already"),
+        (
+            "beat = 100",
+            "data = 100",
+            "`{data}` is a built-in placeholder",
+        ),
         ("unless = \"db\"", "", "missing field `unless`"),
-        ("lease = true", "", "`promises.lease` is not said"),
-        ("program = \"boxd\"", "", "`program` is not said"),
+        ("lease = true", "", "`promises.lease` is missing"),
+        ("program = \"boxd\"", "", "`program` is missing"),
     ] {
         let said = refused(from, to);
         assert!(said.contains(wanted), "{said}");

@@ -118,7 +118,7 @@ pub const WORKER: Remedy =
 
 pub(crate) const POINT: Remedy = advised(
     "A lock client without the point `before-store-write` is paused when it acquires the lock, and has often written by \
-     then. Add the point (docs/reference/worker-protocol.md), or use a kit (workloads/kits), which has it.",
+     then. Add the point (see `fencepost explain worker-protocol`), or use a worker kit, which has it.",
 );
 
 impl Remedy {

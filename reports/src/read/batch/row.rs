@@ -136,7 +136,7 @@ impl Planned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "an outcome that docs/reference/outcomes.md does not know"
+    expecting = "an unknown outcome; see `fencepost explain outcomes`"
 )]
 pub enum Came {
     Judged(Outcome),

@@ -13,7 +13,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "clients-clocks",
     ids: &["A22"],
     of: Some("redis"),
-    about: "the lease's end is written by one clock and judged by another",
+    about: "one client's clock sets the expiry time, and another client's clock checks it",
     params: &["skew_ms"],
     client: Some(|cx| open(cx, ClientsClocks(cx.millis("skew_ms", 0)?))),
 };

@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "clock-as-owner",
     ids: &["A4"],
     of: Some("redis"),
-    about: "the owner is the clock in ms; equal owners are re-entrant",
+    about: "the owner id is the time in ms, so two clients can share it and both enter",
     params: &["gap_ms"],
     client: Some(|cx| open(cx, ClockAsOwner(cx.millis("gap_ms", 1)?))),
 };

@@ -14,7 +14,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "counted-twice",
     ids: &["A13"],
     of: Some("redis"),
-    about: "a retried acquire is counted twice, and renewed for as long as it counts",
+    about: "a retried acquire is counted twice, so the lock is still renewed after its release",
     params: &[],
     client: Some(|cx| open(cx, CountedTwice)),
 };

@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "endless-renewal",
     ids: &["A9"],
     of: Some("redis"),
-    about: "renewal goes on after the release",
+    about: "renewals continue after the release",
     params: &[],
     client: Some(|cx| open(cx, EndlessRenewal)),
 };

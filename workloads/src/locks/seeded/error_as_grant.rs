@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "error-as-grant",
     ids: &["A20"],
     of: Some("redis"),
-    about: "an error of the acquire counts as a grant",
+    about: "an acquire that fails with an error is treated as a grant",
     params: &[],
     client: Some(|cx| open(cx, ErrorAsGrant)),
 };

@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "get-then-set",
     ids: &["A6"],
     of: Some("redis"),
-    about: "GET, then SET where it was free",
+    about: "the acquire checks with GET, then sends a separate SET",
     params: &["gap_ms"],
     client: Some(|cx| open(cx, GetThenSet(cx.millis("gap_ms", 0)?))),
 };

@@ -13,7 +13,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lasting-backup",
     ids: &["A45"],
     of: Some("redis"),
-    about: "the backup of a lock has no expiry, and takes its place",
+    about: "the lock is restored from a backup key that never expires",
     params: &["twin"],
     client: Some(|cx| {
         let ends = cx.param("twin", false)?;

@@ -14,7 +14,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lease-outlives-lock",
     ids: &["A31"],
     of: Some("redis"),
-    about: "a renewal looks at the lease, which outlives its lock",
+    about: "a renewal checks only the lease, which can outlive its lock",
     params: &["gap_ms", "twin"],
     client: Some(|cx| {
         let gap = cx.millis("gap_ms", 0)?;

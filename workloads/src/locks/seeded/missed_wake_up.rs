@@ -14,7 +14,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "missed-wake-up",
     ids: &["A15"],
     of: Some("redis"),
-    about: "a waiter subscribes to releases and does not look at the lock again",
+    about: "a waiter subscribes to releases, but does not recheck the lock afterwards",
     params: &["gap_ms", "twin"],
     client: Some(|cx| {
         let gap = cx.millis("gap_ms", 0)?;

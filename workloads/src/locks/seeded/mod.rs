@@ -55,37 +55,37 @@ pub const MISTAKES: &[Mistake] = &[
         "redlock",
         "elapsed-ignored",
         &["A19"],
-        "the time that the acquire took is not taken off the validity",
+        "the acquire's duration is not subtracted from the lease",
     ),
     of_a_client(
         "etcd",
         "no-second-look",
         &["A29"],
-        "no look whether the own key is still there once the lock answers, nor at the lease while it waits",
+        "a waiter checks neither its lease while it waits nor its key after the grant",
     ),
     of_a_client(
         "etcd",
         "repeated-unlock",
         &["A30"],
-        "unlock deletes by name, and once more if its answer was lost",
+        "the release deletes by name, and is repeated if its response is lost",
     ),
     of_a_client(
         "zookeeper",
         "no-guid",
         &["A37"],
-        "no GUID: a creation whose answer was lost is made again",
+        "nodes have no GUID, so a lost response makes the client create a second one",
     ),
     of_a_client(
         "zookeeper",
         "any-sessions-node",
         &["A38"],
-        "its own node is known by name, whichever session made it",
+        "the client recognizes its node by name, even if an older session created it",
     ),
     of_a_client(
         "zookeeper",
         "herd",
         &[],
-        "every waiter watches the whole queue: each hand-over wakes them all",
+        "every waiter watches the whole queue, so each handoff wakes them all",
     ),
     of_a_holder(
         "dead-watchdog",
@@ -95,22 +95,22 @@ pub const MISTAKES: &[Mistake] = &[
     of_a_holder(
         "early-release",
         &["A25"],
-        "a write is acknowledged, and done after the lock was given back",
+        "a write is acknowledged at once, but performed after the release",
     ),
     of_a_holder(
         "hung-renewal",
         &["A26"],
-        "no own deadline, and a renewal that hangs forever",
+        "a renewal hangs forever, and the client has no deadline of its own",
     ),
     of_a_holder(
         "told-losses",
         &["A27"],
-        "a loss is noticed only where the service tells it",
+        "the client notices a lost lock only if the service reports it",
     ),
     of_a_holder(
         "gives-up",
         &[],
-        "a renewal whose answer is lost is taken for the loss of the lease",
+        "the client abandons its lease if one renewal's response is lost",
     ),
 ];
 

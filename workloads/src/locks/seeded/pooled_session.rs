@@ -22,7 +22,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "pooled-session",
     ids: &["A47"],
     of: Some("postgres"),
-    about: "a session's lock through a pool that lends backends to all clients",
+    about: "a session lock is taken through a pool that shares connections among clients",
     params: &[],
     client: Some(new),
 };

@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "random-fence",
     ids: &["A55"],
     of: Some("redis"),
-    about: "the fence is random",
+    about: "the fencing token is random",
     params: &[],
     client: Some(|cx| open(cx, RandomFence)),
 };

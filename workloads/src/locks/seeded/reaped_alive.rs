@@ -13,7 +13,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "reaped-alive",
     ids: &["A21"],
     of: Some("redis"),
-    about: "a lock that stays busy is deleted, whoever holds it",
+    about: "a waiter deletes a busy lock, even if its holder is alive",
     params: &["gap_ms"],
     client: Some(|cx| open(cx, ReapedAlive(cx.millis("gap_ms", 100)?))),
 };

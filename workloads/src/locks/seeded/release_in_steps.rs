@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "release-in-steps",
     ids: &["A3"],
     of: Some("redis"),
-    about: "release is GET, compare, DEL",
+    about: "the release checks the owner with GET, then sends a separate DEL",
     params: &["gap_ms"],
     client: Some(|cx| open(cx, ReleaseInSteps(cx.millis("gap_ms", 0)?))),
 };

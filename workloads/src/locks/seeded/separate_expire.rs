@@ -12,7 +12,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "separate-expire",
     ids: &["A1"],
     of: Some("redis"),
-    about: "SETNX, then a separate PEXPIRE",
+    about: "the acquire sends SETNX, then a separate PEXPIRE",
     params: &["gap_ms"],
     client: Some(|cx| open(cx, SeparateExpire(cx.millis("gap_ms", 0)?))),
 };

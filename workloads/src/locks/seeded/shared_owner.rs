@@ -7,7 +7,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "shared-owner",
     ids: &["A5"],
     of: Some("redis"),
-    about: "the owner is the lock's name",
+    about: "the owner id is the lock's name, so all clients share it",
     params: &[],
     client: Some(|cx| open(cx, SharedOwner)),
 };

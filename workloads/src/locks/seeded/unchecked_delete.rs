@@ -11,7 +11,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "unchecked-delete",
     ids: &["A2"],
     of: Some("redis"),
-    about: "release is a plain DEL",
+    about: "the release is a plain DEL that does not check the owner",
     params: &[],
     client: Some(|cx| open(cx, UncheckedDelete)),
 };

@@ -15,7 +15,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     name: "wrapped-tickets",
     ids: &["A43"],
     of: Some("redis"),
-    about: "tickets of 32 bits that go negative, compared as text",
+    about: "32-bit queue tickets overflow and are compared as text",
     params: &["twin"],
     client: Some(|cx| {
         let twin = cx.param("twin", false)?;

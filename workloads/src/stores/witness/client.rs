@@ -16,7 +16,7 @@ use crate::wire::tcp::{LineConn, Slot};
 
 pub const KIND: StoreKind = StoreKind {
     name: "witness",
-    about: "register and set served by the harness, fenced or not, with its own serial log",
+    about: "the built-in reference store: a register and a set, optionally fenced, that log every operation",
     home: Home::Witness,
     new,
     admin,
