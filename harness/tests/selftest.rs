@@ -17,7 +17,7 @@ fn a_mistake_is_flagged_and_its_twin_is_not() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let line = "selftest --quick --only unchecked-delete,random-fence --format json --out proof";
+    let line = "selftest --quick --only get-then-set,random-fence --format json --out proof";
     let out = fencepost(dir.path(), line);
     assert_eq!(code(&out), 0, "{}", told(&out));
     let rows = rows(&out);
@@ -45,5 +45,5 @@ fn an_unknown_control_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let out = fencepost(dir.path(), "selftest --only A999");
     assert_eq!(code(&out), 2, "{}", told(&out));
-    assert!(stderr(&out).contains("no control is called `A999`"));
+    assert!(stderr(&out).contains("there is no self-test case `A999`"));
 }

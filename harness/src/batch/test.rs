@@ -1,6 +1,6 @@
 //! `fencepost test` as one run of a batch.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{Outcome, Verdict};
@@ -51,6 +51,7 @@ pub(crate) fn planned(
             thorough,
             ttl: ttl.map(Into::into),
             worker: worker.map(split).transpose()?.unwrap_or_default(),
+            ..PlannedTest::default()
         }),
         ..Planned::default()
     })
@@ -62,13 +63,29 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
         return None;
     }
     Some(match Results::read(dir) {
-        Ok(results) => row_of(planned, results),
+        Ok(results) => {
+            let mut row = row_of(planned, results);
+            // A single case has one verdict, which also shows the consequences of its finding.
+            let verdict = only_case(dir).and_then(|case| folder::verdict(&case).ok());
+            let checks = verdict.into_iter().flat_map(|verdict| verdict.checks);
+            row.checks
+                .extend(checks.map(|(name, check)| (name, check.verdict)));
+            row
+        }
         Err(e) => Row::new(
             planned,
             Came::Judged(Outcome::HarnessFailure),
             e.to_string(),
         ),
     })
+}
+
+/// The run folder of the test in `dir`, if the test ran a single case.
+pub(crate) fn only_case(dir: &Path) -> Option<PathBuf> {
+    match &Results::read(dir).ok()?.cases[..] {
+        [case] => case.dir(dir),
+        _ => None,
+    }
 }
 
 fn row_of(planned: &Planned, results: Results) -> Row {
@@ -84,7 +101,10 @@ fn row_of(planned: &Planned, results: Results) -> Row {
             more => format!("{} and {more} more: {reason}", case.id),
         })
     };
+    let must_fail = planned.test.as_ref().is_some_and(|test| test.must_fail);
     let (outcome, reason) = match results.exit_code() {
+        exit::OK if must_fail => (Outcome::NotSeen, Some("the test passed".into())),
+        exit::VIOLATED if must_fail => (Outcome::AsExpected, None),
         exit::OK => (Outcome::AsExpected, None),
         exit::VIOLATED => (Outcome::Violated, first(CaseStatus::Failed)),
         exit::INTERRUPTED => (Outcome::Interrupted, Some("the test was stopped".into())),
@@ -165,6 +185,21 @@ mod tests {
             assert_eq!(row.code(), Some(code), "{status:?}");
             assert_eq!(row.reason.is_empty(), code == exit::OK, "{status:?}");
         }
+    }
+
+    #[test]
+    fn a_known_bug_is_expected_to_fail_its_test() {
+        let mut planned = planned(NAME, "redis", None, None).unwrap();
+        planned.test.as_mut().unwrap().must_fail = true;
+        let code = |status| {
+            let mut case = CaseResult::new("release", String::new(), "release");
+            case.status = status;
+            let mut results = Results::new(Vec::new(), Facts::default());
+            results.cases = vec![case];
+            row_of(&planned, results).code()
+        };
+        assert_eq!(code(CaseStatus::Failed), Some(exit::OK));
+        assert_eq!(code(CaseStatus::Passed), Some(exit::NOT_SEEN));
     }
 
     #[test]

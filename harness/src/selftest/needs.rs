@@ -64,6 +64,10 @@ impl Machine {
 }
 
 fn read(run: &Planned) -> Result<Scenario, String> {
+    // A test injects its faults with the proxy and signals, which need nothing installed.
+    if run.test.is_some() {
+        return Ok(Scenario::default());
+    }
     scenario::find(&run.found_by).map_err(|e| e.to_string())
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
 }
 
 fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
-    let good = |names: &[String], flagged: &[String]| {
+    let good = |names: &[String], flagged: &[String], never: &[String]| {
         let came = names
             .iter()
             .filter_map(|name| runs.iter().find(|r| r.planned.run == *name));
@@ -80,14 +80,15 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
         let (fine, other): (Vec<_>, Vec<_>) = came.partition(|r| {
             r.outcome == Came::Judged(Outcome::AsExpected)
                 && flagged.iter().all(|c| is_flagged(r, c))
+                && !never.iter().any(|c| is_flagged(r, c))
         });
         let why = other
             .first()
             .map(|r| format!("{}: {} {}", r.planned.run, r.word(), r.said()));
         (fine.len() as u64, why)
     };
-    let (caught, missed) = good(&line.with, &line.flagged);
-    let (clean, accused) = good(&line.without, &[]);
+    let (caught, missed) = good(&line.with, &line.flagged, &line.never);
+    let (clean, accused) = good(&line.without, &[], &[]);
     let all = (line.with.len(), line.without.len());
     let proven = (caught as usize, clean as usize) == all;
     let mut found: Vec<Found> = line
@@ -125,6 +126,7 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
 /// When a check's evidence was complete; `None` where it was not violated or the folder cannot be
 /// read.
 fn found(run: &Path, check: &str) -> Option<Found> {
+    let run = &batch::test::only_case(run).unwrap_or_else(|| run.into());
     let verdict = folder::verdict(run).ok()?;
     let result = verdict.checks.get(check)?;
     // What only the store's log shows is known when the run is over.
@@ -162,6 +164,7 @@ mod tests {
             mistake: String::new(),
             by: String::new(),
             flagged: vec!["owner-only".into()],
+            never: Vec::new(),
             with: vec!["with".into()],
             without: vec!["without".into()],
             lacks: lacks.map(Into::into),

@@ -3,15 +3,18 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use fencepost_reports::row::PlannedTest;
 use fencepost_workloads::locks::seeded::MISTAKES;
 
 use super::needs::Machine;
 use super::registry::{By, Control, Way, scenario};
 use crate::batch::{self, Planned, named};
-use crate::scenario::{self, Scenario};
+use crate::scenario;
+use crate::system::Params;
 
 /// The real servers for which `store.py` stands in.
 const REAL: &str = "redis-server";
+const STORE: &str = "store";
 
 /// Which controls are wanted, and how.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +30,7 @@ pub(crate) struct Wish {
 }
 
 /// A control by one of its ways, and the runs that show it: one a seed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Line {
     pub ids: Vec<String>,
     pub name: String,
@@ -35,6 +38,7 @@ pub(crate) struct Line {
     /// Who makes the mistake, and on which service.
     pub by: String,
     pub flagged: Vec<String>,
+    pub never: Vec<String>,
     /// Folders of the runs with the mistake, and of those without.
     pub with: Vec<String>,
     pub without: Vec<String>,
@@ -67,7 +71,7 @@ pub(crate) fn plan(
     {
         let names: Vec<&str> = controls.iter().map(|c| c.name.as_str()).collect();
         return Err(format!(
-            "no control is called `{word}`: there are {}",
+            "there is no self-test case `{word}`; the cases are {}",
             names.join(", ")
         ));
     }
@@ -101,31 +105,35 @@ fn add(
         _ => &way.scenario,
     };
     let flagged = (!control.flagged.is_empty()).then(|| path(&control.file(n)));
-    let runs = [(flagged, true), (Some(word(twin)), false)];
     let mut line = Line {
         ids: control.ids.clone(),
         name: control.name.clone(),
         mistake: control.mistake.clone(),
-        by: String::new(),
         flagged: control.flagged.clone(),
-        with: Vec::new(),
-        without: Vec::new(),
-        lacks: None,
+        never: control.never.clone(),
+        ..Line::default()
     };
     let mut planned = Vec::new();
-    for (found_by, errs) in runs {
+    for (found_by, errs) in [(flagged, true), (Some(word(twin)), false)] {
         let Some(found_by) = found_by else { continue };
-        let s = scenario::find(&found_by).map_err(|e| e.to_string())?;
-        let run = one(control, way, &s, &found_by, errs, wish, dir);
-        let real =
-            (way.by == By::Python && !wish.quick).then(|| elsewhere(&run, &s, path(REAL), wish));
+        let (run, params) = match &way.cases {
+            Some(cases) => (test_case(cases, errs, &path(STORE))?, Params::new()),
+            None => {
+                let s = scenario::find(&found_by).map_err(|e| e.to_string())?;
+                (batch::planned(&s, &found_by, wish.seed), s.params)
+            }
+        };
+        let run = with_client(run, control, way, errs, wish, dir);
+        let wants_real = way.by == By::Python && !wish.quick;
+        let real = wants_real.then(|| elsewhere(&run, &params, path(REAL), wish));
         let run = real.filter(|r| machine.lacks(r).is_none()).unwrap_or(run);
         if wish.quick && !machine.brings(&run) {
             return Ok(());
         }
         // The twin may be on another service than the mistake.
         if line.by.is_empty() {
-            line.by = by(way, &run.system.replace(&path(REAL), REAL));
+            let system = run.system.replace(&path(REAL), REAL);
+            line.by = by(way, &system.replace(&path(STORE), STORE));
         }
         line.lacks = line.lacks.or_else(|| machine.lacks(&run));
         let seeds = (0..wish.seeds).map(|n| Planned {
@@ -136,31 +144,52 @@ fn add(
     }
     if line.lacks.is_none() {
         for (run, errs) in planned {
-            // Its name until all are known.
-            let key = run.command().join("\n");
-            match errs {
-                true => line.with.push(key.clone()),
-                false => line.without.push(key.clone()),
-            }
-            if !plan.runs.iter().any(|r| r.run == key) {
-                plan.runs.push(Planned { run: key, ..run });
-            }
+            let runs = if errs {
+                &mut line.with
+            } else {
+                &mut line.without
+            };
+            runs.push(add_run(plan, run));
         }
     }
     plan.lines.push(line);
     Ok(())
 }
 
-fn one(
+/// Adds a run unless the plan has it already. Returns its name until all runs are known.
+fn add_run(plan: &mut Plan, run: Planned) -> String {
+    let key = format!("{}\n{}", run.command().join("\n"), run.seed);
+    if !plan.runs.iter().any(|r| r.run == key) {
+        plan.runs.push(Planned {
+            run: key.clone(),
+            ..run
+        });
+    }
+    key
+}
+
+/// One case of `fencepost test`, for the client with the bug or for the correct one.
+fn test_case([buggy, correct]: &[String; 2], errs: bool, system: &str) -> Result<Planned, String> {
+    let mut run = batch::test::planned(batch::test::NAME, system, None, None)?;
+    let case = if errs { buggy } else { correct };
+    run.fault = case.replace('/', "-");
+    run.test = Some(PlannedTest {
+        case: Some(case.clone()),
+        must_fail: errs,
+        ..PlannedTest::default()
+    });
+    Ok(run)
+}
+
+/// Adds the system, the client and the parameters of `way` to a run.
+fn with_client(
+    mut run: Planned,
     control: &Control,
     way: &Way,
-    s: &Scenario,
-    found_by: &str,
     errs: bool,
     wish: &Wish,
     dir: &Path,
 ) -> Planned {
-    let mut run = batch::planned(s, found_by, wish.seed);
     if let Some(system) = &way.system {
         run.system.clone_from(system);
     }
@@ -193,6 +222,16 @@ fn one(
                 "python3 -B '{}' --mistake {mistake}",
                 file.display()
             ));
+            if let Some(test) = &mut run.test {
+                let words = [
+                    "python3",
+                    "-B",
+                    &file.to_string_lossy(),
+                    "--mistake",
+                    mistake,
+                ];
+                test.worker = words.map(String::from).into();
+            }
         }
         _ => {}
     }
@@ -201,11 +240,8 @@ fn one(
 
 /// The same run on the servers that a file describes, with the scenario's parameters, which another
 /// system would drop.
-fn elsewhere(run: &Planned, s: &Scenario, system: String, wish: &Wish) -> Planned {
-    let kept = s
-        .params
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"));
+fn elsewhere(run: &Planned, params: &Params, system: String, wish: &Wish) -> Planned {
+    let kept = params.iter().map(|(name, value)| format!("{name}={value}"));
     Planned {
         system,
         host: Some(wish.on.clone()),
@@ -278,19 +314,19 @@ mod tests {
 
     #[test]
     fn a_twin_is_told_nothing_of_the_mistake() {
-        let plan = planned(wish(&["separate-expire"])).unwrap();
+        let plan = planned(wish(&["reaped-alive"])).unwrap();
         let said: Vec<String> = plan.runs.iter().map(|r| r.command().join(" ")).collect();
         let twins = said.iter().filter(|c| !c.contains("flags-"));
         assert!(twins.clone().count() > 0);
         for command in twins {
             assert!(
-                !command.contains("gap_ms") && !command.contains("separate-expire"),
+                !command.contains("gap_ms") && !command.contains("reaped-alive"),
                 "{command}"
             );
         }
         let ours = said
             .iter()
-            .filter(|c| c.contains("--param bug=separate-expire"));
+            .filter(|c| c.contains("--param bug=reaped-alive"));
         assert_eq!(ours.count(), 2, "{said:#?}");
     }
 
@@ -312,6 +348,21 @@ mod tests {
     #[test]
     fn a_row_names_the_service_of_the_mistake_and_not_its_twins() {
         assert_eq!(planned(wish(&["A18"])).unwrap().lines[1].by, "redis");
+    }
+
+    #[test]
+    fn a_bug_that_the_test_finds_needs_no_scenario_and_no_sleep() {
+        let plan = planned(wish(&["separate-expire"])).unwrap();
+        assert_eq!(plan.runs.len(), 2 * 2 * 2, "two ways, clients and seeds");
+        for run in &plan.runs {
+            let command = run.command().join(" ");
+            assert!(
+                command.starts_with("test ") && !command.contains("gap_ms"),
+                "{command}"
+            );
+            let must_fail = run.test.as_ref().unwrap().must_fail;
+            assert_eq!(must_fail, command.contains("separate-expire"), "{command}");
+        }
     }
 
     #[test]

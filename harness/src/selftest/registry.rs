@@ -33,13 +33,17 @@ pub(crate) struct Control {
     pub ways: Vec<Way>,
 }
 
-/// Who makes the mistake, and the scenario that provokes it.
+/// Where the bug is, and the scenario or the case of `fencepost test` that triggers it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Way {
     pub by: By,
-    /// Of `scenarios/controls/`, or a built-in one.
+    /// Of `scenarios/controls/`, or a built-in one. It is empty if `cases` is given.
+    #[serde(default)]
     pub scenario: String,
+    /// The case that the bug must fail, and the case that the correct client must pass. They
+    /// differ if the two clients send different requests.
+    pub cases: Option<[String; 2]>,
     /// Instead of the scenario's own.
     pub system: Option<String>,
     /// What only the run with the mistake is told.
@@ -131,7 +135,8 @@ pub(crate) fn write_files(dir: &Path, controls: &[Control]) -> Result<(), String
         write(name, text)?;
     }
     for control in controls.iter().filter(|c| !c.flagged.is_empty()) {
-        for (n, way) in control.ways.iter().enumerate() {
+        let ways = control.ways.iter().enumerate();
+        for (n, way) in ways.filter(|(_, way)| way.cases.is_none()) {
             let (text, _) = scenario(&way.scenario)
                 .ok_or_else(|| format!("{}: no scenario `{}`", control.name, way.scenario))?;
             write(
@@ -175,7 +180,11 @@ mod tests {
                 );
             }
             for (n, way) in control.ways.iter().enumerate() {
-                assert!(scenario(&way.scenario).is_some(), "{way:?}");
+                assert_ne!(
+                    scenario(&way.scenario).is_some(),
+                    way.cases.is_some(),
+                    "{way:?}"
+                );
                 if way.by == By::Ours {
                     let known = MISTAKES.iter().any(|m| m.name == control.name);
                     assert!(
@@ -184,7 +193,7 @@ mod tests {
                         control.name
                     );
                 }
-                if control.flagged.is_empty() {
+                if control.flagged.is_empty() || way.cases.is_some() {
                     continue;
                 }
                 let path = dir.path().join(format!("{}.toml", control.file(n)));

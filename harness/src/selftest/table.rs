@@ -8,18 +8,18 @@ use crate::batch::table::plain;
 
 const HEADER: [&str; 7] = [
     "",
-    "mistake",
-    "by",
-    "flagged as",
+    "bug",
+    "in",
+    "reported as",
     "after",
-    "caught",
-    "twin clean",
+    "found",
+    "correct version passed",
 ];
 
 pub(crate) fn text(rows: &[Row]) -> String {
     let lines = rows.iter().map(|row| {
         let mut cells = cells(row);
-        cells[1] = format!("{} {}", row.ids.join(", "), row.name);
+        cells[1] = row.name.clone();
         cells.to_vec()
     });
     let mut text = format!("{}\n", plain(HEADER, lines));
@@ -28,7 +28,7 @@ pub(crate) fn text(rows: &[Row]) -> String {
             State::Skipped => "not run here",
             _ => "FAILED",
         };
-        text += &format!("{word}: {} by {}: {}\n", row.name, row.by, row.why);
+        text += &format!("{word}: {} in {}: {}\n", row.name, row.by, row.why);
     }
     text + &tally(rows)
 }
@@ -41,7 +41,7 @@ pub(crate) fn tally(rows: &[Row]) -> String {
         count(State::Failed),
         count(State::Skipped),
     );
-    let mut text = format!("{proven} of {} controls proven", proven + failed);
+    let mut text = format!("{proven} of {} self-test cases passed", proven + failed);
     if skipped > 0 {
         text += &format!("; {skipped} cannot run on this machine");
     }
@@ -51,14 +51,14 @@ pub(crate) fn tally(rows: &[Row]) -> String {
 /// The table with what it rests on: the command, the day, the program.
 pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
     let mut text = format!("`{}`, {day}: {}.\n\n", command, tally(rows));
-    text += "| | mistake | by | flagged as | after | caught | twin clean |\n|---|---|---|---|---|---|---|\n";
+    text += "| case | bug | in | reported as | after | found | correct version passed |\n|---|---|---|---|---|---|---|\n";
     for row in rows {
         let mut cells = cells(row);
         cells[1] = row.mistake.clone();
         cells[0] = match row.state {
-            State::Proven => row.ids.join(", "),
-            State::Failed => format!("❌ {}", row.ids.join(", ")),
-            State::Skipped => format!("– {}", row.ids.join(", ")),
+            State::Proven => row.name.clone(),
+            State::Failed => format!("❌ {}", row.name),
+            State::Skipped => format!("– {}", row.name),
         };
         let cells = cells.iter().map(|c| md(c)).collect::<Vec<_>>();
         text += &format!("| {} |\n", cells.join(" | "));
@@ -75,7 +75,7 @@ pub(crate) fn page(rows: &[Row], command: &str, day: &str) -> Result<String, Rep
         let [_, _, by, flagged, after, caught, clean] = cells(row);
         track_record::Control {
             proven: (row.state != State::Skipped).then_some(row.state == State::Proven),
-            ids: row.ids.join(", "),
+            ids: row.name.clone(),
             mistake: row.mistake.clone(),
             why: row.why.clone(),
             by,
@@ -152,14 +152,17 @@ mod tests {
     fn what_failed_and_what_was_not_run_say_why() {
         let rows = [row(State::Proven), row(State::Failed), row(State::Skipped)];
         let text = text(&rows);
-        assert!(text.contains("FAILED: unchecked-delete by redis: it was not seen"));
-        assert!(text.ends_with("1 of 2 controls proven; 1 cannot run on this machine"));
+        assert!(text.contains("FAILED: unchecked-delete in redis: it was not seen"));
+        assert!(text.ends_with("1 of 2 self-test cases passed; 1 cannot run on this machine"));
         let md = markdown(&rows, "fencepost selftest", "2026-01-01");
         assert!(
-            md.contains("| A2 | a plain DEL | redis | owner-only |"),
+            md.contains("| unchecked-delete | a plain DEL | redis | owner-only |"),
             "{md}"
         );
-        assert!(md.contains("❌ A2") && md.contains("1 of 2"), "{md}");
+        assert!(
+            md.contains("❌ unchecked-delete") && md.contains("1 of 2"),
+            "{md}"
+        );
     }
 
     #[test]
@@ -167,7 +170,10 @@ mod tests {
         let mut failed = row(State::Failed);
         failed.why = "<script>".into();
         let html = page(&[row(State::Proven), failed], "fencepost selftest", "").unwrap();
-        assert!(html.contains("<h1>1 of 2 controls proven</h1>"), "{html}");
+        assert!(
+            html.contains("<h1>1 of 2 self-test cases passed</h1>"),
+            "{html}"
+        );
         assert!(html.find("✗ failed").unwrap() < html.find("✓ proven").unwrap());
         assert!(html.contains("./with-1/report.html") && html.contains("./without-1/report.html"));
         assert!(!html.contains("<script>"));

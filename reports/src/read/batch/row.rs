@@ -60,6 +60,12 @@ pub struct Planned {
 #[serde(default)]
 pub struct PlannedTest {
     pub thorough: bool,
+    /// The only case to run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub case: Option<String>,
+    /// The worker has a known bug, so a finding is the expected outcome.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub must_fail: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
     /// [`Planned::worker`], split into words.
@@ -94,6 +100,9 @@ impl Planned {
         if let Some(test) = &self.test {
             if let Some(ttl) = &test.ttl {
                 say("--ttl", ttl);
+            }
+            if let Some(case) = &test.case {
+                say("--case", case);
             }
             all.extend(test.thorough.then(|| "--thorough".to_owned()));
             all.extend((!test.worker.is_empty()).then(|| "--".to_owned()));
