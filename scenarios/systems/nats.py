@@ -26,6 +26,7 @@ def message(wire):
 
 class Nats(Lock):
     wire = None
+    bucket = "locks"
 
     def connect(self):
         self.wire = Wire(self.setup, message, lambda reason: setattr(self, "wire", None))
@@ -33,10 +34,17 @@ class Nats(Lock):
         hello = {"verbose": False, "pedantic": False, "headers": True, "lang": "python", "version": "1", "protocol": 1}
         self.wire.sock.sendall(f"CONNECT {json.dumps(hello)}\r\nSUB {self.inbox} 1\r\n".encode())
         age = round(self.setup.ttl * 1e9)
-        self.bucket = f"lease{round(self.setup.ttl * 1000)}"
         stream = {"name": f"KV_{self.bucket}", "subjects": [f"$KV.{self.bucket}.>"], "max_msgs_per_subject": 1,
                   "max_age": age, "duplicate_window": age, "discard": "new", "storage": "file", "num_replicas": 1}
-        self.ask(f"$JS.API.STREAM.CREATE.KV_{self.bucket}", json.dumps(stream))
+        # The first client's request sets the lease. A bucket for each length would let clients miss each other's locks.
+        said = self.ask(f"$JS.API.STREAM.CREATE.KV_{self.bucket}", json.dumps(stream))
+        if "error" in said:
+            said = self.ask(f"$JS.API.STREAM.INFO.KV_{self.bucket}", "")
+        if "error" in said:
+            self.wire.sock.close()
+            self.wire = None
+            raise RuntimeError(said["error"]["description"])
+        self.ttl = said["config"]["max_age"] / 1e9
 
     def ask(self, subject, data, **headers):
         if self.wire is None:
@@ -84,7 +92,7 @@ class Nats(Lock):
         if revision is None:
             released, holder = self.last(ask.key)
             revision = None if holder else self.put(ask.key, owner, released)
-        return Held(owner, revision, ask.ttl, handle=revision) if revision else None
+        return Held(owner, revision, self.ttl, handle=revision) if revision else None
 
     def renew(self, held):
         return self.update(held, held.owner)
