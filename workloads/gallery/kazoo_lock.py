@@ -3,7 +3,7 @@
 import kazoo
 from fencepost_worker import Held, Lock, run
 from kazoo.client import KazooClient
-from kazoo.exceptions import LockTimeout
+from kazoo.exceptions import KazooException, LockTimeout
 
 
 class Kazoo(Lock):
@@ -29,7 +29,11 @@ class Kazoo(Lock):
             return None
         node = lock.create_path if ask.mode == "semaphore" else f"{path}/{lock.node}"
         ask.stamp()  # it waited in the queue: the session is good from here
-        stat = self.look(node)
+        try:
+            stat = self.look(node)
+        except KazooException:
+            lock.release()
+            raise
         return Held(node, fence=stat.czxid, ttl=self.ttl, handle=lock) if stat else None
 
     def look(self, node):
