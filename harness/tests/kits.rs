@@ -232,12 +232,8 @@ fn an_elector_in_python() {
 fn a_cancelled_acquire_that_leaks_the_lock_is_found() {
     if have(&["python3", "redis-server"]) {
         let leaking = format!("{} --bug leaks-on-cancel", python_elector());
-        run_case(
-            "redis",
-            "cancel-at-handoff",
-            &leaking,
-            Some("freed-in-time"),
-        );
+        run_case("redis", "acquire/1/cancel", &leaking, Some("freed-in-time"));
+        run_case("redis", "acquire/1/cancel", &python_elector(), None);
         run_case("redis", "cancel-at-handoff", &python_elector(), None);
     }
 }

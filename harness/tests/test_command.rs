@@ -97,6 +97,35 @@ fn each_kind_of_bug_fails_its_case_and_a_correct_lock_passes_it() {
 }
 
 #[test]
+fn correct_locks_with_quirks_pass() {
+    if !have_redis() {
+        return;
+    }
+    for (lock, case) in [
+        ("lease-from-init", "renew/1/delay-past-lease"),
+        ("first-call-fails", "release"),
+        ("slow-try", "acquire"),
+    ] {
+        let options = format!("--system redis --case {case}");
+        let out = test(tempfile::tempdir().unwrap().path(), &options, lock);
+        assert_eq!(code(&out), 0, "{lock}: {}", told(&out));
+    }
+}
+
+#[test]
+fn a_call_that_hangs_is_blamed_on_its_own_method() {
+    if !have_redis() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis --case long-hold", "oversleeps");
+    let results = json(&dir.path().join("out/test.json"));
+    let failure = &results["cases"][0]["failure"];
+    assert_eq!(failure["check"], "returns-in-time", "{}", told(&out));
+    assert_eq!(failure["method"], "acquire", "{}", told(&out));
+}
+
+#[test]
 fn a_file_lock_is_tested_without_a_server() {
     if !have(&["python3"]) {
         return;

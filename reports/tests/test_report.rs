@@ -182,6 +182,22 @@ fn the_terminal_text_fits_80_by_24() {
 }
 
 #[test]
+fn a_lock_that_never_excludes_anyone_has_one_finding() {
+    let dir = tempfile::tempdir().unwrap();
+    let findings = |first: &str| {
+        let mut results = failing(dir.path(), "DEL orders");
+        let mut failed = case(first, CaseStatus::Failed, "");
+        failed.failure = Some(Failure::new("linearizable", "acquire", String::new(), 0));
+        results.cases.insert(0, failed);
+        suite::text(dir.path(), &results)
+            .matches("Repeat: ")
+            .count()
+    };
+    assert_eq!(findings("acquire"), 1);
+    assert_eq!(findings("acquire/1/interleave"), 2);
+}
+
+#[test]
 fn request_text_stays_text() {
     let dir = tempfile::tempdir().unwrap();
     let hostile = "]]></pre></text><img src=x>\n```\r# [x](y) \u{1b}[2J\u{0}\u{202e}";

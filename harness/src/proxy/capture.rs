@@ -132,7 +132,9 @@ impl Capture {
             };
             if let Some(request) = exchange.request.as_ref().filter(wanted) {
                 let id = counter.next(exchange.server, request);
-                if !distinct.contains(&id) {
+                // How many more keepalives fall into an operation is a matter of chance.
+                let repeated = request.purpose == Purpose::Keepalive && id.occurrence > 1;
+                if !repeated && !distinct.contains(&id) {
                     distinct.push(id);
                 }
             }

@@ -39,6 +39,9 @@ const NOT_FAILURES: [&str; 8] = [
 /// Checks that a slow machine can violate.
 const DEADLINES: [&str; 2] = [checks::FREED_IN_TIME, checks::RETURNS_IN_TIME];
 
+/// B's lease in the cases that need a long one, in ordinary leases.
+const LONG_LEASE: u32 = 6;
+
 /// What all cases of a test share.
 pub(super) struct Context {
     pub options: Options,
@@ -53,7 +56,10 @@ pub(super) struct Attempt {
     pub result: CaseResult,
     /// The requests that A made after the last disturbance.
     pub requests: Vec<RequestId>,
-    /// The rivals were so slow that a missed deadline may be the machine's fault.
+    /// The script ran to its end.
+    pub reached: bool,
+    /// Undisturbed clients were so slow, or timed out, that the machine may have caused the
+    /// result.
     pub overloaded: bool,
 }
 
@@ -85,6 +91,7 @@ pub(super) async fn run(cx: &Context, case: &Case, lock_name: &str) -> Attempt {
             return Attempt {
                 result,
                 requests: Vec::new(),
+                reached: false,
                 overloaded: true,
             };
         }
@@ -104,14 +111,20 @@ pub(super) async fn run(cx: &Context, case: &Case, lock_name: &str) -> Attempt {
         ),
     };
     result.folder = Some(folder);
-    let saved = save(cx, case, &stage, &dir).map_err(|e| format!("{}: {e}", dir.display()));
-    let saved = saved.and_then(|()| verdict::judge_case(&dir, &mut result));
+    // The proxies of other cases run on this thread, and must not wait for it.
+    let saved = tokio::task::block_in_place(|| {
+        save(cx, case, &stage, &dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+        verdict::judge_case(&dir, &mut result)
+    });
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
-    let overloaded = stage.history.state().slowest > cx.lock.lease / 5;
+    let undecided = matches!(result.status, CaseStatus::NotReached | CaseStatus::Unknown);
+    let state = stage.history.state();
+    let overloaded = state.slowest > cx.lock.lease / 5 || (undecided && state.errors > 0);
     Attempt {
         result,
+        reached: played.is_ok(),
         requests: played.unwrap_or_default(),
         overloaded,
     }
@@ -129,27 +142,34 @@ async fn open(cx: &Context, case: &Case, lock_name: &str, dir: &Path) -> Result<
     let lock = &cx.lock;
     let seats = cx.rivals.seats(&cx.cluster, lock).await?;
     let log = |actor: Actor| dir.join(format!("logs/worker-{}.log", actor.worker()));
-    let mut doomed = None;
-    if matches!(case, Case::Operation(Operation::Takeover, _)) {
+    // A worker may take its lease from `init`, so a client with another lease needs its own
+    // process.
+    let own = match case {
+        Case::Operation(Operation::Takeover, _) => Some((Actor::D, lock.ttl)),
+        _ if case.needs_long_lease() => lock.ttl.map(|ttl| (Actor::B, Some(ttl * LONG_LEASE))),
+        _ => None,
+    };
+    let mut extra = None;
+    if let Some((actor, ttl)) = own {
         let spec = WorkerSpec {
-            number: Actor::D.worker(),
+            number: actor.worker(),
             clients: 1,
-            ttl: lock.ttl,
+            ttl,
             timeout: lock.timeout(),
-            log: log(Actor::D),
+            log: log(actor),
             activity: Arc::default(),
         };
-        doomed = Some(cx.cluster.start_worker(spec).await?.0);
+        extra = Some((actor, cx.cluster.start_worker(spec).await?.0, ttl));
     }
     let ttl = match case {
         Case::Script(Script::FractionalLease) => lock.ttl.map(|ttl| ttl + scripts::FRACTION),
         _ => lock.ttl,
     };
     let (mut stage, _) = Stage::open(&cx.cluster, lock, ttl, lock_name, &log(Actor::A)).await?;
-    stage.seat_rivals(&seats);
-    if let Some(worker) = doomed {
-        stage.seat(&[Actor::D], &worker, 0, lock.ttl);
+    if let Some((actor, worker, ttl)) = extra {
+        stage.seat(&[actor], &worker, 0, ttl);
     }
+    stage.seat_rivals(&seats);
     Ok(stage)
 }
 

@@ -107,14 +107,10 @@ pub(super) async fn operation(
     operation: Operation,
     steps: &[Step],
 ) -> Result<Vec<RequestId>, Stop> {
-    // A waiter that misses its wake-up often sleeps for the rest of the holder's lease.
     let may_miss_release = operation == Operation::Wait
         && steps
             .first()
             .is_some_and(|step| step.disturbance == Disturbance::Interleave);
-    if may_miss_release {
-        stage.lengthen_lease(B, 6);
-    }
     Running::prepare(stage, operation).await?;
     let set_trap = |stage: &Stage, step: Option<&Step>| match step {
         Some(step) => stage
@@ -131,9 +127,8 @@ pub(super) async fn operation(
         running.proceed(stage, is_trapped).await;
         hold_traffic(stage, step).await?;
         set_trap(stage, None);
-        // A late renewal can cut a rival's lease down to A's. That shows only if it was longer.
+        // A late renewal can cut a rival's lease down to A's.
         if (operation, step.disturbance) == (Operation::Renew, Disturbance::DelayPastLease) {
-            stage.lengthen_lease(B, 6);
             watch = stage.leases(1.3);
         }
         let mut mark = running.mark;
@@ -198,6 +193,10 @@ async fn disturb(
     }
     let started = Instant::now();
     let fault = stage.proxy_fault(disturbance.name())?;
+    if disturbance == Cancel {
+        stage.cancel();
+        stage.victim_caught_up().await;
+    }
     let was_held = stage.holds(B);
     if was_held {
         stage.release(B);
@@ -280,6 +279,11 @@ pub(super) async fn quorum(
         0.3
     };
     stage.observe(stage.leases(leases)).await;
+    // A minority cannot keep the rivals out, so only their own timeouts can have stopped them.
+    if quorum == Quorum::Minority {
+        let decided = |s: &Stage| !s.holds(A) || s.rival_holds();
+        stage.until(stage.leases(4.0), decided).await;
+    }
     stage.heal(fault, |stage| stage.victim.proxy.resume());
     Ok(())
 }

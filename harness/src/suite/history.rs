@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{Event, F, Stamp};
+use fencepost_history::{Event, F, Refusal, Stamp};
 use fencepost_workloads::protocol::{Answer, Claim, Hold, Op, WorkerEvent};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -94,6 +94,9 @@ pub(super) struct State {
     pub failure: Option<String>,
     /// The longest time that an undisturbed rival took to answer a ping or to release the lock.
     pub slowest: Duration,
+    /// Operations of the rivals, and warm-ups of A, that ended in an error although nothing
+    /// disturbed them.
+    pub errors: u32,
 }
 
 /// The workers write into a case's history, and its script reads from it.
@@ -126,6 +129,7 @@ impl History {
                 clients,
                 failure: None,
                 slowest: Duration::ZERO,
+                errors: 0,
             }),
         }
     }
@@ -199,6 +203,10 @@ impl History {
         self.record_and(event, |state| {
             if actor.is_rival() && call.f == F::Release {
                 state.slowest = state.slowest.max(call.invoked.elapsed());
+            }
+            if let Answer::Fail(why) | Answer::Info(why) = &answer {
+                let undisturbed = actor.is_rival() || call.key != self.lock;
+                state.errors += u32::from(undisturbed && !Refusal::Busy.is(why));
             }
             let client = &mut state.clients[actor as usize];
             match &answer {

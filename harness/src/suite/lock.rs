@@ -80,6 +80,7 @@ impl Lock {
             facts.lease || facts.ends_with_connection,
             "the lock does not promise to outlive a crashed holder",
         );
+        let cancel = unless(facts.cancellable, "the worker cannot cancel an acquire");
         let of_operation = |operation: &Operation| match operation {
             Operation::Renew => renewal,
             Operation::Takeover => crash,
@@ -90,6 +91,7 @@ impl Lock {
                 steps.iter().find_map(|step| match step.disturbance {
                     Disturbance::DelayPastLease | Disturbance::DelayResponse => lease,
                     Disturbance::KillBefore | Disturbance::KillAfter => crash,
+                    Disturbance::Cancel => cancel,
                     _ => None,
                 })
             }),
@@ -111,9 +113,7 @@ impl Lock {
                 Script::OutageAfterRenewal => proxy.or(renewal),
                 Script::DeadHolderWaiters => crash,
                 Script::TwoCallers => unless(self.clients > 1, "the worker has only one client"),
-                Script::CancelAtHandoff => {
-                    unless(facts.cancellable, "the worker cannot cancel an acquire")
-                }
+                Script::CancelAtHandoff => cancel,
                 Script::LongHold
                 | Script::WaiterGivesUp
                 | Script::ReleaseTwice

@@ -142,9 +142,10 @@ async fn test(
         .collect();
     // A case about the faulty method explains a bug better than one that met it on the way.
     let is_incidental = |r: &CaseResult| r.failure.as_ref().is_some_and(|f| f.method != r.method);
-    schedule
-        .results
-        .sort_by_key(|(case, result)| (is_incidental(result), case.rank()));
+    schedule.results.sort_by_key(|(case, result)| {
+        let cut_short = schedule.cut_short.contains(case);
+        (is_incidental(result), cut_short, case.rank())
+    });
     results.cases = schedule
         .results
         .into_iter()

@@ -24,6 +24,7 @@ words! {
     Disturbance {
         Interleave = "interleave",
         InterleaveCycle = "interleave-cycle",
+        Cancel = "cancel",
         KillBefore = "kill-before",
         KillAfter = "kill-after",
         DelayPastLease = "delay-past-lease",
@@ -121,7 +122,9 @@ impl Operation {
 impl Disturbance {
     pub(crate) fn stop_at(self) -> StopAt {
         match self {
-            Self::KillAfter | Self::DelayResponse | Self::DropResponse => StopAt::Response,
+            Self::Cancel | Self::KillAfter | Self::DelayResponse | Self::DropResponse => {
+                StopAt::Response
+            }
             _ => StopAt::Request,
         }
     }
@@ -130,6 +133,7 @@ impl Disturbance {
         match self {
             Self::Interleave => "is held while a rival acts",
             Self::InterleaveCycle => "is held while a rival acquires and releases the lock",
+            Self::Cancel => "is applied, and the acquire is cancelled before the response",
             Self::KillBefore => "never arrives, because A is killed",
             Self::KillAfter => "is applied, and then A is killed",
             Self::DelayPastLease => "is delayed past the lease",
@@ -233,15 +237,32 @@ impl Case {
         }
     }
 
+    /// Whether B holds the lock with a longer lease than A's. A late renewal that cuts B's lease
+    /// down to A's shows only then, and so does a waiter that sleeps until the holder's lease
+    /// would end.
+    pub(crate) fn needs_long_lease(&self) -> bool {
+        let Case::Operation(operation, steps) = self else {
+            return false;
+        };
+        steps.iter().any(|step| {
+            matches!(
+                (operation, step.disturbance),
+                (Operation::Renew, Disturbance::DelayPastLease)
+                    | (Operation::Wait, Disturbance::Interleave)
+            )
+        })
+    }
+
     /// Orders cases from the simplest to understand. A case that names a request comes before a
-    /// script, because it points at a line of the client.
+    /// script, because it points at a line of the client. A wrong quorum also fails such cases
+    /// whenever servers time out, so the quorum cases come before them.
     pub(crate) fn rank(&self) -> impl Ord + use<> {
         match self {
             Case::Operation(operation, steps) => {
                 let order: Vec<_> = steps.iter().map(|s| (s.disturbance, s.number)).collect();
                 (2 * steps.len(), order, Some(*operation), None, None)
             }
-            Case::Quorum(operation, quorum) => (3, vec![], Some(*operation), None, Some(*quorum)),
+            Case::Quorum(operation, quorum) => (1, vec![], Some(*operation), None, Some(*quorum)),
             Case::Script(script) => (3, vec![], None, Some(*script), None),
         }
     }
@@ -293,6 +314,7 @@ pub(crate) fn disturbed(
         _ if step.number <= covered => false,
         // It makes what an earlier request has read stale, although the lock is free again.
         Disturbance::InterleaveCycle => step.number > 1 && acquires,
+        Disturbance::Cancel => acquires,
         Disturbance::KillBefore => step.number > 1 || !acquires,
         // After any other response, this is the same as a kill before the next request.
         Disturbance::KillAfter => step.number == requests.len(),
@@ -386,7 +408,7 @@ mod tests {
             &requests(&["GET", "DEL"]),
             &[],
         ));
-        assert_eq!(cases.len(), 2 * Disturbance::ALL.len() - 4);
+        assert_eq!(cases.len(), 2 * Disturbance::ALL.len() - 6);
         assert!(cases.contains(&"release/2/delay-past-lease".into()));
         assert!(!cases.contains(&"release/1/kill-after".into()));
         assert!(!cases.contains(&"release/2/outage".into()));

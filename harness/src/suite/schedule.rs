@@ -29,6 +29,8 @@ pub(super) struct Schedule {
     started: usize,
     /// Cases that were repeated after a liveness violation on an overloaded machine.
     missed_deadline: Vec<Case>,
+    /// Cases that failed although their script did not run to its end.
+    pub cut_short: Vec<Case>,
     pub results: Vec<(Case, CaseResult)>,
     /// The requests of each undisturbed operation. One that failed or was not reached has none.
     pub recorded: BTreeMap<Operation, Vec<RequestId>>,
@@ -43,6 +45,7 @@ impl Schedule {
             running: JoinSet::new(),
             started: 0,
             missed_deadline: Vec::new(),
+            cut_short: Vec::new(),
             results: Vec::new(),
             recorded: BTreeMap::new(),
         };
@@ -100,6 +103,9 @@ impl Schedule {
                 }
                 self.waiting.push_back((case, attempt + 1));
                 continue;
+            }
+            if !ran.reached && ran.result.failure.is_some() {
+                self.cut_short.push(case.clone());
             }
             let Attempt {
                 mut result,

@@ -162,6 +162,8 @@ async fn expired_waiter(stage: &mut Stage) -> Result<(), Stop> {
     let pause = stage.pause().await?;
     stage.sleep(stage.lock.expiry().mul_f64(1.4)).await;
     stage.resume(pause);
+    // If A still counts on its place, it and C are both granted the lock.
+    stage.acquire(C, stage.lock.lease);
     stage.sleep(stage.leases(0.25)).await;
     stage.release(B);
     stage.returned(A, stage.leases(0.5)).await;
@@ -204,39 +206,65 @@ async fn kleppmann_pause(stage: &mut Stage) -> Result<(), Stop> {
     taken
 }
 
-/// Repeats a wait that ends while B releases the lock. The release comes later after each grant and
-/// earlier after each refusal, so the attempts gather at the moment where the two race.
+/// A delay that converges on the moment of a race. Its step halves whenever it changes direction.
+struct Aim {
+    delay: Duration,
+    step: Duration,
+    longest: Duration,
+    rising: Option<bool>,
+}
+
+impl Aim {
+    const FINEST: Duration = Duration::from_micros(100);
+
+    fn new(delay: Duration, longest: Duration) -> Aim {
+        Aim {
+            delay,
+            step: delay / 2,
+            longest,
+            rising: None,
+        }
+    }
+
+    fn adjust(&mut self, later: bool) {
+        if self.rising.replace(later) == Some(!later) {
+            self.step = (self.step / 2).max(Aim::FINEST);
+        }
+        self.delay = if later {
+            (self.delay + self.step).min(self.longest)
+        } else {
+            self.delay.saturating_sub(self.step)
+        };
+    }
+}
+
+/// Repeats a wait that ends just as the lock is handed over. A timeout is fixed, so the release is
+/// aimed at it. A cancellation is aimed at the grant, which for a polling client is its next
+/// attempt.
 async fn at_handoff(stage: &mut Stage, cancel: bool) -> Result<(), Stop> {
     const WAIT: Duration = Duration::from_millis(5);
-    const STEP: Duration = Duration::from_micros(100);
     // The runtime's timers are too coarse for this.
     let delay = |time| tokio::task::spawn_blocking(move || std::thread::sleep(time));
-    let (end, mut release_at) = (Instant::now() + RACING, WAIT);
+    let end = Instant::now() + RACING;
+    let mut aim = Aim::new(WAIT, if cancel { stage.leases(0.25) } else { 4 * WAIT });
     while Instant::now() < end {
         stage.take(B).await?;
         stage.acquire(A, if cancel { stage.lock.lease } else { WAIT });
-        let call = stage.client(A).call.filter(|_| cancel);
-        let cancelling = async {
-            if let Some(call) = call {
-                let _ = delay(WAIT).await;
-                stage.victim.tell(|session| session.cancel(call.id));
-            }
-        };
-        let releasing = async {
-            let _ = delay(release_at).await;
-            stage.release(B);
-        };
-        tokio::join!(cancelling, releasing);
+        let _ = delay(if cancel { WAIT } else { aim.delay }).await;
+        stage.release(B);
+        if cancel {
+            let _ = delay(aim.delay).await;
+            stage.cancel();
+        }
         let limit = stage.lock.timeout() + SLACK;
         if !stage.until(limit, |s| s.is_idle(A) && s.is_idle(B)).await {
             return Err(Stop::NotReached("an operation did not return".into()));
         }
-        if stage.holds(A) {
+        let granted = stage.holds(A);
+        aim.adjust(granted != cancel);
+        if granted {
             stage.release(A);
             stage.returned(A, limit).await;
-            release_at = (release_at + STEP).min(4 * WAIT);
-        } else {
-            release_at = release_at.saturating_sub(STEP);
         }
     }
     Ok(())
@@ -255,5 +283,22 @@ async fn contention(stage: &mut Stage) {
         stage
             .sleep(Duration::from_millis(rand::random_range(1..8)))
             .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_aim_converges_on_the_moment_of_a_race() {
+        for micros in [300, 4_000, 15_750, 90_000] {
+            let race = Duration::from_micros(micros);
+            let mut aim = Aim::new(Duration::from_millis(5), Duration::from_millis(250));
+            for _ in 0..60 {
+                aim.adjust(aim.delay < race);
+            }
+            assert!(aim.delay.abs_diff(race) <= 2 * Aim::FINEST, "{race:?}");
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{F, names};
+use fencepost_history::{F, Refusal, names};
 use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op, Renew};
 use tokio::sync::Notify;
 
@@ -23,6 +23,10 @@ pub(super) const SLACK: Duration = Duration::from_secs(1);
 
 /// Attempts to release one grant. An application retries a release that failed.
 const RELEASES: u32 = 3;
+
+/// How often an acquire that sets a case up is repeated after an error. A client with short
+/// timeouts has such errors on a busy machine.
+const TAKE_RETRIES: u32 = 2;
 
 /// Why a script did not run to its end.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +63,8 @@ pub(super) struct Stage {
     contenders: Vec<(Actor, Instant)>,
     /// Every client releases what it holds.
     draining: bool,
+    /// When the last rival began to try for the lock.
+    finishing: Option<Instant>,
 }
 
 impl Stage {
@@ -92,6 +98,7 @@ impl Stage {
             seats: Default::default(),
             contenders: Vec::new(),
             draining: false,
+            finishing: None,
         };
         stage.seat(&[A, A2][..clients as usize], &victim, 0, ttl);
         Ok((stage, hello))
@@ -117,17 +124,13 @@ impl Stage {
         }
     }
 
+    /// Seats the rivals in their shared processes, unless they have a seat already.
     pub(super) fn seat_rivals(&mut self, seats: &Seats) {
         for (actors, worker) in [[B, B2], [C, C2]].iter().zip(&seats.workers) {
-            let actors = &actors[..seats.clients as usize];
-            self.seat(actors, worker, seats.first_client, self.lock.ttl);
-        }
-    }
-
-    /// Multiplies the lease that an actor requests.
-    pub(super) fn lengthen_lease(&mut self, actor: Actor, factor: u32) {
-        if let Some(seat) = &mut self.seats[actor as usize] {
-            seat.ttl = seat.ttl.map(|ttl| ttl * factor);
+            if self.worker(actors[0]).is_none() {
+                let actors = &actors[..seats.clients as usize];
+                self.seat(actors, worker, seats.first_client, self.lock.ttl);
+            }
         }
     }
 
@@ -202,6 +205,19 @@ impl Stage {
         self.with_grant(actor, Op::Release);
     }
 
+    /// Cancels the open acquire of A, if it has one.
+    pub(super) fn cancel(&self) {
+        if let Some(call) = self.client(A).call.filter(|call| call.f == F::Acquire) {
+            self.victim.tell(|session| session.cancel(call.id));
+        }
+    }
+
+    /// Waits until the process of A has read everything that was sent to it so far.
+    pub(super) async fn victim_caught_up(&mut self) {
+        let since = Instant::now();
+        self.until(SLACK, |s| s.victim.has_read(since)).await;
+    }
+
     /// Waits for a client's open operation, and returns its result if it came in time.
     pub(super) async fn returned(&mut self, actor: Actor, limit: Duration) -> Option<Answer> {
         let returned = self.until(limit, |s| s.client(actor).call.is_none()).await;
@@ -218,14 +234,21 @@ impl Stage {
 
     async fn take_named(&mut self, actor: Actor, key: Arc<str>) -> Result<(), Stop> {
         let wait = self.leases(2.0);
-        self.acquire_named(actor, key, wait);
-        let why = match self
-            .returned(actor, wait + self.lock.timeout() + SLACK)
-            .await
-        {
-            Some(Answer::Granted(_)) => return Ok(()),
-            Some(Answer::Fail(why) | Answer::Info(why)) => why,
-            _ => "no response".into(),
+        let mut retries = TAKE_RETRIES;
+        let why = loop {
+            self.acquire_named(actor, key.clone(), wait);
+            let limit = wait + self.lock.timeout() + SLACK;
+            match self.returned(actor, limit).await {
+                Some(Answer::Granted(_)) => return Ok(()),
+                Some(Answer::Fail(why) | Answer::Info(why)) => {
+                    if retries == 0 || Refusal::Busy.is(&why) {
+                        break why;
+                    }
+                }
+                _ => break "no response".into(),
+            }
+            retries -= 1;
+            self.sleep(self.leases(0.1)).await;
         };
         Err(Stop::NotReached(format!(
             "{actor} could not acquire a free lock: {why}"
@@ -318,7 +341,7 @@ impl Stage {
             *next = (*next).max(self.contend_from);
             let has_turn = *next <= now && ![B, B2, C, C2].into_iter().any(is_trying);
             if has_turn && self.is_idle(*rival) && !self.holds(*rival) {
-                self.acquire(*rival, Duration::ZERO);
+                self.acquire(*rival, self.contender_wait());
                 *next = now + interval;
             }
         }
@@ -328,6 +351,16 @@ impl Stage {
             .map(|(_, next)| *next)
             .filter(|next| *next > now)
             .min()
+    }
+
+    /// Contenders do not wait, except at the end. Some clients try a lock by waiting for a few
+    /// milliseconds, which on a busy machine is too short even for a free lock. The last rival
+    /// therefore waits longer with each refusal.
+    fn contender_wait(&self) -> Duration {
+        let refused_for = self
+            .finishing
+            .map_or(Duration::ZERO, |since| since.elapsed());
+        (refused_for / 2).min(self.leases(0.5))
     }
 
     /// Lets B and C try for the lock for a while, so that a second holder can show.
@@ -351,6 +384,7 @@ impl Stage {
         };
         self.draining = false;
         self.contend(&[last]);
+        self.finishing = Some(Instant::now());
         let due = self.lock.expiry() * 2 + SLACK / 2;
         let deadline = Instant::now() + due;
         let decided = |s: &Stage| s.holds(last) || s.attempted_since(last, deadline);

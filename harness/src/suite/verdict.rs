@@ -6,6 +6,7 @@ use fencepost_checker::checks::{self, told};
 use fencepost_checker::fold::Who;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Role, Verdict, VerdictFile};
+use fencepost_history::Reader;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 
 use super::history::Actor;
@@ -20,9 +21,9 @@ pub(super) fn judge_case(dir: &Path, result: &mut CaseResult) -> Result<(), Stri
     if let Err(e) = std::fs::write(dir.join("verdict.json"), verdict.to_json()) {
         tracing::warn!("{}", failed(&e));
     }
-    result.failure = failure(&verdict, &result.method);
+    result.failure = failure(dir, &verdict, &result.method);
     match verdict.outcome {
-        Outcome::Violated => result.status = CaseStatus::Failed,
+        Outcome::Violated => (result.status, result.reason) = (CaseStatus::Failed, String::new()),
         Outcome::HarnessFailure | Outcome::Malformed if result.status != CaseStatus::NotReached => {
             (result.status, result.reason) = (CaseStatus::Error, verdict.reason.clone());
         }
@@ -37,7 +38,14 @@ pub(super) fn judge_case(dir: &Path, result: &mut CaseResult) -> Result<(), Stri
     Ok(())
 }
 
-fn failure(verdict: &VerdictFile, method: &str) -> Option<Failure> {
+/// The method that the event with this index calls.
+fn called_at(dir: &Path, index: u64) -> Option<&'static str> {
+    let mut records = Reader::open(&dir.join("history.jsonl")).ok()?.flatten();
+    let event = records.find(|record| record.event.index == index)?.event;
+    Operation::of(&event.f).map(Operation::method)
+}
+
+fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     let named = verdict
         .checks
         .iter()
@@ -53,6 +61,13 @@ fn failure(verdict: &VerdictFile, method: &str) -> Option<Failure> {
     {
         Some(Role::StaleRelease) => Operation::Release.method(),
         Some(Role::StaleRenewal | Role::IgnoredRenewal) => Operation::Renew.method(),
+        // The call that hangs is often a rival's.
+        _ if check == checks::RETURNS_IN_TIME => {
+            let invocation = result.evidence.first();
+            invocation
+                .and_then(|index| called_at(dir, *index))
+                .unwrap_or(method)
+        }
         _ => method,
     };
     let at = result.details.at.map(|at| at.time);

@@ -40,6 +40,8 @@ struct State {
     /// The cases that it serves, with its worker number in each.
     cases: Vec<(Weak<History>, usize)>,
     ping_open: bool,
+    /// When the last ping that it has responded to was sent.
+    responded_to: Option<Instant>,
     /// When its output was last found empty.
     output_empty: Instant,
     killed: bool,
@@ -81,6 +83,7 @@ impl Worker {
                 next_slot: 0,
                 cases: Vec::new(),
                 ping_open: false,
+                responded_to: None,
                 output_empty: Instant::now(),
                 killed: false,
             }),
@@ -114,6 +117,12 @@ impl Worker {
 
     pub(super) fn is_running(&self) -> bool {
         matches!(*self.status.borrow(), Status::Ready(_))
+    }
+
+    /// Whether it has responded to a ping that was sent after `time`. A worker reads its input in
+    /// order, so it has then read every earlier line.
+    pub(super) fn has_read(&self, time: Instant) -> bool {
+        self.state.lock().responded_to > Some(time)
     }
 
     /// From now on its claims and events go into this history, as worker `number`.
@@ -243,6 +252,7 @@ impl Worker {
                 }
                 (None, answer) => {
                     state.ping_open = false;
+                    state.responded_to = Some(instant(asked.stamp));
                     if let Answer::Claims(claims) = answer {
                         cases.for_each(|(case, n)| case.claims(n, &claims, instant(asked.stamp)));
                     }

@@ -7,7 +7,7 @@ import socket
 import sys
 import threading
 
-from fencepost_worker import Held, Lock, run
+from fencepost_worker import Held, Lock, NoEffect, run
 
 BUG = sys.argv[1]
 IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
@@ -17,6 +17,7 @@ class Redis(Lock):
     def __init__(self, setup):
         super().__init__(setup)
         self.local = threading.local()
+        self.has_failed = False
 
     def call(self, *words):
         """Sends one command on this thread's connection, and returns the response or None."""
@@ -36,6 +37,9 @@ class Redis(Lock):
     def value(self, owner):
         return os.getpid() if BUG == "owner-per-process" else owner
 
+    def lease_ms(self, requested):
+        return round((self.setup.ttl if BUG == "lease-from-init" else requested) * 1000)
+
     def take(self, key, value, ms):
         if BUG == "get-then-set":
             return not self.call("GET", key) and self.call("SET", key, value, "PX", ms)
@@ -47,8 +51,15 @@ class Redis(Lock):
 
     def acquire(self, ask):
         owner = secrets.token_hex(8)
+        if BUG == "first-call-fails" and not self.has_failed:
+            self.has_failed = True
+            raise NoEffect("connection timed out")
+        if BUG == "slow-try" and ask.wait < 0.05 and self.setup.worker == 2:
+            return None
+        if BUG == "oversleeps" and self.call("EXISTS", ask.key):
+            threading.Event().wait()
         try:
-            taken = self.take(ask.key, self.value(owner), round(ask.ttl * 1000))
+            taken = self.take(ask.key, self.value(owner), self.lease_ms(ask.ttl))
         except OSError:
             if BUG == "cleanup-after-error":
                 self.call("DEL", ask.key)
@@ -56,7 +67,7 @@ class Redis(Lock):
         return Held(owner, ttl=ask.ttl) if taken else None
 
     def renew(self, held):
-        ms = round(held.ttl * 1000)
+        ms = self.lease_ms(held.ttl)
         if BUG == "unchecked-renewal":
             return bool(self.call("PEXPIRE", held.key, ms))
         if BUG == "get-then-expire":
@@ -108,8 +119,12 @@ class LockFile(Lock):
 
 REDIS = [
     "correct",
+    "lease-from-init",
+    "first-call-fails",
+    "slow-try",
     "get-then-set",
     "separate-expire",
+    "oversleeps",
     "whole-seconds",
     "cleanup-after-error",
     "owner-per-process",

@@ -64,13 +64,15 @@ impl Protocol for ZooKeeper {
             .i32()
             .and_then(operation_name)
             .ok_or(Stop::Undecodable)?;
+        let mut text = String::new();
+        describe_request(operation, &mut fields, &mut text);
         let purpose = match operation {
             "auth" | "sasl" | "setWatches" => Purpose::Handshake,
             "ping" => Purpose::Keepalive,
+            // Clients sync the root to prove that the leader still knows their session.
+            "sync" if text == "sync /" => Purpose::Keepalive,
             _ => Purpose::Operation,
         };
-        let mut text = String::new();
-        describe_request(operation, &mut fields, &mut text);
         let id = output.request(start, purpose, operation, &text);
         self.pending.push_back(Pending { xid, operation, id });
         Ok(())

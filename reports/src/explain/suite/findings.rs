@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, plural};
 use fencepost_checker::exit;
+use fencepost_history::F;
 
 use super::excerpt::{self, Row, excerpt};
 use crate::read::metadata::shell_line;
@@ -83,12 +84,15 @@ pub(crate) fn headline(check: &str) -> &'static str {
 }
 
 /// The findings, simplest first. Cases belong together if they show the same symptom and point to
-/// the same method of the lock.
+/// the same method of the lock. Every case acquires the lock, so a symptom of the undisturbed
+/// acquire explains them all.
 pub(crate) fn findings(results: &Results) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding<'_>> = Vec::new();
     for new in results.cases.iter().filter_map(Finding::of) {
         let same = |known: &&mut Finding<'_>| {
-            known.headline() == new.headline() && known.failure.method == new.failure.method
+            let same_cause =
+                known.failure.method == new.failure.method || F::Acquire.is(&known.case.id);
+            known.headline() == new.headline() && same_cause
         };
         match findings.iter_mut().find(same) {
             Some(known) => known.others.push(new.case),
@@ -218,7 +222,10 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
             "{} ended with an error.",
             of(count(CaseStatus::Error), "case")
         ),
-        exit::NOT_APPLIED => "More cases were not reached than passed.".into(),
+        exit::NOT_APPLIED => match results.untested_method() {
+            Some(method) => format!("No request of {method}() was tested."),
+            None => "More cases were not reached than passed.".into(),
+        },
         _ if count(CaseStatus::Passed) == 0 => "No case passed.".into(),
         _ => format!(
             "{} showed neither a violation nor a working lock.",

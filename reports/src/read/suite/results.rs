@@ -172,7 +172,15 @@ impl Results {
         self.cases.iter().filter(move |case| case.status == status)
     }
 
-    /// A finding comes first. A test whose cases were mostly not reached has not passed.
+    /// The first method whose undisturbed case was not reached. None of its requests was tested.
+    pub fn untested_method(&self) -> Option<&str> {
+        let mut unreached = self.with_status(CaseStatus::NotReached);
+        let case = unreached.find(|case| case.id == case.method)?;
+        Some(&case.method)
+    }
+
+    /// A finding comes first. A test has not passed if it missed a whole method or most of its
+    /// cases.
     pub fn exit_code(&self) -> u8 {
         let count = |status| self.with_status(status).count();
         if count(CaseStatus::Failed) > 0 {
@@ -181,12 +189,38 @@ impl Results {
             exit::INTERRUPTED
         } else if self.failure.is_some() || count(CaseStatus::Error) > 0 {
             exit::HARNESS
-        } else if count(CaseStatus::NotReached) > count(CaseStatus::Passed) {
+        } else if count(CaseStatus::NotReached) > count(CaseStatus::Passed)
+            || self.untested_method().is_some()
+        {
             exit::NOT_APPLIED
         } else if count(CaseStatus::Unknown) > 0 || count(CaseStatus::Passed) == 0 {
             exit::UNKNOWN
         } else {
             exit::OK
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_missed_a_whole_method_has_not_passed() {
+        let exit_code = |unreached: &str| {
+            let mut results = Results::new(Vec::new(), Facts::default());
+            for id in ["acquire", "contention", "stale-release", "release"] {
+                let mut case = CaseResult::new(id, String::new(), "release");
+                case.status = if id == unreached {
+                    CaseStatus::NotReached
+                } else {
+                    CaseStatus::Passed
+                };
+                results.cases.push(case);
+            }
+            results.exit_code()
+        };
+        assert_eq!(exit_code("stale-release"), exit::OK);
+        assert_eq!(exit_code("release"), exit::NOT_APPLIED);
     }
 }

@@ -78,6 +78,17 @@ fn the_lock_recipe_is_decoded_without_credentials() {
 }
 
 #[test]
+fn only_a_sync_of_the_root_is_a_keepalive() {
+    check_session(
+        &[
+            request(1, 9, &[string("/")]),
+            request(2, 9, &[string("/l")]),
+        ],
+        &["2 keepalive [sync] sync /", "3 [sync] sync /l"],
+    );
+}
+
+#[test]
 fn a_multi_shows_its_parts_and_its_error() {
     let part = |code, done| [int(code), vec![done], int(-1)].concat();
     check_session(
