@@ -44,7 +44,7 @@ pub(crate) fn nodes(
         }
         if service.server_version.is_none() {
             return Err(cannot(
-                "its servers are not asked for their versions, see docs/reference/faults.md",
+                "its servers do not report their versions; see `fencepost explain faults`",
             ));
         }
         if wanted
