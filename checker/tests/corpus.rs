@@ -224,7 +224,7 @@ fn b18_b19_b25_violations() {
     violated("b19-released-by-another", "owner-mutex");
     linearizable("b19-released-by-another", "mutex");
     let why = violated("b25-one-fence-twice", "fenced-mutex");
-    assert!(why.contains("fence 1"), "{why}");
+    assert!(why.contains("token 1"), "{why}");
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn a_history_that_was_cut_accuses_nobody_and_says_where() {
                 "{kept}: {}",
                 v.reason
             );
-            let last = format!("event {} is its last", kept - 1);
+            let last = format!("cut after event {}", kept - 1);
             assert!(v.reason.contains(&last), "{}", v.reason);
         }
     }
@@ -401,7 +401,7 @@ fn a_run_in_which_every_acquire_failed_shows_nothing() {
             v.reason
         );
         let wanted = format!(
-            "no acquire was ever granted: 20 before any fault were answered, 20 of them: {error}"
+            "no acquire was ever granted: 20 failed before any fault, 20 of them with: {error}"
         );
         assert_eq!(v.reason, wanted);
         assert_eq!(v.checks["available"].verdict, Verdict::Unknown, "{error}");

@@ -381,11 +381,11 @@ fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
     let text = stdout(&hunt);
     let shrink = text
         .lines()
-        .find_map(|l| l.strip_prefix("smaller: fencepost "));
+        .find_map(|l| l.strip_prefix("Shrink: fencepost "));
     let shrink = fencepost(dir.path(), &format!("{} --budget 10s", shrink.unwrap()));
     assert_eq!(code(&shrink), 0, "{}", told(&shrink));
     let text = stdout(&shrink);
-    let again = text.lines().find_map(|l| l.strip_prefix("again:   "));
+    let again = text.lines().find_map(|l| l.strip_prefix("Repeat: "));
     let again = shell(dir.path(), again.unwrap());
     // It may be rare by now: k of n is what was said.
     assert!([0, 1].contains(&code(&again)), "{}", told(&again));
@@ -417,7 +417,7 @@ fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
     let line = "matrix --scenarios short.toml --explore --for 12s --out m";
     let out = fencepost(dir.path(), line);
     let text = stdout(&out);
-    for said in ["how often each fault came", "who gives it back", "never"] {
+    for said in ["how often each fault", "a releasing client", "never"] {
         assert!(text.contains(said), "{said}: {}", told(&out));
     }
     let matrix = json(&dir.path().join("m/matrix.json"));

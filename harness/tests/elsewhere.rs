@@ -93,7 +93,10 @@ fn their_servers_are_hit_by_hooks_only() {
         assert_eq!(code(&planned), code(&run), "{scenario}: {}", told(&planned));
         assert_ne!(code(&run), 0, "{scenario}");
         for said in [stderr(&planned), stderr(&run)] {
-            assert!(said.contains("not ours to touch"), "{scenario}: {said}");
+            assert!(
+                said.contains("Fencepost does not manage"),
+                "{scenario}: {said}"
+            );
         }
     }
     let pid = server.child.id();

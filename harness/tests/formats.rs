@@ -189,7 +189,7 @@ fn a_picture_of_a_long_history() {
     assert!(html.len() < 200_000, "{}", html.len());
     for wanted in [
         "all 20,001 operations",
-        "ended before",
+        "ended earlier",
         "linearizable up to here",
         "&#60;script&#62;",
     ] {

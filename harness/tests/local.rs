@@ -23,10 +23,10 @@ fn the_kleppmann_pause_is_reproduced_on_the_embedded_default() {
     }
     assert_eq!(verdict(&run, "double-holder.service"), "holds");
     let text = stdout(&out);
-    assert!(
-        text.contains("what happened") && text.contains("report.html"),
-        "{text}"
-    );
+    ends_with_its_result(&text);
+    let verbose = stdout(&fencepost(dir.path(), "check run --verbose"));
+    assert!(verbose.contains("acquires lock \"story\""), "{verbose}");
+    assert!(verbose.contains("fence-monotonic") && !text.contains("fence-monotonic"));
     for file in [
         "run.json",
         "history.jsonl",
@@ -46,6 +46,22 @@ fn the_kleppmann_pause_is_reproduced_on_the_embedded_default() {
     pause_happened_as_told(&run);
     judged_again_is_the_same(dir.path());
     nothing_left(&run);
+}
+
+/// The output fits 80x24, and its last lines are the data, the verdict and the report.
+fn ends_with_its_result(text: &str) {
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(lines.len() <= 22, "{text}");
+    assert!(lines.iter().all(|l| l.chars().count() <= 80), "{text}");
+    let [.., data, verdict, report] = lines[..] else {
+        panic!("{text}");
+    };
+    assert!(
+        data.starts_with("Data: ") && data.contains("LOST"),
+        "{text}"
+    );
+    assert!(verdict.starts_with("PASS  "), "{text}");
+    assert_eq!(report, "Report: run/report.html");
 }
 
 /// Point, state T, go, another's write, heal, late write: in this order.
@@ -136,7 +152,7 @@ fn ends_early(expect: &str, check: &str) {
     let out = fencepost(dir.path(), "run own.toml --seed 5 --out run --fail-fast");
     assert_eq!(code(&out), 1, "{}", told(&out));
     let said = format!("(fail_fast): {check} is violated");
-    assert!(stdout(&out).contains(&said), "{}", told(&out));
+    assert!(unwrapped(&out).contains(&said), "{}", told(&out));
     let run = dir.path().join("run");
     assert_eq!(verdict(&run, check), "violated");
     assert_eq!(json(&run.join("run.json"))["status"], "complete");

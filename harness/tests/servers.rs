@@ -31,7 +31,7 @@ fn one_of_three_that_dies_is_found_though_a_majority_serves_on() {
     let pid = nix::unistd::Pid::from_raw(victim);
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
     let reason = found(dir.path(), &child.wait_with_output().unwrap());
-    let how = "node:1 (raftlock-1) ended by itself at ";
+    let how = "node:1 (raftlock-1) exited unexpectedly at ";
     assert!(reason.starts_with(how), "{reason}");
     assert!(reason.contains("signal: 9 (SIGKILL); its log "), "{reason}");
     assert_eq!(verdict(&run, "double-holder.service"), "holds");
@@ -58,7 +58,7 @@ fn one_that_exits_is_told_with_its_status_and_its_last_words() {
         .unwrap();
     let reason = found(dir.path(), &output);
     assert!(
-        reason.starts_with("node:0 (redis-0) ended by itself"),
+        reason.starts_with("node:0 (redis-0) exited unexpectedly"),
         "{reason}"
     );
     assert!(
@@ -88,7 +88,7 @@ fn a_full_disk_ends_the_server_over_it_and_the_others_serve_on() {
     assert_eq!(checks[CHECK]["verdict"], "holds", "{}", told(&out));
     let reason = checks[CHECK]["reason"].as_str().unwrap();
     // By itself, not by a signal.
-    let ended = "ended, as fault disk may end it: exit status: ";
+    let ended = "exited, which fault disk can cause: exit status: ";
     assert!(reason.contains(ended), "{reason}");
     assert_eq!(verdict(&run, "available"), "holds");
 }
@@ -107,7 +107,7 @@ fn a_bad_disk_ends_the_server_over_it_and_the_others_serve_on() {
         let run = dir.path().join("run");
         let checks = json(&run.join("verdict.json"))["checks"].clone();
         let reason = checks[CHECK]["reason"].as_str().unwrap();
-        let ended = format!("ended, as fault {fault} may end it: exit status: ");
+        let ended = format!("exited, which fault {fault} can cause: exit status: ");
         assert!(reason.contains(&ended), "{reason}");
         nothing_left(&run);
     }

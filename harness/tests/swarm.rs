@@ -115,7 +115,7 @@ fn a_run_that_loses_an_agent_says_what_is_unknown() {
     let out = controller.wait_with_output().unwrap();
     assert_eq!(code(&out), 3, "{}", told(&out));
     assert!(
-        stdout(&out).contains("the agent on engine-1 was lost"),
+        unwrapped(&out).contains("the agent on engine-1 was lost"),
         "{}",
         told(&out)
     );

@@ -39,3 +39,18 @@ runpy.run_path(sys.argv[1], run_name='__main__')
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert!(stdout(&out).contains("skipped  busy"), "{}", told(&out));
 }
+
+#[test]
+fn a_worker_for_another_service_is_stopped_at_its_first_acquire() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = command(dir.path(), "worker-check -- sh")
+        .arg(repo("harness/tests/workers/odd.sh"))
+        .arg("elsewhere")
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let text = stdout(&out);
+    assert!(text.starts_with("Started raftlock "), "{text}");
+    assert_eq!(text.matches("WRONG").count(), 1, "{text}");
+    assert!(text.contains("`--system NAME`"), "{text}");
+}

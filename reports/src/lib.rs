@@ -20,9 +20,9 @@ use std::path::Path;
 pub use self::error::ReportError;
 pub use self::explain::headline::Lines;
 pub use self::explain::{headline, risk};
-use self::pages::files::{write, write_run};
+use self::pages::files::write;
 use self::pages::matrix;
-pub use self::pages::{junit, picture, riskmap, shelf, suite, summary, track_record};
+pub use self::pages::{junit, picture, riskmap, shelf, suite, summary, terminal, track_record};
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};
 pub use self::read::scan::outage::{Outage, Outages};
@@ -46,9 +46,7 @@ pub fn render(folder: &Path) -> Result<Lines, ReportError> {
 /// # Errors
 /// As [`render`].
 pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
-    let run = read::Run::load(folder, pass)?;
-    write_run(folder, &run)?;
-    Ok(Lines::of(&run))
+    Ok(terminal::Digest::render(folder, pass)?.headline)
 }
 
 /// What the reports of a run folder say first; nothing is written.

@@ -190,7 +190,7 @@ fn a_matrix_links_each_run() {
     };
     let mut broken = row("redis", "failover", "violated", "violated");
     broken["says"] = json!("Two clients held the lock.");
-    broken["undemanded"] = json!(["not demanded of redis: owner-only"]);
+    broken["undemanded"] = json!(["waived for redis: owner-only"]);
     let rows = [
         row("redis", "pause", "as-expected", "holds"),
         broken,
@@ -206,7 +206,7 @@ fn a_matrix_links_each_run() {
     assert!(html.contains("not run"));
     assert!(html.contains("1.52 s without a grant"), "{html}");
     assert!(html.contains("Two clients held the lock."));
-    assert!(html.contains("double-holder.service; not demanded of redis: owner-only"));
+    assert!(html.contains("double-holder.service; waived for redis: owner-only"));
     std::fs::write(folder.path().join("matrix.json"), "{\n\"rows\": 3}").unwrap();
     let error = fencepost_reports::render_matrix(folder.path()).unwrap_err();
     assert!(error.to_string().contains("matrix.json line 2"), "{error}");

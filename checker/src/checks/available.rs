@@ -21,7 +21,7 @@ use crate::fold::{F, Fold, Op, Recovery, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "available",
-    about: "operations fail while no fault is active, or recovery after the heal takes too long",
+    about: "operations fail while no fault is active, or recovery from a fault takes too long",
     new: |run| Box::new(Available::new(run)),
     live: None,
 };
@@ -240,14 +240,14 @@ impl Check for Available {
         let otherwise = match &recovery {
             _ if idle.is_some() => Otherwise::Unknown(idle.unwrap_or_default()),
             None if self.faulted && self.last.is_some() => {
-                Otherwise::Unknown("no acquire was granted after the heal marker".into())
+                Otherwise::Unknown("no acquire was granted after the faults were healed".into())
             }
             None if self.faulted => {
-                Otherwise::Unknown("no acquire was answered after the heal marker".into())
+                Otherwise::Unknown("no acquire returned after the faults were healed".into())
             }
-            None if self.calm.asked == 0 => Otherwise::Unknown("nobody asked for a lock".into()),
+            None if self.calm.asked == 0 => Otherwise::Unknown("no client requested a lock".into()),
             _ => Otherwise::Holds(format!(
-                "{} of {} answered after the faults ended{}",
+                "{} of {} received a response after the faults ended{}",
                 self.calm.asked - self.calm.failed,
                 plural(self.calm.asked, "acquire"),
                 recovery.unwrap_or_default()

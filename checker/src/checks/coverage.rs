@@ -11,7 +11,7 @@ use crate::verdict::Verdict;
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "coverage",
-    about: "faults applied, enough grants, takeovers: what makes other answers worth something",
+    about: "the run applied its faults and had enough grants for the other verdicts to count",
     new: |_| Box::new(Coverage::default()),
     live: None,
 };
@@ -34,7 +34,7 @@ pub fn applied(faults: &Faults, planned: u64) -> (u64, Option<String>) {
     let missed = faults.all.iter().find(|i| i.sure.is_none()).map(|i| {
         let how = match (i.skipped, i.indeterminate) {
             (true, _) => "was skipped",
-            (_, true) => "may not have taken hold",
+            (_, true) => "may not have taken effect",
             _ => "has no result",
         };
         let why = i
@@ -46,7 +46,7 @@ pub fn applied(faults: &Faults, planned: u64) -> (u64, Option<String>) {
     });
     let missed = missed.or_else(|| {
         (sure < planned)
-            .then(|| format!("{sure} of {} took hold", plural(planned, "planned fault")))
+            .then(|| format!("{sure} of {} took effect", plural(planned, "planned fault")))
     });
     (sure, missed)
 }
@@ -80,7 +80,7 @@ impl Check for Coverage {
                 let wanted = run.allow.min_grants;
                 (
                     Verdict::Unknown,
-                    format!("too few grants, {wanted} wanted: {counts}"),
+                    format!("too few grants, {wanted} required: {counts}"),
                 )
             }
             None => (Verdict::Holds, counts),

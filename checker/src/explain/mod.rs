@@ -130,8 +130,8 @@ fn steps<O>(
     // Its answer matters all the same: the object must come to give it.
     let later = last.is_some_and(|l| o.ret > l);
     let when = match (o.is_optional(), later) {
-        (true, _) => ", and nobody learns the outcome".to_owned(),
-        (_, true) => format!(", answered later: {}", tell.answer(&o.op)),
+        (true, _) => ", with an unknown outcome".to_owned(),
+        (_, true) => format!(", which later returns: {}", tell.answer(&o.op)),
         _ => String::new(),
     };
     let mut steps = vec![StoryStep {

@@ -124,7 +124,7 @@ pub(crate) fn picture<O>(
             ret: Some(o.ret).filter(|_| !o.is_optional()).map(place),
             called: tell.call(&o.op),
             answered: match o.is_optional() {
-                true => "nobody learns the outcome".into(),
+                true => "unknown outcome".into(),
                 false => tell.answer(&o.op),
             },
             evidence: mine(&i),

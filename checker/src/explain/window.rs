@@ -169,11 +169,11 @@ impl<M: Model> Shrink<'_, M> {
 fn no_order<O>(answered: Option<&Timed<O>>, tell: &dyn Tell<O>) -> String {
     match answered {
         Some(o) => format!(
-            "no order explains the answer of `{}` ({}): all before it is linearizable",
+            "no order explains the result of `{}` ({}): all before it is linearizable",
             tell.call(&o.op),
             tell.answer(&o.op)
         ),
-        None => "no order explains the answers".to_owned(),
+        None => "no order explains the results".to_owned(),
     }
 }
 

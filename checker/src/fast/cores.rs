@@ -87,9 +87,9 @@ fn crowd(
     }
     let what = match chosen.len() {
         1 => "a grant is larger than the capacity".to_string(),
-        2 => "two holds overlap that exclude each other".to_string(),
+        2 => "two conflicting holds overlap".to_string(),
         n => {
-            format!("{n} holds overlap that together weigh {sum}, above the capacity of {capacity}")
+            format!("{n} overlapping holds take {sum} permits, above the capacity of {capacity}")
         }
     };
     let ops = chosen

@@ -32,25 +32,32 @@ fn fence(ops: &[Timed<LockOp>], h: &Hold) -> u64 {
     ops[h.acquire].op.fence.unwrap_or(0)
 }
 
-fn pair(ops: &[Timed<LockOp>], earlier: &Hold, later: &Hold) -> Fast {
+fn pair(ops: &[Timed<LockOp>], earlier: &Hold, later: &Hold, leased: bool) -> Fast {
     let (fa, fb) = (fence(ops, earlier), fence(ops, later));
     let mut at = vec![earlier.acquire, later.acquire];
     at.extend(earlier.release);
     if fa == fb {
         return Fast::violated(
             "same-fence",
-            format!("fence {fa} was given to two grants"),
+            format!("token {fa} was given to two grants"),
             at,
         );
     }
     if ops[later.acquire].ret < ops[earlier.acquire].call {
         let what = format!(
-            "fence {fb} was granted before the grant with the lower fence {fa} was asked for"
+            "token {fb} was granted before the grant with the lower token {fa} was requested"
         );
         return Fast::violated("inverted-pair", what, vec![earlier.acquire, later.acquire]);
     }
     at.extend(later.release);
-    let what = format!("the hold with fence {fa} and the one with fence {fb} overlap");
+    // A lease may expire at any time, so only the result of the release contradicts the grant.
+    let what = if leased {
+        format!(
+            "the release of token {fa} reported that the lock was still held, although token {fb} had already been granted"
+        )
+    } else {
+        format!("token {fb} was granted before the grant with token {fa} was released")
+    };
     Fast::violated("overlapping-holds", what, at)
 }
 
@@ -60,10 +67,10 @@ fn in_order(ops: &[Timed<LockOp>], holds: &[Hold], leased: bool) -> Result<Vec<u
     let (mut max, mut who) = (0, 0);
     for (k, h) in holds.iter().enumerate() {
         if k > 0 && fence(ops, &holds[k - 1]) == fence(ops, h) {
-            return Err(pair(ops, &holds[k - 1], h));
+            return Err(pair(ops, &holds[k - 1], h, leased));
         }
         if k > 0 && ops[h.acquire].ret < max {
-            return Err(pair(ops, &holds[who], h));
+            return Err(pair(ops, &holds[who], h, leased));
         }
         // Of a point as of any hold: the latest call among its acquire and its release.
         let last = if leased && h.release.is_none() {
@@ -282,8 +289,8 @@ fn denials(ops: &[Timed<LockOp>], needed: impl Fn(u64) -> Option<u64>) -> Fast {
 
 fn outlived(ops: &[Timed<LockOp>], needed: usize, other: usize) -> Fast {
     let what = match ops[needed].op.call {
-        LockCall::Renew => "a renewal was answered ok after its hold was over",
-        _ => "a renewal was answered ok that its hold does not explain",
+        LockCall::Renew => "a renewal succeeded after its hold was over",
+        _ => "a renewal succeeded that its hold does not explain",
     };
     Fast::violated("renewed-after-its-end", what, vec![needed, other])
 }

@@ -51,7 +51,7 @@ impl Hold {
     pub(crate) fn denied(&self, i: usize) -> Fast {
         let mut ops = vec![self.acquire, i];
         ops.extend(self.release);
-        let what = "a release was answered `not held` while its owner held the lock";
+        let what = "a release returned `not held` while its owner held the lock";
         Fast::violated("denied-owner", what, ops)
     }
 }

@@ -49,7 +49,7 @@ impl Asked {
         }
         let (error, n) = self.errors.iter().max_by_key(|(_, n)| **n)?;
         Some(format!(
-            "no acquire was ever granted: {} before any fault were answered, {n} of them: {error}",
+            "no acquire was ever granted: {} failed before any fault, {n} of them with: {error}",
             self.refused
         ))
     }

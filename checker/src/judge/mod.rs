@@ -79,7 +79,7 @@ pub fn judge_observed(
         Err(Stop::Read(ReadError::Io { source, .. }))
             if source.kind() == io::ErrorKind::NotFound =>
         {
-            judging.malformed = Some("history.jsonl is missing: nothing can be judged".into());
+            judging.malformed = Some("history.jsonl is missing: nothing can be checked".into());
             judging.cut = true;
         }
         Err(Stop::Read(ReadError::Io { source, .. })) => {
@@ -224,7 +224,7 @@ impl Judging {
         if event.time > self.known_until {
             if !std::mem::replace(&mut self.cut, true) {
                 self.warnings.push(format!(
-                    "a machine was lost: events from {} on were not judged",
+                    "a machine was lost: events from {} on were not checked",
                     event.index
                 ));
             }
@@ -312,7 +312,7 @@ impl Judging {
         if whole && !ended && !self.cut {
             self.cut = true;
             self.malformed = Some(format!(
-                "history.jsonl was cut: event {} is its last, and the run went on; it was judged up to there",
+                "history.jsonl was cut after event {}, before the run ended; it was checked up to there",
                 self.last.unwrap_or(0)
             ));
         }

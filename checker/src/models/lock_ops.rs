@@ -233,7 +233,7 @@ impl LockFamily {
     /// What a reader should know of how the history was read.
     pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         let told = |n: u64, what: &str| (n > 0).then(|| format!("{n} answers {what}"));
-        let no_owner = "the model knows no owner: a grant that an unknown release can explain is no violation to it";
+        let no_owner = "this model has no owners, so it accepts any grant that a release of unknown outcome can explain";
         [
             (!self.view.owners).then(|| no_owner.to_owned()),
             told(self.ownerless, "name no owner: the process stands for it"),

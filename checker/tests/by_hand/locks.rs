@@ -14,7 +14,7 @@ fn a_crowd_is_told_with_the_sum_of_its_weights() {
         "overlapping-holds",
         &[0, 2, 4],
     );
-    assert!(why.summary.contains("together weigh 5,"), "{why:?}");
+    assert!(why.summary.contains("take 5 permits,"), "{why:?}");
 }
 
 #[test]

@@ -26,6 +26,16 @@ fn a_lease_is_renewed_until_its_release_or_the_next_grant() {
 }
 
 #[test]
+fn a_late_release_that_reports_success_is_blamed_and_not_the_grants() {
+    let history = granted("2-3 granted b fence=2, 4-5 released a fence=1");
+    let why = cites(LEASED, &history, "overlapping-holds", &[0, 2, 4]);
+    assert_eq!(
+        why.summary,
+        "the release of token 1 reported that the lock was still held, although token 2 had already been granted"
+    );
+}
+
+#[test]
 fn a_lease_is_not_renewed_before_it_is_asked_for() {
     legal(LEASED, "0-2 renewed a fence=1, 1-3 granted a fence=1");
     let why = cites(

@@ -88,8 +88,8 @@ fn busy_shows_that_there_is_no_recovery_only_where_nobody_holds_the_lock() {
 
 #[test]
 fn where_nobody_asked_that_is_said() {
-    script().answers(CHECK, Unknown, "nobody asked for a lock");
-    healed(cut(served())).answers(CHECK, Unknown, "no acquire was answered after");
+    script().answers(CHECK, Unknown, "no client requested a lock");
+    healed(cut(served())).answers(CHECK, Unknown, "no acquire returned after");
 }
 
 #[test]

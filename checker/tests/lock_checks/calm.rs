@@ -151,7 +151,10 @@ fn a_client_without_fences_is_not_asked_for_them() {
     .judge();
     for check in ["fence-monotonic", "linearizable"] {
         assert!(all[check].applicable);
-        assert_eq!(all[check].reason, "1 of 2 grants have no fence", "{check}");
+        assert_eq!(
+            all[check].reason, "1 of 2 grants have no fencing token",
+            "{check}"
+        );
     }
 }
 

@@ -20,14 +20,14 @@ fn faults(planned: u64, statuses: &[&str]) -> Script {
 #[test]
 fn as_many_faults_as_were_planned_are_to_take_hold() {
     faults(1, &["skipped", "installed"]).answers(CHECK, Holds, "1 fault applied");
-    faults(2, &["installed"]).answers(CHECK, Unknown, "1 of 2 planned faults took hold");
+    faults(2, &["installed"]).answers(CHECK, Unknown, "1 of 2 planned faults took effect");
 }
 
 #[test]
 fn what_became_of_a_fault_that_did_not_take_hold_is_said() {
     for (status, words) in [
         ("skipped", "was skipped"),
-        ("indeterminate", "may not have taken hold"),
+        ("indeterminate", "may not have taken effect"),
         ("started", "has no result"),
     ] {
         faults(1, &[status]).answers(CHECK, Unknown, &format!("fault f1 (cut) {words}"));

@@ -24,7 +24,7 @@ fn the_model_is_what_the_service_promises() {
         ),
         (
             r#"{"system":{"lease":true}}"#,
-            "may end unseen and has no fence",
+            "can expire unobserved, and the lock has no fencing token",
         ),
     ] {
         let reason = answer(&with(run).grant(0, "a", 1), CHECK).reason;

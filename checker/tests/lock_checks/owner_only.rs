@@ -40,7 +40,7 @@ fn a_strangers_release_exercises_it_unless_an_open_acquire_may_have_made_its_gra
     assert_eq!(exercised(script(), true), 1);
     assert_eq!(exercised(script().acq(1), false), 0);
     let mut s = script();
-    for words in ["1 release or renewal of", "2 releases or renewals of"] {
+    for words in ["1 release or renewal by", "2 releases or renewals by"] {
         s = stranger(s, false).holds(OWNER);
         assert!(answer(&s, OWNER).reason.starts_with(words), "{words}");
     }

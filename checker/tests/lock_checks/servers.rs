@@ -47,7 +47,7 @@ fn one_that_ends_by_itself_is_named_with_when_how_and_its_last_words() {
     let reason = s.judge().remove(CHECK).unwrap().reason;
     assert_eq!(
         reason,
-        "node:1 (test-1) ended by itself at 4.210 s, exit status: 101; its log ends: thread main panicked | it is broken"
+        "node:1 (test-1) exited unexpectedly at 4.210 s, exit status: 101; its log ends: thread main panicked | it is broken"
     );
     // A fault that only stops or cuts it excuses nothing, on it or on all.
     with(RUN)
@@ -60,7 +60,7 @@ fn one_that_ends_by_itself_is_named_with_when_how_and_its_last_words() {
 fn a_fault_that_may_end_its_target_excuses_that_one_from_then_on() {
     let excused = with(RUN).may_end("node:1", "started").ended(1);
     let reason = excused.judge().remove(CHECK).unwrap().reason;
-    assert!(reason.contains("as fault disk may end it"), "{reason}");
+    assert!(reason.contains("which fault disk can cause"), "{reason}");
     excused.holds(CHECK);
     with(RUN)
         .may_end("node:1", "started")

@@ -82,7 +82,7 @@ fn one_that_stops_is_violated_though_it_recovers() {
     says(
         &r,
         Verdict::Violated,
-        "20 of 20 acquires while partition f1 held failed",
+        "20 of 20 acquires while partition f1 was active failed",
     );
     assert!(
         r["available"].reason.contains("timeout"),
@@ -105,7 +105,7 @@ fn busy_is_an_answer_until_no_lease_can_stand() {
     says(
         &r,
         Verdict::Violated,
-        "none of 150 acquires while partition f1 held was granted",
+        "none of 150 acquires while partition f1 was active was granted",
     );
 }
 
@@ -120,7 +120,7 @@ fn what_is_open_for_too_long_has_no_answer() {
     says(
         &r,
         Verdict::Violated,
-        "1 of 1 acquire while partition f1 held failed, most often with: no answer",
+        "1 of 1 acquire while partition f1 was active failed, most often with: no answer",
     );
     // Asked for a moment before the heal, it may still be answered.
     let late = |s: Script| asks(many(20, 0, "granted")(s), 1, "open", 0);
@@ -136,7 +136,7 @@ fn a_share_and_a_time_are_kept_as_written() {
         "",
     );
     let r = through(r#"{"within_ms":0,"share":0.6}"#, "node:2", half);
-    says(&r, Verdict::Violated, "60 % were to be answered");
+    says(&r, Verdict::Violated, "60 % had to receive a response");
     // Ten tries take 210 ms: within 300 ms nothing is demanded, after it all.
     let election = |s| many(30, 1, "granted")(many(10, 0, "timeout")(s));
     says(
@@ -160,8 +160,8 @@ fn who_is_hit_is_not_counted_and_nobody_is_no_answer() {
     says(
         &nobody,
         Verdict::Unknown,
-        "nobody whom partition f1 left alone asked for a lock while it held",
+        "no unaffected client requested a lock while partition f1 was active",
     );
     let only_hit = through(THROUGHOUT, "worker:0", many(20, 0, "timeout"));
-    says(&only_hit, Verdict::Unknown, "nobody whom");
+    says(&only_hit, Verdict::Unknown, "no unaffected client");
 }

@@ -103,11 +103,15 @@ fn it_is_demanded_of_exclusive_locks_with_fences_and_says_why_it_is_unknown() {
         (
             accepted(&[("write", 1)]),
             true,
-            "no operation with a superseded fence",
+            "no operation with an old token",
         ),
-        (with(r#"{"store":{"faulted":true}}"#), true, "under a fault"),
+        (
+            with(r#"{"store":{"faulted":true}}"#),
+            true,
+            "a fault affected the store",
+        ),
         (with(r#"{"mode":"shared"}"#), false, "not exclusive"),
-        (fenceless, false, "no operation on the store has a fence"),
+        (fenceless, false, "no store operation has a fencing token"),
     ] {
         let r = answer(&s.unknown(CHECK), CHECK);
         assert!(

@@ -78,7 +78,7 @@ fn wakes(first: u32, second: u32) -> Script {
 
 #[test]
 fn each_acquire_of_an_exclusive_lock_may_wake_one() {
-    let words = "3 wake-ups for 2 hand-overs to waiters (1.50 each), of whom up to 2 stood";
+    let words = "3 wake-ups for 2 hand-overs to waiters (1.50 each), with up to 2 in the queue";
     wakes(2, 1).answers("herd", Holds, words);
     let s = wakes(2, 2).violates("herd");
     s.acq_mode(3, "shared")
@@ -133,7 +133,7 @@ fn only_who_surely_keeps_the_next_out_is_part_of_a_circle() {
 fn a_circle_closes_only_before_a_wait_is_over_and_names_all_in_it() {
     gives_up(circle("exclusive", "exclusive", 320)).holds("deadlock");
     let s = gives_up(circle("exclusive", "exclusive", 319));
-    let words = r#"worker 0 holds lock "L0" and waits for lock "L1", worker 1 holds lock "L1" and waits for lock "L0""#;
+    let words = r#"worker 0 holds lock "L0" and waits for lock "L1"; worker 1 holds lock "L1" and waits for lock "L0""#;
     s.answers("deadlock", Violated, words);
     s.is_told_at_once("deadlock");
 }

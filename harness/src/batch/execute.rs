@@ -37,7 +37,7 @@ pub(crate) async fn run(
     if row.outcome == Came::Judged(Outcome::Interrupted) && started.elapsed() >= limit {
         row.outcome = Came::Judged(Outcome::HarnessFailure);
         row.reason = format!(
-            "it had not ended after {} s, and was stopped",
+            "the run did not finish within {} s, and was stopped",
             limit.as_secs()
         );
     }
@@ -51,7 +51,7 @@ async fn output(
     mut stop: watch::Receiver<bool>,
 ) -> Result<Output, String> {
     if dir.exists() {
-        return Err(format!("{} is there already", dir.display()));
+        return Err(format!("{} already exists", dir.display()));
     }
     let mut args: Vec<OsString> = planned.command().into_iter().map(Into::into).collect();
     // These go first, because the command of a test ends with its worker's.
@@ -112,7 +112,7 @@ pub(crate) async fn output_of(
     match tokio::time::timeout(ENDING, ended).await {
         Ok(output) => output.map_err(|e| e.to_string()),
         Err(_) => Err(format!(
-            "it did not end within {} s of being told to, and was killed",
+            "it did not stop within {} s of the signal, and was killed",
             ENDING.as_secs()
         )),
     }

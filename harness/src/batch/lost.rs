@@ -38,7 +38,7 @@ fn said(runs: &[Run]) -> String {
     );
     if lost == 0 {
         let rare = percent(at_most(runs.len() as u64));
-        return format!("{text} (with 95 %, no more than {rare} of such runs lose any)");
+        return format!("{text} (95% upper bound: {rare} of such runs lose an update)");
     }
     let share = percent(lost as f64 / all.max(1) as f64);
     match interval(runs) {
@@ -49,7 +49,9 @@ fn said(runs: &[Run]) -> String {
                 percent(high)
             )
         }
-        None => format!("{text}: {share} (one run gives no interval: losses come in bursts)"),
+        None => {
+            format!("{text}: {share} (one run gives no interval, because losses come in bursts)")
+        }
     }
 }
 
@@ -123,7 +125,7 @@ mod tests {
         assert!(width(&even) < 0.2, "{}", width(&even));
         assert!(width(&burst) > 2.0 * width(&even), "{}", width(&burst));
         assert!(interval(&[(3, 50)]).is_none());
-        assert!(said(&[(0, 50); 3]).contains("no more than 63.2 % of such runs"));
+        assert!(said(&[(0, 50); 3]).contains("upper bound: 63.2 % of such runs"));
     }
 
     #[test]

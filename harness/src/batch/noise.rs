@@ -85,7 +85,7 @@ impl Compared {
         let (times, word) = match self.found {
             Found::Worse => (self.times_worse, "worse"),
             Found::Better => (1.0 / self.times_worse, "better"),
-            Found::Same => return "no difference beyond noise and 10 %".into(),
+            Found::Same => return "no significant difference of more than 10%".into(),
             Found::TooFew => return "too few runs to tell a difference from noise".into(),
         };
         let much = match times < 1000.0 {
@@ -96,7 +96,7 @@ impl Compared {
             true => "less than 0.01 %".into(),
             false => format!("{:.2} %", self.chance * 100.0),
         };
-        format!("{much} {word}; where nothing differs, chance shows as much in {chance} of cases")
+        format!("{much} {word}; noise alone would cause this in {chance} of cases")
     }
 
     pub(crate) fn complaint(&self) -> Option<String> {

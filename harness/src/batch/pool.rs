@@ -88,7 +88,7 @@ async fn tried(
             return row;
         }
         if let Err(e) = put_aside(&dir) {
-            row.reason += &format!("; not tried again: {e}");
+            row.reason += &format!("; not retried: {e}");
             row.failed_before = failed;
             return row;
         }

@@ -119,7 +119,7 @@ fn others(rows: &[Row], code: u8) -> String {
     }
 }
 
-/// How many runs came out as expected.
+/// How many runs passed, and how many had each other outcome.
 pub(crate) fn tally(rows: &[Row]) -> String {
     let mut words: BTreeMap<String, usize> = BTreeMap::new();
     for row in rows {
@@ -127,7 +127,7 @@ pub(crate) fn tally(rows: &[Row]) -> String {
     }
     let good = words.remove(Came::WELL.name()).unwrap_or_default();
     let unfit = words.remove(Came::UNFIT.name()).unwrap_or_default();
-    let mut text = format!("{good} of {} runs came out as expected", rows.len() - unfit);
+    let mut text = format!("{good} of {} runs passed", rows.len() - unfit);
     for (word, n) in words {
         text += &format!(", {n} {word}");
     }

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{ContentArrangement, LineStyle, Table};
+use comfy_table::{Cell, ContentArrangement, LineStyle, Table};
+use fencepost_checker::checks::LOST_UPDATE;
 use fencepost_checker::exit;
+use fencepost_checker::verdict::Verdict;
 use fencepost_reports::limits::Figures;
-use fencepost_reports::row::{Came, Row};
+use fencepost_reports::row::Row;
+use fencepost_reports::terminal::wrap;
 
 /// Columns of [`Group::cells`].
 pub(crate) const HEADER: [&str; 8] = [
@@ -19,6 +22,8 @@ pub(crate) const HEADER: [&str; 8] = [
     "outage ms",
     "heal to grant ms",
 ];
+
+const PASSED: &str = "passed";
 
 /// Seeds that a cell names.
 const NAMED: usize = 10;
@@ -57,8 +62,55 @@ pub fn beside(sides: &[Vec<Row>]) -> Table {
         }
     }
     lines.sort();
-    let header = ["of"].into_iter().chain(HEADER);
+    let header = ["#"].into_iter().chain(HEADER);
     plain(header, lines.into_iter().map(|(.., cells)| cells))
+}
+
+/// A table of [`of`] or [`beside`]. If the terminal is too narrow for it, each row becomes a short
+/// paragraph, so that no name is broken.
+pub(crate) fn fitted(table: &Table) -> String {
+    let columns = table.column_max_content_widths();
+    let needed: usize = columns.iter().map(|width| usize::from(*width) + 3).sum();
+    if table.width().is_none_or(|width| needed <= width.into()) {
+        return table.to_string();
+    }
+    let mut lines = Vec::new();
+    for row in table.row_iter() {
+        let cells: Vec<String> = row.cell_iter().map(Cell::content).collect();
+        let Some((number, cells)) = cells.split_last_chunk::<{ HEADER.len() }>() else {
+            continue;
+        };
+        let [
+            scenario,
+            service,
+            seeds,
+            outcome,
+            latency,
+            rate,
+            outage,
+            recovery,
+        ] = cells;
+        let number = number.first().map_or(String::new(), |n| format!("{n}: "));
+        let seeds = match seeds.as_str() {
+            "1" | "–" => String::new(),
+            n => format!(", {n} seeds"),
+        };
+        lines.extend(wrap(
+            &number,
+            &format!("{scenario} on {service}{seeds}: {outcome}"),
+        ));
+        let figures = [
+            format!("acquire p50/p99 {} ms", latency.replace(' ', "")),
+            format!("{rate} cycles/s"),
+            format!("outage {outage} ms"),
+            format!("recovery {recovery} ms"),
+        ];
+        let measured: Vec<String> = figures.into_iter().filter(|f| !f.contains('–')).collect();
+        if !measured.is_empty() {
+            lines.extend(wrap("  ", &measured.join(", ")));
+        }
+    }
+    lines.join("\n") + "\n"
 }
 
 impl Group<'_> {
@@ -100,12 +152,12 @@ impl Group<'_> {
         ]
     }
 
-    /// `as-expected`, or how many came out how and with which seeds.
+    /// The outcome of all seeds, or how many had each outcome, with the seeds that failed.
     fn outcome(&self) -> String {
         let mut words: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for row in &self.0 {
             words
-                .entry(row.word())
+                .entry(label(row))
                 .or_default()
                 .push(row.planned.seed.to_string());
         }
@@ -115,12 +167,23 @@ impl Group<'_> {
         let one = |(word, seeds): (String, Vec<String>)| {
             let more = if seeds.len() > NAMED { ", …" } else { "" };
             let named = seeds[..seeds.len().min(NAMED)].join(", ");
-            match word == Came::WELL.name() {
+            match word.starts_with(PASSED) {
                 true => format!("{} {word}", seeds.len()),
                 false => format!("{} {word} (seed {named}{more})", seeds.len()),
             }
         };
         words.into_iter().map(one).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The outcome of a run for people. A pass that lost data says so.
+fn label(row: &Row) -> String {
+    if row.code() != Some(exit::OK) {
+        row.word()
+    } else if row.checks.get(LOST_UPDATE) == Some(&Verdict::Violated) {
+        format!("{PASSED} (lost data)")
+    } else {
+        PASSED.into()
     }
 }
 
@@ -156,7 +219,7 @@ pub fn plain<'a>(
 
 #[cfg(test)]
 mod tests {
-    use fencepost_checker::verdict::{Outcome, Verdict};
+    use fencepost_checker::verdict::Outcome;
     use fencepost_reports::row::{Came, Planned};
 
     use super::*;
@@ -183,8 +246,27 @@ mod tests {
         let groups = groups(&rows);
         assert_eq!(groups.len(), 1);
         let cells = groups[0].cells();
-        assert_eq!(cells[3], "2 as-expected, 1 violated (seed 2)");
+        assert_eq!(cells[3], "2 passed, 1 violated (seed 2)");
         assert_eq!(cells[4], "– / 9.0");
+    }
+
+    #[test]
+    fn a_narrow_terminal_gets_paragraphs_instead_of_broken_names() {
+        let mut run = row(1, Outcome::AsExpected, 9.0);
+        (run.figures.acquire_p50_ms, run.figures.outage_ms) = (Some(1.0), Some(7.0));
+        let mut table = of(&[run]);
+        assert!(fitted(table.set_width(120)).contains("scenario"));
+        assert_eq!(
+            fitted(table.set_width(80)),
+            "s on etcd: passed\n  acquire p50/p99 1.0/9.0 ms, outage 7.0 ms\n"
+        );
+    }
+
+    #[test]
+    fn a_pass_that_lost_data_says_so() {
+        let mut row = row(1, Outcome::AsExpected, 1.0);
+        row.checks.insert(LOST_UPDATE.into(), Verdict::Violated);
+        assert_eq!(groups(&[row])[0].cells()[3], "passed (lost data)");
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     for (n, path) in args.runs.iter().enumerate() {
         println!("{}: {}", n + 1, path.display());
     }
-    println!("{}", table::beside(&all));
+    println!("{}", table::fitted(&table::beside(&all)));
     for (n, rows) in all.iter().enumerate().skip(1) {
         println!("{} compared with 1:", n + 1);
         beside(&all[0], rows);
@@ -67,7 +67,7 @@ fn beside(first: &[Row], other: &[Row]) {
     }
     let compared = noise::compare(first, other, true);
     if compared.is_empty() {
-        println!("  they have no scenario in common");
+        println!("  no figures are compared, because the runs have no scenario in common");
     }
     for c in compared {
         println!("  {}: {}", c.metric, c.said());

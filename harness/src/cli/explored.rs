@@ -55,9 +55,8 @@ impl Explored {
             } else {
                 &format!(", {settings}")
             };
-            println!(
-                "{scenario} on {system}{settings}: how often each fault came, by whom it hit and how far the lease of the lock had gone"
-            );
+            println!("{scenario} on {system}{settings}:");
+            println!("how often each fault was injected, by its target and the age of the lease");
             println!("{}", table(explorer));
         }
     }
@@ -107,9 +106,9 @@ fn table(explorer: &Explorer) -> Table {
                 .any(|m| m.leases.get(lease).is_some_and(|n| *n > 0))
         });
     }
-    let header = ["fault", "hits"].into_iter();
+    let header = ["fault", "target"].into_iter();
     let header = header.chain(leases.iter().map(|l| when(*l)));
-    let header = header.chain(["others waiting", "beside"]);
+    let header = header.chain(["others waiting", "together with"]);
     let lines = all.into_iter().map(|((fault, hit), met)| {
         let times = |lease| match met.leases.get(lease) {
             Some(0) => "never".to_owned(),
@@ -129,9 +128,9 @@ fn whom(hit: Hit) -> &'static str {
     match hit {
         Hit::Server => "a server",
         Hit::Other => "another client",
-        Hit::Asking => "who asks for it",
-        Hit::Releasing => "who gives it back",
-        Hit::Holder => "its holder",
+        Hit::Asking => "an acquiring client",
+        Hit::Releasing => "a releasing client",
+        Hit::Holder => "the holder",
     }
 }
 
@@ -143,6 +142,6 @@ fn when(lease: Lease) -> &'static str {
         Lease::Second => "2nd",
         Lease::Third => "3rd",
         Lease::Fourth => "4th",
-        Lease::Past => "past it",
+        Lease::Past => "expired",
     }
 }

@@ -9,6 +9,7 @@ use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::risk::at_most;
+use fencepost_reports::terminal::Digest;
 
 use super::explored::{Explored, instead};
 use super::process::{block_on, fail};
@@ -126,7 +127,7 @@ async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, 
         let varied = varied.collect::<Result<_, _>>()?;
         results.plan_more(varied);
         let known = results.rows().len();
-        interrupted = carry_out(results, pool, |row| eprintln!("{}", table::line(row))).await?;
+        interrupted = carry_out(results, pool, |row| show::progress("", row)).await?;
         explored.learn(results.rows());
         for row in &results.rows()[known..] {
             forget(results.dir(), row)?;
@@ -191,20 +192,22 @@ fn is_conclusive(rows: &[Row]) -> bool {
 
 fn tell(results: &Results, interrupted: bool) -> ExitCode {
     let rows = results.rows();
-    println!("{}", summary::tally(rows));
+    println!("{}.\n", summary::tally(rows));
     let Some(row) = rows.iter().find(|r| found(r)) else {
         let good = rows.iter().filter(|r| r.code() == Some(exit::OK)).count();
         let conclusive = is_conclusive(rows);
         if conclusive {
             let most = at_most(good as u64) * 100.0;
-            println!(
+            let text = format!(
                 "No violation in {good} runs. The 95% upper bound of the failure rate is {most:.1}%."
             );
+            show::wrapped(if interrupted { "" } else { "PASS  " }, &text);
         } else {
-            println!(
+            let text = format!(
                 "Inconclusive: only {good} of {} runs passed, and the others showed nothing. Their reasons are above.",
                 rows.len()
             );
+            show::wrapped("FAIL  ", &text);
         }
         return ExitCode::from(match (interrupted, conclusive) {
             (true, _) => exit::INTERRUPTED,
@@ -213,16 +216,21 @@ fn tell(results: &Results, interrupted: bool) -> ExitCode {
         });
     };
     let dir = results.dir().join(&row.planned.run);
-    show::headline_of(&dir, Pass::default());
-    if let Ok(verdict) = folder::verdict(&dir) {
-        show::verdict(&verdict);
+    let shrink = ["shrink".to_owned(), show::near(&dir)];
+    let commands = [
+        format!(
+            "Repeat: fencepost {}",
+            summary::shell(&row.planned.command())
+        ),
+        format!("Shrink: fencepost {}", summary::shell(&shrink)),
+    ];
+    match folder::verdict(&dir) {
+        Ok(verdict) => {
+            let digest = Digest::read(&dir, Pass::default()).unwrap_or_default();
+            show::saved_run(&dir, &digest, &verdict, &commands, false);
+        }
+        Err(_) => println!("FAIL  {}\n{}", table::line(row), commands.join("\n")),
     }
-    println!("report:  {}", show::near(&dir.join("report.html")));
-    println!(
-        "again:   fencepost {}",
-        summary::shell(&row.planned.command())
-    );
-    println!("smaller: fencepost shrink {}", show::near(&dir));
     ExitCode::from(exit::VIOLATED)
 }
 

@@ -1,4 +1,4 @@
-//! A line that moves while a run goes on.
+//! The progress bar of a run.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,12 +13,12 @@ use crate::scenario::{Scenario, longest};
 
 const PHASES: [&str; 7] = [
     "starting",
-    "under load",
-    "healing",
-    "calm after the faults",
-    "ending operations",
+    "running",
+    "healing faults",
+    "fault-free period",
+    "finishing operations",
     "stopping workers",
-    "judging",
+    "checking",
 ];
 
 pub(crate) struct Bar {
@@ -33,7 +33,7 @@ pub(crate) fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
     let ttl = s.ttl();
     let length = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);
     let bar = ProgressBar::new(length.as_millis() as u64);
-    let style = ProgressStyle::with_template("{spinner} {prefix} [{bar:30}] {msg}")
+    let style = ProgressStyle::with_template("{prefix}\n{spinner} [{bar:12}] {wide_msg}")
         .unwrap_or_else(|_| ProgressStyle::default_bar());
     bar.set_style(style);
     bar.set_prefix(format!("{} on {}", s.name, s.system));
@@ -61,7 +61,7 @@ pub(crate) fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
                 format!("; {note}")
             };
             let cycles = progress.cycles.load(Ordering::Relaxed);
-            bar.set_message(format!("{phase}: {cycles} lock cycles{note}"));
+            bar.set_message(format!("{phase}, {cycles} lock cycles{note}"));
         }
         bar.finish_and_clear();
     });

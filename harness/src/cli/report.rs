@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
-use fencepost_reports::ReportError;
 use fencepost_reports::suite::{self, RESULTS_FILE, Results};
+use fencepost_reports::terminal::Digest;
+use fencepost_reports::{Pass, ReportError};
 
 use super::process::fail;
 use super::show;
@@ -37,7 +38,10 @@ fn write(folder: &Path) -> Result<(), ReportError> {
         suite::write_reports(folder, &results)?;
         println!("{}", suite::text(folder, &results));
     } else {
-        show::headline(&fencepost_reports::render(folder)?);
+        println!(
+            "{}\n",
+            Digest::render(folder, Pass::default())?.explanation()
+        );
     }
     Ok(())
 }

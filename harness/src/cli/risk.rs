@@ -14,7 +14,7 @@ use fencepost_reports::riskmap::{Cell, Map};
 
 use super::process::{block_on, fail};
 use super::{run, show};
-use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named, table};
+use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named};
 use crate::hunt::{Place, to_toml};
 use crate::scenario::longest;
 
@@ -89,7 +89,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         until: None,
         retries: 1,
     };
-    let tell = |row: &Row| eprintln!("{}", table::line(row));
+    let tell = |row: &Row| show::progress("", row);
     match block_on(carry_out(&mut results, pool, tell)) {
         Err(code) => return code,
         Ok(Err(e)) => return fail(exit::HARNESS, e),
@@ -98,10 +98,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     match map(args, &results) {
         Ok(0) => fail(
             exit::UNKNOWN,
-            "no holder was stopped in any run: see its report",
+            "no holder was paused in any run; see the reports of the runs",
         ),
         Ok(_) => {
-            println!("risk:    {}", show::near(&results.dir().join("risk.html")));
+            println!("Report: {}", show::near(&results.dir().join("risk.html")));
             ExitCode::SUCCESS
         }
         Err(e) => fail(exit::HARNESS, e),
@@ -115,7 +115,7 @@ fn places(args: &Args) -> Result<Vec<Place>, String> {
     for rate in &args.rate {
         if !(0.01..=1_000.0).contains(rate) {
             return Err(format!(
-                "--rate {rate}: it must be from 0.01 to 1000 a second"
+                "--rate {rate}: it must be from 0.01 to 1000 per second"
             ));
         }
         for ttl in &args.ttl {

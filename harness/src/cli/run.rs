@@ -64,6 +64,9 @@ pub(crate) struct Args {
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
+    /// Also print the trace, the result of every check and the latencies
+    #[arg(long, conflicts_with = "json")]
+    verbose: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -95,7 +98,7 @@ impl From<On> for HostKind {
 }
 
 pub(crate) fn main(args: Args) -> ExitCode {
-    let (json, plan) = (args.json, args.plan);
+    let (json, plan, verbose) = (args.json, args.plan, args.verbose);
     let options = match options(args) {
         Ok(o) => o,
         Err(e) => return fail(exit::USAGE, e),
@@ -141,7 +144,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
             if json {
                 show::json(&report)
             } else {
-                show::text(&report)
+                show::run(&report, verbose)
             }
             ExitCode::from(report.verdict.exit_code)
         }

@@ -27,7 +27,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         let serving = Serving::open(&args.folder, args.addr).await;
         let serving = serving.map_err(|e| fail(exit::USAGE, e))?;
         let addr = serving.addr().map_err(|e| fail(exit::HARNESS, e))?;
-        println!("http://{addr}/  (Ctrl-C ends it)");
+        println!("http://{addr}/  (press Ctrl-C to stop)");
         let end = async { drop(tokio::signal::ctrl_c().await) };
         serving.until(end).await.map_err(|e| fail(exit::HARNESS, e))
     });

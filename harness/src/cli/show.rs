@@ -1,17 +1,17 @@
-//! What a run or a judgement prints.
+//! Prints the result of one run, or of many.
 
 use std::path::Path;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
-use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::judge::NO_TOKEN;
-use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
-use fencepost_reports::Lines;
+use fencepost_checker::verdict::{Expected, VerdictFile};
 use fencepost_reports::row::{Came, Row};
+use fencepost_reports::terminal::{self, Context, Digest};
 use serde_json::json;
 
+use crate::batch::noise::Compared;
 use crate::batch::{Results, lost, summary, table};
 use crate::out::raw;
 use crate::run::Report;
@@ -20,70 +20,112 @@ use crate::run::core::Figures;
 /// One JSON object: verdict, figures and folder.
 pub(crate) fn json(report: &Report) {
     let object = json!({
-        "dir": report.dir, "headline": report.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
+        "dir": report.dir, "headline": report.digest.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
         "undemanded": report.undemanded, "machines": report.machines,
         "figures": report.figures.to_json(report.target_rate),
     });
     raw(object);
 }
 
-/// What is true of the lock, the story, the table, the rates, and where the report is.
-pub(crate) fn text(report: &Report) {
-    headline(&report.headline);
-    verdict(&report.verdict);
-    rates(&report.figures, report.target_rate);
-    for (n, machine) in report.machines.iter().enumerate() {
-        println!("engine:{n} is {machine}");
+/// Prints a run that has just ended: one screen, or everything if `verbose`.
+pub(crate) fn run(report: &Report, verbose: bool) {
+    let context = Context {
+        failure: report.failure.clone(),
+        warnings: report.warnings.clone(),
+        waivers: report.undemanded.clone(),
+        load: load(&report.figures, report.target_rate),
+        footer: report_line(&report.dir).into_iter().collect(),
+    };
+    if !verbose {
+        return println!("{}", report.digest.screen(&report.verdict, &context));
     }
-    for why in &report.undemanded {
-        println!("{why}");
-    }
-    for warning in &report.warnings {
-        println!("warning: {warning}");
-    }
-    if let Some(failure) = &report.failure {
-        println!("failure: {failure}");
-    }
-    println!("report:  {}", near(&report.dir.join("report.html")));
-    println!("again:   fencepost check {}", near(&report.dir));
+    let mut details = operations(&report.figures);
+    let machines = report.machines.iter().enumerate();
+    details.extend(machines.map(|(n, machine)| format!("engine:{n} is {machine}")));
+    in_full(&report.digest, &report.verdict, &context, &details);
 }
 
-/// The first lines of the report.
-pub(crate) fn headline(said: &Lines) {
-    for line in [&said.what, &said.how, &said.remedy] {
-        if !line.is_empty() {
-            println!("{line}\n");
-        }
+/// Prints a saved run as [`run`] does. The lines of `commands` precede the path of the report.
+pub(crate) fn saved_run(
+    dir: &Path,
+    digest: &Digest,
+    verdict: &VerdictFile,
+    commands: &[String],
+    verbose: bool,
+) {
+    let context = Context {
+        footer: commands.iter().cloned().chain(report_line(dir)).collect(),
+        ..Context::default()
+    };
+    if verbose {
+        in_full(digest, verdict, &context, &[]);
+    } else {
+        println!("{}", digest.screen(verdict, &context));
     }
 }
 
-/// The same of a folder that was judged already. What keeps it from being told is told by
-/// `fencepost report`.
-pub(crate) fn headline_of(dir: &Path, pass: fencepost_reports::Pass) {
-    if let Ok(said) = fencepost_reports::headline(dir, pass) {
-        headline(&said);
+fn in_full(digest: &Digest, verdict: &VerdictFile, context: &Context, details: &[String]) {
+    println!("{}\n\n{}", digest.explanation(), verdicts(verdict, digest));
+    if let Some(load) = &context.load {
+        wrapped("Load: ", load);
     }
-}
-
-/// Many runs: a line for each kind, what differs from earlier ones, what failed and how to see it
-/// again, and where the page is.
-pub(crate) fn results(results: &Results, page: &str) {
-    let rows = results.rows();
-    println!("{}", table::of(rows));
-    for line in lost::pooled(rows) {
+    for line in details {
         println!("{line}");
     }
+    for why in &context.waivers {
+        wrapped("Note: ", why);
+    }
+    for warning in context.warnings.iter().chain(&verdict.warnings) {
+        wrapped("Warning: ", warning);
+    }
+    println!("\n{}", terminal::result(verdict, context).join("\n"));
+}
+
+/// Prints prose after a label, wrapped at word boundaries.
+pub(crate) fn wrapped(label: &str, text: &str) {
+    println!("{}", terminal::wrap(label, text).join("\n"));
+}
+
+/// Prints a run that has just ended, of many, on standard error.
+pub(crate) fn progress(label: &str, row: &Row) {
+    eprintln!("{}", row_text(label, row));
+}
+
+/// The outcome of a run after `label`, with every line but the first indented.
+fn row_text(label: &str, row: &Row) -> String {
+    let line = table::line(row);
+    let (first, rest) = line.split_once(' ').unwrap_or((&line, ""));
+    terminal::wrap(&format!("{label}{first} "), rest).join("\n")
+}
+
+/// The path of the report in `dir`, if there is one.
+fn report_line(dir: &Path) -> Option<String> {
+    let page = dir.join("report.html");
+    page.is_file().then(|| format!("Report: {}", near(&page)))
+}
+
+/// Prints many runs: a table, the changes from a baseline, each failure with the command that
+/// repeats it, and last the result.
+pub(crate) fn results(results: &Results, page: &str) {
+    let rows = results.rows();
+    println!("\n{}", table::fitted(&table::of(rows)));
+    for line in lost::pooled(rows) {
+        wrapped("", &line);
+    }
     for c in results.compared() {
-        println!("{} compared with the baseline: {}", c.metric, c.said());
+        wrapped(
+            "",
+            &format!("{} compared with the baseline: {}", c.metric, c.said()),
+        );
     }
     for row in rows
         .iter()
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
     {
-        println!("{}", table::line(row));
+        println!("{}", row_text("", row));
         if !matches!(row.outcome, Came::Not(_)) {
             println!(
-                "  again: fencepost {}",
+                "Repeat: fencepost {}\n",
                 summary::shell(&row.planned.command())
             );
         }
@@ -91,44 +133,22 @@ pub(crate) fn results(results: &Results, page: &str) {
     let tokenless = |row: &&Row| row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN));
     let tokenless = rows.iter().filter(tokenless).count();
     if tokenless > 0 {
-        println!(
-            "warning: {NO_TOKEN} ({tokenless} of {} runs). The token checks do not apply, and a paused client can still overwrite data.",
+        let text = format!(
+            "{NO_TOKEN} ({tokenless} of {} runs). The token checks do not apply, and a paused client can still overwrite data.",
             rows.len()
         );
+        wrapped("Warning: ", &text);
     }
-    println!("{}", summary::tally(rows));
-    println!("more:    {}", near(&results.dir().join(page)));
+    let mut tally = format!("{}.", summary::tally(rows));
+    if results.compared().iter().any(Compared::is_worse) {
+        tally += " The results are worse than the baseline.";
+    }
+    let passed = results.exit_code() == exit::OK;
+    wrapped(if passed { "PASS  " } else { "FAIL  " }, &tally);
+    println!("Report: {}", near(&results.dir().join(page)));
 }
 
-/// The story of the worst finding, the verdict table and the outcome.
-pub(crate) fn verdict(file: &VerdictFile) {
-    if let Some((name, check)) = worst(file) {
-        println!("what happened ({name}):");
-        for step in &check.story {
-            println!(
-                "  {:>9.3} s  #{:<7} {}",
-                step.time as f64 / 1e9,
-                step.index,
-                step.text
-            );
-        }
-        println!();
-    }
-    println!("{}", verdicts(file));
-    for warning in &file.warnings {
-        println!("warning: {warning}");
-    }
-    println!("outcome: {}: {}", file.outcome, file.reason);
-}
-
-/// The violated check that is told first, if it has a story.
-fn worst(file: &VerdictFile) -> Option<(&str, &CheckResult)> {
-    let named = file.checks.iter().map(|(name, c)| (name.as_str(), c));
-    let first = told(named).into_iter().next();
-    first.filter(|(_, c)| !c.story.is_empty())
-}
-
-fn verdicts(file: &VerdictFile) -> Table {
+fn verdicts(file: &VerdictFile, digest: &Digest) -> Table {
     let mut table = Table::new();
     table
         .load_style(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()))
@@ -145,7 +165,7 @@ fn verdicts(file: &VerdictFile) -> Table {
             c.verdict.name(),
             expectation(c.expected),
             met,
-            c.reason.as_str(),
+            digest.reasons.get(name).unwrap_or(&c.reason),
         ]);
     }
     table
@@ -158,31 +178,40 @@ fn expectation(e: Expected) -> &'static str {
     }
 }
 
-fn rates(figures: &Figures, target: f64) {
-    let achieved = figures.achieved();
-    if target > 0.0 {
-        let short = if achieved < target * 0.99 {
-            "  (short of the target)"
-        } else {
-            ""
-        };
-        println!(
-            "load:    {achieved:.1} of {target:.1} lock cycles/s, {:.0} requests/s{short}",
-            figures.requests_per_second()
-        );
+/// The achieved rate, if the run had a load.
+fn load(figures: &Figures, target: f64) -> Option<String> {
+    if target <= 0.0 {
+        return None;
     }
+    let achieved = figures.achieved();
+    let short = if achieved < target * 0.99 {
+        " (below target)"
+    } else {
+        ""
+    };
+    Some(format!(
+        "{achieved:.1} of {target:.1} lock cycles/s{short}, {:.0} requests/s",
+        figures.requests_per_second()
+    ))
+}
+
+/// The counts and latencies of each operation.
+fn operations(figures: &Figures) -> Vec<String> {
+    let mut lines =
+        vec!["                 ok   failed  unknown     p50 ms     p99 ms     max ms".into()];
     for (name, s) in figures.timed() {
         let ms = |q: f64| s.latency.value_at_quantile(q) as f64 / 1e3;
-        println!(
-            "  {name:<8} {:>8} ok {:>6} fail {:>4} unknown   p50 {:>8.2} ms   p99 {:>8.2} ms   max {:>8.2} ms",
+        lines.push(format!(
+            "  {name:<8} {:>8} {:>8} {:>8} {:>10.2} {:>10.2} {:>10.2}",
             s.ok,
             s.fail,
             s.info,
             ms(0.5),
             ms(0.99),
             s.latency.max() as f64 / 1e3
-        );
+        ));
     }
+    lines
 }
 
 /// A path relative to where we are, when it is below.

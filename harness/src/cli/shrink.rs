@@ -89,7 +89,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(Err(Stop::Failed(e))) => fail(exit::HARNESS, e),
         Ok(Err(Stop::NeverAgain(why))) => {
             println!(
-                "{} was not seen again in {} runs of the same scenario{why}",
+                "{} did not recur in {} runs of the same scenario{why}",
                 search.check, args.repeats
             );
             ExitCode::from(exit::NOT_SEEN)
@@ -97,7 +97,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(Err(Stop::Interrupted)) => {
             let file = search.out.join(SHRUNK);
             if file.exists() {
-                println!("smallest so far: {}", show::near(&file));
+                println!("Smallest scenario so far: {}", show::near(&file));
             }
             ExitCode::from(exit::INTERRUPTED)
         }
@@ -111,7 +111,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     let first = told(checks).into_iter().next();
     let (check, _) =
-        first.ok_or_else(|| format!("{}: no check is violated in it", dir.display()))?;
+        first.ok_or_else(|| format!("{}: this run violated no check", dir.display()))?;
     let said = |flag: &str| {
         let at = ran.command.iter().position(|w| w == flag)?;
         ran.command.get(at + 1).cloned()
@@ -119,7 +119,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     for flag in ["--replay", "--image"] {
         if said(flag).is_some() {
             return Err(format!(
-                "{}: it was made with {flag}, which no scenario can say",
+                "{}: this run used {flag}, which a scenario file cannot express",
                 dir.display()
             ));
         }
@@ -171,11 +171,14 @@ impl Search<'_> {
     async fn shrink(&self, from: &Scenario) -> Result<(), Stop> {
         let end = Instant::now() + longest(&self.args.budget, Duration::from_secs(1));
         let first = self.shows(from, None).await?;
-        eprintln!("{}: {} of {}", Size::of(from), first.times, first.of);
+        eprintln!(
+            "Original scenario: violated in {} of {} runs",
+            first.times, first.of
+        );
         if first.times == 0 {
             let why = first.failed.map(|why| format!(": {why}"));
             return Err(Stop::NeverAgain(
-                why.unwrap_or("; repeat more often (--repeats)".into()),
+                why.unwrap_or("; try a higher --repeats".into()),
             ));
         }
         self.keep(from, &first)?;
@@ -222,11 +225,11 @@ impl Search<'_> {
                 continue;
             }
             if Instant::now() >= end {
-                needed.push("more time (--budget)".into());
+                needed.push("the remaining steps, because --budget ran out".into());
                 break;
             }
             let shown = self.shows(&scenario, Some(enough)).await?;
-            let said = format!("{what}: {} of {}", shown.times, shown.of);
+            let said = format!("{what}: violated in {} of {} runs", shown.times, shown.of);
             eprintln!("{said}");
             if shown.times >= enough {
                 self.keep(&scenario, &shown)?;
@@ -243,23 +246,23 @@ impl Search<'_> {
     }
 
     fn tell(&self, from: &Scenario, small: &Scenario, shown: &Shown, needed: &[String]) {
-        println!("from:    {}", Size::of(from));
-        println!("to:      {}", Size::of(small));
+        show::wrapped("Before: ", &Size::of(from).to_string());
+        show::wrapped("After:  ", &Size::of(small).to_string());
         println!(
-            "{} is violated in {} of {} runs",
+            "The smaller scenario violated {} in {} of {} runs.",
             self.check, shown.times, shown.of
         );
         if !needed.is_empty() {
-            println!("seen too rarely, and so not left out:");
+            println!("Steps that were not kept:");
         }
         for step in needed {
             println!("  {step}");
         }
         let seed = shown.last.as_ref().map_or(self.seed, |(_, seed)| *seed);
         let again = self.planned(small, &self.out.join(SHRUNK), seed).command();
-        println!("again:   fencepost {}", summary::shell(&again));
+        println!("Repeat: fencepost {}", summary::shell(&again));
         println!(
-            "report:  {}",
+            "Report: {}",
             show::near(&self.out.join("shown/report.html"))
         );
     }

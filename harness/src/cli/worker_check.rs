@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
+use fencepost_reports::terminal::wrap_column;
 use fencepost_workloads::protocol::{self, Init, StoreConf};
 use fencepost_workloads::stores::witness;
 use serde_json::json;
@@ -15,6 +16,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::process::{block_on, fail};
 use super::run::{On, parameters};
+use super::show;
 use crate::host::{self, Host, HostKind, HostOptions, Process, ProcessSpec, Running, UnitId};
 use crate::out::raw;
 use crate::record::RunFolder;
@@ -69,7 +71,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if matches!(system.running(), Some(Running::Endpoints(_)))
         && let Err(e) = host::relay::start()
     {
-        return fail(exit::HARNESS, format!("the way to servers outside: {e}"));
+        return fail(
+            exit::HARNESS,
+            format!("cannot start the relay to external servers: {e}"),
+        );
     }
     if args.on.host(&*system) == HostKind::Local {
         host::namespace::enter_run_namespace();
@@ -90,7 +95,8 @@ fn opened(args: &Args) -> Result<Box<dyn System>, String> {
 /// Starts the service and the store, looks at the worker, and stops everything; answers how much
 /// was wrong.
 async fn examine(args: &Args, system: Box<dyn System>) -> Result<usize, String> {
-    let dir = tempfile::tempdir().map_err(|e| format!("a folder for the logs: {e}"))?;
+    let dir =
+        tempfile::tempdir().map_err(|e| format!("cannot create a folder for the logs: {e}"))?;
     let folder = RunFolder::at(&dir.path().join("run")).map_err(|e| e.to_string())?;
     let options = HostOptions {
         run_id: format!("{:08x}", rand::random::<u32>()),
@@ -114,7 +120,16 @@ async fn with_service(
     let nodes = host::start_nodes(&**host, system.nodes(host.site())).await;
     let _nodes = nodes.map_err(|e| e.to_string())?;
     let ready = system.join(host, READY).await;
-    ready.map_err(|e| e.to_string())?;
+    let version = ready.map_err(|e| e.to_string())?.version;
+    if !args.json {
+        let verb = if system.running().is_some() {
+            "Connected to"
+        } else {
+            "Started"
+        };
+        let service = format!("{} {version}", args.system);
+        println!("{verb} {} for the worker.", service.trim_end());
+    }
     let store_log = folder.file("store.jsonl");
     let store = format!("{}:{WITNESS_PORT}", host.site().addr(UnitId::Witness));
     let _witness = start_witness(&**host, &store, &store_log).await?;
@@ -140,10 +155,19 @@ async fn with_service(
         let process = tokio::task::block_in_place(|| runtime.block_on(host.start_process(spec)));
         linked(process.map_err(|e| e.to_string())?).map_err(|e| format!("worker:{worker}: {e}"))
     };
-    check::check(&terms, &mut start, &mut |name, found| {
+    let reached_service = check::check(&terms, &mut start, &mut |name, found| {
         report.started = started.get();
         report.tell(name, found);
     })?;
+    if !reached_service && !args.json {
+        let hint = format!(
+            "The worker could not acquire a lock on {}, so the other steps were not run. If it is written for another \
+             service, name that service with `--system NAME`.",
+            args.system
+        );
+        println!();
+        show::wrapped("", &hint);
+    }
     Ok(report.end())
 }
 
@@ -233,13 +257,21 @@ impl Report<'_> {
         self.skipped += usize::from(word == "skipped");
         let mut step = json!({"step": name, "found": word.to_lowercase(), "text": text});
         if !self.json {
-            println!("{word:<8} {name:<18} {text}");
+            println!(
+                "{}",
+                wrap_column(&format!("{word:<8} {name:<18} "), text).join("\n")
+            );
         }
         if let Found::Wrong(wrong) = found {
             for (what, text) in self.evidence(wrong) {
                 step[what] = text.as_str().into();
                 if !self.json {
-                    println!("{:<8} {what:<18} {text}", "");
+                    let label = match what {
+                        "asked" => "request",
+                        "answered" => "response",
+                        other => other,
+                    };
+                    println!("{:<8} {label:<18} {text}", "");
                 }
             }
         }
@@ -268,7 +300,8 @@ impl Report<'_> {
             raw(json!({"steps": self.steps, "wrong": wrong}));
         } else {
             let right = all - skipped - wrong;
-            println!("{right} right, {skipped} skipped, {wrong} wrong");
+            let result = if wrong == 0 { "PASS" } else { "FAIL" };
+            println!("{result}  {right} ok, {skipped} skipped, {wrong} wrong");
         }
         wrong
     }

@@ -75,19 +75,19 @@ pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
         halved(&s.load.duration, ttl, second),
         halved(&s.load.calm, ttl, second / 10),
     );
-    step(format!("load for {load}"), &|s| {
+    step(format!("{load} of load"), &|s| {
         s.load.duration = load.clone()
     });
-    step(format!("calm for {calm}"), &|s| s.load.calm = calm.clone());
+    step(format!("calm = {calm}"), &|s| s.load.calm = calm.clone());
     for (at, plan) in s.faults.iter().enumerate() {
         step(format!("without {}", told(at, plan)), &|s| {
             drop(s.faults.remove(at))
         });
     }
-    step("without its story".into(), &|s| s.story.lock.clear());
+    step("without [story]".into(), &|s| s.story.lock.clear());
     let clients = (s.clients / 2).max(1);
     step(
-        format!("{} a worker", plural(clients.into(), "client")),
+        format!("{} per worker", plural(clients.into(), "client")),
         &|s| s.clients = clients,
     );
     // A story has a client on each of its workers.
@@ -125,7 +125,7 @@ pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
             });
         }
     }
-    step("without second releases".into(), &|s| s.story.again = false);
+    step("without story.again".into(), &|s| s.story.again = false);
     all
 }
 

@@ -163,7 +163,7 @@ impl Restart for RunEnv {
     }
 
     async fn start(&self, id: ProcId, data: Data) -> Result<Proc, String> {
-        let gone = || format!("{id} ended again at once; see its log");
+        let gone = || format!("{id} exited again immediately; see its log");
         let n = match id {
             ProcId::Worker(w) => {
                 self.workers.start(w as usize, &self.core).await?;
@@ -189,7 +189,7 @@ impl Restart for RunEnv {
 impl Releases for RunEnv {
     async fn choose(&self, id: ProcId, release: &Release) -> Result<(), String> {
         let ProcId::Node(n) = id else {
-            return Err(format!("{id} is no server"));
+            return Err(format!("{id} is not a server"));
         };
         // A release that no image has was refused before the load.
         let change = |spec: &mut NodeSpec| {

@@ -29,7 +29,7 @@ pub(crate) enum RunError {
     Setup(String),
     #[error("interrupted before the load began")]
     Interrupted,
-    #[error("{dir} cannot be judged: {cause}")]
+    #[error("{dir} cannot be checked: {cause}")]
     Judge { dir: String, cause: String },
 }
 

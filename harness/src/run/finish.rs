@@ -7,6 +7,7 @@ use std::time::Duration;
 use fencepost_history::body::{self, Body, Call};
 use fencepost_history::{EventType, F, Refusal, Status, Value};
 use fencepost_reports::Pass;
+use fencepost_reports::terminal::Digest;
 use fencepost_workloads::protocol::Item;
 use fencepost_workloads::stores::store::{Home, StoreAdmin};
 
@@ -31,7 +32,7 @@ pub(crate) async fn finish(
 ) -> Result<Report, RunError> {
     let mut warnings = Vec::new();
     if let Some(check) = ending.early.stopped_by {
-        let text = format!("the run was ended before its time (fail_fast): {check} is violated");
+        let text = format!("the run stopped early (fail_fast): {check} is violated");
         warnings.push(text);
     }
     ending.recorder.record(events::phase(body::Phase::Final));
@@ -71,20 +72,18 @@ pub(crate) async fn finish(
         && !verdict.reason.contains(error)
         && !Refusal::ALL.iter().any(|refusal| refusal.is(error))
     {
-        warnings.push(format!(
-            "the most frequent error of the workers, {n} times: {error}"
-        ));
+        warnings.push(format!("most frequent worker error ({n} times): {error}"));
     }
     note(
         &mut warnings,
         "verdict.json",
         fs::write(testbed.folder.file("verdict.json"), verdict.to_json()),
     );
-    let said = fencepost_reports::render_after(&testbed.folder.dir, pass);
+    let said = Digest::render(&testbed.folder.dir, pass);
     note(&mut warnings, "report", said.as_ref().map(|_| ()));
     Ok(Report {
         dir: testbed.folder.dir.clone(),
-        headline: said.unwrap_or_default(),
+        digest: said.unwrap_or_default(),
         verdict,
         figures,
         target_rate: options.scenario.load.rate,

@@ -34,7 +34,7 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
     };
     let lacks = |what: &str, promise: &str| {
         unfit(format!(
-            "has no {what}; where a lock of your own on it has them, say so: `promises.{promise} = true`"
+            "has no {what}; if your own lock has them, declare `promises.{promise} = true`"
         ))
     };
     let modes = s.modes();
@@ -45,23 +45,23 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
         return lacks("semaphores", "semaphore");
     }
     if s.reenters() && !facts.reentrant {
-        return lacks("locks that their holder may take once more", "reentrant");
+        return lacks("re-entrant locks", "reentrant");
     }
     for check in [checks::LEASE_OVERRUN, checks::DOUBLE_HOLDER_LIMIT] {
         if !facts.lease && expects(check, &[Expected::Violated]) {
             return unfit(format!(
-                "has no lease: a hold ends with its connection, so that `{check}` cannot come out as expected"
+                "has no lease (a hold ends with its connection), so `{check}` cannot have the expected result"
             ));
         }
     }
     let stale = checks::STALE_FENCE_ACCEPTED;
     if !facts.fence && expects(stale, &[Expected::Violated, Expected::Holds]) {
         return unfit(format!(
-            "grants no fence, so that `{stale}` cannot come out as expected"
+            "grants no fencing token, so `{stale}` cannot have the expected result"
         ));
     }
     if !facts.fifo && expects(checks::FAIR, &[Expected::Violated, Expected::Holds]) {
-        return unfit("promises no order of waiters, which `fair` would judge".into());
+        return unfit("promises no order of waiters, which `fair` requires".into());
     }
     if facts.lease && s.shortest_ttl() < Duration::from_millis(facts.min_ttl_ms) {
         return unfit(format!(
@@ -95,7 +95,7 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
         let mut rests_on_fences = vec![checks::FENCE_MONOTONIC];
         rests_on_fences.extend(s.store.fenced.then_some(checks::LOST_UPDATE));
         rests_on_fences.retain(|check| demanded(s, check));
-        tolerate(s, &rests_on_fences, "it grants no fence", &mut why);
+        tolerate(s, &rests_on_fences, "it grants no fencing token", &mut why);
     }
     if !facts.lease {
         let mut rests_on_leases = vec![checks::LEASE_OVERRUN];
@@ -122,11 +122,9 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
         forgotten.retain(|check| s.expect.get(*check) != Some(&Expected::Any));
         let reason = match failover {
             true => {
-                "a replica is promoted without what it has not heard of (Redis documentation, Sentinel and WAIT)"
+                "a promoted replica can lack acknowledged writes (Redis documentation, Sentinel and WAIT)"
             }
-            false => {
-                "what it acknowledged may die with a server (Redis documentation, Persistence)"
-            }
+            false => "a crash can lose acknowledged writes (Redis documentation, Persistence)",
         };
         tolerate(s, &forgotten, reason, &mut why);
     }
@@ -161,7 +159,7 @@ pub(crate) fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
 
 fn undemanded(s: &Scenario, checks: &[&str], reason: &str) -> Option<String> {
     let which = checks.join(", ");
-    (!checks.is_empty()).then(|| format!("not demanded of {}: {which}: {reason}", s.system))
+    (!checks.is_empty()).then(|| format!("waived for {}: {which}, because {reason}", s.system))
 }
 
 fn tolerate(s: &mut Scenario, checks: &[&str], reason: &str, why: &mut Vec<String>) {
@@ -223,7 +221,7 @@ mod tests {
     #[test]
     fn a_fenced_store_needs_a_fence() {
         let why = refused("kleppmann-pause-fenced", "redlock").unwrap();
-        assert!(why.contains("no fence"), "{why}");
+        assert!(why.contains("no fencing token"), "{why}");
         assert!(refused("redlock-client-pause", "redlock").is_none());
     }
 
@@ -261,7 +259,10 @@ mod tests {
             ..facts("postgres")
         };
         let why = undemand(&mut s, &for_good);
-        assert!(why[0].contains("freed-in-time: it has no lease"), "{why:?}");
+        assert!(
+            why[0].contains("freed-in-time, because it has no lease"),
+            "{why:?}"
+        );
         assert!(
             !s.expect.contains_key("freed-in-time"),
             "none may be violated"
@@ -276,7 +277,7 @@ mod tests {
         let mut s = find("lock-delay").unwrap();
         let why = undelay(&mut s, &facts("redis"));
         assert!(
-            why[0].contains("lost-update: it has no lock-delay"),
+            why[0].contains("lost-update, because it has no lock-delay"),
             "{why:?}"
         );
         assert_eq!(s.expect["double-holder.service"], Expected::Holds);
@@ -325,7 +326,7 @@ mod tests {
         // A quorum of sentinels may be on the other side of a cut.
         let mut s = find("minority-partition").unwrap();
         let why = undemand(&mut s, &facts("redis-failover"));
-        assert!(why[0].contains("a replica is promoted"), "{why:?}");
+        assert!(why[0].contains("a promoted replica"), "{why:?}");
         assert!(undemand(&mut find("minority-partition").unwrap(), &facts("etcd")).is_empty());
         let mut s = find("service-down").unwrap();
         undemand(&mut s, &facts("redis-failover"));

@@ -87,7 +87,7 @@ impl Launcher {
         tokio::spawn(async move {
             let how = match exit.wait_for(Option::is_some).await {
                 Ok(status) => status.map_or_else(String::new, |s| s.to_string()),
-                Err(_) => "nobody watches it any more".into(),
+                Err(_) => "it is no longer monitored".into(),
             };
             core.tell(Command::Exited { worker, how });
         });

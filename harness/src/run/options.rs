@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use fencepost_checker::verdict::VerdictFile;
-use fencepost_reports::Lines;
+use fencepost_reports::terminal::Digest;
 
 use super::core::Figures;
 use crate::scenario::Scenario;
@@ -31,7 +31,7 @@ pub(crate) struct Options {
 pub(crate) struct Report {
     pub dir: PathBuf,
     /// What its reports say first; empty when they could not be written.
-    pub headline: Lines,
+    pub digest: Digest,
     pub verdict: VerdictFile,
     pub figures: Figures,
     pub target_rate: f64,

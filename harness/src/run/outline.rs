@@ -28,7 +28,7 @@ pub(crate) fn outline(options: &Options) -> Result<String, RunError> {
     }
     fits::may_touch(s, system.running().as_ref())?;
     let mut text = format!(
-        "{} on {}, host {}, seed {}: nothing of this was done\n",
+        "{} on {}, host {}, seed {}: this is only a plan, and nothing was started\n",
         s.name,
         s.system,
         s.host.name(),

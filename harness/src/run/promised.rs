@@ -57,7 +57,7 @@ impl Promised {
     pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
         let facts = self.scenario.promises.over(said.over(self.service.clone()));
         if *self.told.get_or_init(|| facts.clone()) != facts {
-            return Err("its lock promises something else than another worker's".into());
+            return Err("its lock declares different promises from another worker's".into());
         }
         let declared = facts.fence && said.fence == Some(true);
         self.fence_declared.fetch_or(declared, Ordering::Relaxed);

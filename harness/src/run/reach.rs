@@ -69,7 +69,7 @@ impl Cluster<'_> {
         let able = |fault: &str, targets: &Targets, params: &_| self.able(fault, targets, params);
         let possible = narrowed(plan, &able)?;
         if plan.serves.is_some() && self.nodes < 2 && plan.target.0.contains(&Target::Leader) {
-            return Err("has one server, and no other serves on in its place".into());
+            return Err("has one server, so no other can serve in its place".into());
         }
         Ok(possible)
     }
@@ -95,12 +95,12 @@ impl Cluster<'_> {
         for target in &targets.0 {
             match target {
                 Target::Leader | Target::Followers if !service.leader_hint => {
-                    return so("does not say which server leads".into());
+                    return so("does not report which server is the leader".into());
                 }
                 Target::Followers if self.nodes < 2 => return so("has no followers".into()),
                 // A clock or a disk of the only server is worth a fault; a takeover has no taker.
                 Target::Leader if self.nodes < 2 && built.deposes() => {
-                    return so("has one server, and nobody takes its lead over".into());
+                    return so("has one server, so no other can become the leader".into());
                 }
                 Target::Proc(ProcId::Node(n)) if *n as usize >= self.nodes => {
                     return so(format!("has no node:{n}"));
@@ -189,7 +189,7 @@ fn cannot(what: &str, fault: &str, targets: &Targets) -> String {
         true => String::new(),
         false => format!(" on {}", words.join(", ")),
     };
-    format!("{what}: fault `{fault}`{on} cannot take hold")
+    format!("{what}: fault `{fault}`{on} cannot take effect")
 }
 
 /// Refuses what would be done to servers that are somebody else's.
@@ -203,13 +203,13 @@ fn touches(
     match running {
         None => Ok(()),
         Some(Running::Containers(_)) if kind == FaultKind::Disk || fault.may_end() => {
-            Err("has data that is not ours to change".into())
+            Err("has data that Fencepost does not manage".into())
         }
         Some(Running::Containers(_)) => Ok(()),
         // The way between them and the workers is ours.
         Some(Running::Endpoints(_)) if from == Some("workers") => Ok(()),
         Some(Running::Endpoints(_)) => {
-            let what = "has servers that are not ours to touch";
+            let what = "has servers that Fencepost does not manage";
             let hooks = match kind {
                 FaultKind::Pause => [Deed::Pause, Deed::Resume],
                 FaultKind::Kill => [Deed::Kill, Deed::Start],
@@ -255,7 +255,7 @@ mod tests {
         let why = of("leader-kill", false, 5).unwrap_err();
         assert_eq!(
             why,
-            "does not say which server leads: fault `kill` on leader cannot take hold"
+            "does not report which server is the leader: fault `kill` on leader cannot take effect"
         );
         assert!(of("leader-kill", true, 3).is_ok());
         assert!(of("nodes-kill", false, 5).is_ok());
@@ -266,12 +266,12 @@ mod tests {
         for scenario in ["leader-kill", "leader-pause", "leader-cut"] {
             let why = of(scenario, true, 1).unwrap_err();
             assert!(
-                why.contains("nobody takes its lead over"),
+                why.contains("no other can become the leader"),
                 "{scenario}: {why}"
             );
         }
         let why = of("disk-full", true, 1).unwrap_err();
-        assert!(why.contains("no other serves on"), "{why}");
+        assert!(why.contains("no other can serve"), "{why}");
         for scenario in ["minority-partition", "partial-partitions", "nodes-packets"] {
             let why = of(scenario, true, 1).unwrap_err();
             assert!(why.contains("one server"), "{scenario}: {why}");
@@ -293,7 +293,7 @@ mod tests {
         let why = one(all, 3).unwrap_err();
         assert!(why.starts_with("has 3 servers: no link leads"), "{why}");
         assert!(
-            why.ends_with("fault `partition` on all cannot take hold"),
+            why.ends_with("fault `partition` on all cannot take effect"),
             "{why}"
         );
         let ring = serde_json::json!({"fault": "partition", "target": "all", "at": "1s",
@@ -339,11 +339,14 @@ mod tests {
         assert!(on(elsewhere(), "holder-cut-off").is_ok());
         assert!(on(elsewhere(), "client-pause").is_ok());
         let why = on(elsewhere(), "leader-kill").unwrap_err();
-        assert!(why.contains("not ours to touch"), "{why}");
+        assert!(
+            why.contains("servers that Fencepost does not manage"),
+            "{why}"
+        );
         let containers = || Running::Containers(Default::default());
         assert!(on(containers(), "leader-kill").is_ok());
         let why = on(containers(), "node-rolled-back").unwrap_err();
-        assert!(why.contains("data that is not ours"), "{why}");
+        assert!(why.contains("data that Fencepost does not manage"), "{why}");
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) fn nodes(
     for release in wanted {
         let cannot = |why: &str| format!("cannot come back as release {}: {why}", release.number);
         match host {
-            None => return Err(cannot("its servers are not ours, let the run start them")),
+            None => return Err(cannot("its servers are external; let the run start them")),
             Some(HostKind::Local) => return Err(cannot("PATH has only one, use --on docker")),
             Some(HostKind::Docker | HostKind::Swarm) => {}
         }

@@ -66,7 +66,7 @@ async fn ended(env: &RunEnv, n: usize) -> Ended {
             .nodes
             .get(n)
             .map_or_else(String::new, |u| u.name().into()),
-        how: how.unwrap_or_else(|| "nobody knows how".into()),
+        how: how.unwrap_or_else(|| "cause unknown".into()),
         log: last_lines(&log),
         node,
     }

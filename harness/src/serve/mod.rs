@@ -85,7 +85,7 @@ async fn only_by_address(State(ip): State<IpAddr>, request: Request, next: Next)
     if ip.is_loopback() && !host.is_some_and(names_this_machine) {
         return (
             StatusCode::FORBIDDEN,
-            "ask for this page by the address that fencepost serve has printed\n",
+            "open this page at the address that fencepost serve printed\n",
         )
             .into_response();
     }

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use fencepost_checker::verdict::Outcome;
+use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::RunFile;
-use fencepost_reports::shelf::{self, Beside, Listed};
+use fencepost_reports::shelf::{self, Beside, Listed, Violations};
 use fencepost_reports::summary::first_of;
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ impl Shelf {
         match root.is_dir() {
             true => Ok(Shelf { root }),
             false => Err(format!(
-                "{} is no folder: give the one that holds the runs",
+                "{} is not a folder; name the folder that contains the runs",
                 folder.display()
             )),
         }
@@ -71,7 +71,14 @@ impl Shelf {
             .runs
             .sort_by(|a, b| (&b.started, &a.path).cmp(&(&a.started, &b.path)));
         found.pages.sort();
-        shelf::list(&found.runs, words, &found.pages, found.more).map_err(|e| e.to_string())
+        shelf::list_with_violations(
+            &found.runs,
+            &found.violations,
+            words,
+            &found.pages,
+            found.more,
+        )
+        .map_err(|e| e.to_string())
     }
 
     /// Runs beside each other.
@@ -83,7 +90,7 @@ impl Shelf {
             runs.iter().map(|(_, dir)| folder::alone(dir)).collect();
         let rows = rows?;
         let mut it = Beside {
-            runs: runs.iter().map(|(path, dir)| listed(dir, path)).collect(),
+            runs: runs.iter().map(|(path, dir)| listed(dir, path).0).collect(),
             ..Beside::default()
         };
         let mut names: Vec<&String> = rows.iter().flat_map(|r| r.checks.keys()).collect();
@@ -101,9 +108,11 @@ impl Shelf {
         };
         figure("acquire p50", " ms", &|r| r.figures.acquire_p50_ms);
         figure("acquire p99", " ms", &|r| r.figures.acquire_p99_ms);
-        figure("cycles a second", "", &|r| r.figures.throughput);
-        figure("longest without a grant", " ms", &|r| r.figures.outage_ms);
-        figure("from the last healing to a grant", " ms", &|r| {
+        figure("lock cycles per second", "", &|r| r.figures.throughput);
+        figure("longest time without a grant", " ms", &|r| {
+            r.figures.outage_ms
+        });
+        figure("time from the last heal to a grant", " ms", &|r| {
             r.figures.recovery_ms
         });
         shelf::beside(&it).map_err(|e| e.to_string())
@@ -113,6 +122,7 @@ impl Shelf {
 #[derive(Default)]
 struct Found {
     runs: Vec<Listed>,
+    violations: Violations,
     /// Pages about many runs.
     pages: Vec<String>,
     more: bool,
@@ -122,9 +132,12 @@ impl Found {
     /// Links are not followed: `latest` is one of the runs beside it.
     fn look(&mut self, dir: &Path, path: &str, depth: usize) {
         if dir.join("run.json").is_file() {
-            match self.runs.len() < MOST {
-                true => self.runs.push(listed(dir, path)),
-                false => self.more = true,
+            if self.runs.len() < MOST {
+                let (run, violated) = listed(dir, path);
+                self.runs.push(run);
+                self.violations.insert(path.into(), violated);
+            } else {
+                self.more = true;
             }
             return;
         }
@@ -155,23 +168,26 @@ impl Found {
     }
 }
 
-fn listed(dir: &Path, path: &str) -> Listed {
+/// The row of a run, and the names of its violated checks.
+fn listed(dir: &Path, path: &str) -> (Listed, Vec<String>) {
     let json = |name: &str| -> Value {
         let text = fs::read(dir.join(name)).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
     let (run, _) = RunFile::salvage(&json("run.json"));
     let says = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
-    Listed {
+    let verdict = json("verdict.json");
+    let checks = verdict["checks"].as_object().into_iter().flatten();
+    let violated = checks.filter(|(_, check)| check["verdict"] == Verdict::Violated.name());
+    let listed = Listed {
         path: path.into(),
         name: run.name,
         system: format!("{} {}", run.system.name, run.system.version),
         seed: run.seed.to_string(),
         started: run.started,
-        outcome: json("verdict.json")["outcome"]
-            .as_str()
-            .and_then(Outcome::of),
+        outcome: verdict["outcome"].as_str().and_then(Outcome::of),
         says: first_of(&says).unwrap_or_default(),
         report: dir.join("report.html").is_file(),
-    }
+    };
+    (listed, violated.map(|(name, _)| name.clone()).collect())
 }

@@ -90,7 +90,7 @@ async fn runs_are_listed_found_and_read() {
             "links are no runs of their own"
         );
         assert!(text("/?q=redis+SEED%203").2.contains("gate/redis-1"));
-        assert!(text("/?q=etcd").2.contains("Nothing here fits"));
+        assert!(text("/?q=etcd").2.contains("No run matches"));
         let (code, head, page) = text("/runs/gate/redis-1/report.html");
         assert!(code == 200 && head.contains("text/html") && page.contains("the report"));
         assert!(

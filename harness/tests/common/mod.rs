@@ -74,6 +74,12 @@ pub fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// The standard output on one line, so that a test does not depend on where prose is wrapped.
+pub fn unwrapped(output: &Output) -> String {
+    let text = stdout(output);
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 /// Everything there is to know of a run that came out otherwise than wanted.
 pub fn told(output: &Output) -> String {
     format!(

@@ -57,7 +57,7 @@ pub fn cases() -> Vec<Case> {
             events(&get),
             &["--model", "register", "--ignore", "get"],
             0,
-            &["not judged: 1 operations `get`"],
+            &["not checked: 1 operations `get`"],
         ),
         case(
             "renewal after another's grant",
@@ -301,7 +301,7 @@ pub fn cases() -> Vec<Case> {
             "{\"process\":\":nemesis\",\"type\":\":info\",\"f\":\":start\"}\n{\"process\":0,\"type\":\":invoke\",\"f\":\":read\"}\n{\"process\":0,\"type\":\":ok\",\"f\":\":read\",\"value\":3}\n",
             &["--model", "register"],
             1,
-            &["not judged: 1 events of named processes"],
+            &["not checked: 1 events of named processes"],
         ),
         case(
             "pasted log with torn end",

@@ -143,7 +143,7 @@ pub fn answers() -> Vec<Case> {
             events(&tried.replace("false", "true")),
             owner,
             1,
-            &["two holds"],
+            &["two conflicting holds"],
         ),
         case(
             "a member that says no",
@@ -313,7 +313,7 @@ pub fn passed_over() -> Vec<Case> {
             two("\"a\""),
             &["--model", "reentrant"],
             1,
-            &["not judged: 2 values that are no maps"],
+            &["not checked: 2 values that are no maps"],
         ),
         case(
             "a fence by another name",

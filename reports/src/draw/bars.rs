@@ -133,8 +133,8 @@ pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<Strin
         );
     }
     format!(
-        "{STYLE}<p class=\"lead\">{}.</p><svg class=\"lin\" viewBox=\"0 0 {WIDTH} {:.0}\" role=\"img\" \
-         aria-label=\"operations around the violation\">{}</svg>",
+        "{STYLE}<p class=\"lead\">{}.</p><div class=\"wide\"><svg class=\"lin\" viewBox=\"0 0 {WIDTH} {:.0}\" role=\"img\" \
+         aria-label=\"operations around the violation\">{}</svg></div>",
         esc(&legend(p, r)),
         y + 8.0,
         pen.out
@@ -144,9 +144,9 @@ pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<Strin
 /// What is drawn, and what is not.
 fn legend(p: &Picture, r: &Report) -> String {
     let mut words = format!(
-        "One row a process, each operation from its invocation to its completion, by the order of events (not by time), \
-         events #{} to #{}. Amber: what the violation rests on; red: the answer that nothing explains; dashed: nobody \
-         learned the outcome. {} operations ended before, {} began later",
+        "Each row is a process, and each bar is an operation from its invocation to its completion. Amber: the evidence. \
+         Red: the result that no order explains. Dashed: an unknown outcome. The axis shows the order of events #{} to #{}, \
+         not their times. {} operations ended earlier, and {} began later",
         p.from,
         p.to,
         count(p.before),
@@ -155,7 +155,7 @@ fn legend(p: &Picture, r: &Report) -> String {
     if p.left_out > 0 {
         let _ = write!(
             words,
-            "; {} more lie in this window and are not drawn",
+            ". Another {} in this range are not drawn",
             count(p.left_out)
         );
     }

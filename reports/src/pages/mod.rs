@@ -12,4 +12,6 @@ pub mod riskmap;
 pub mod shelf;
 pub mod suite;
 pub mod summary;
+pub mod terminal;
 pub mod track_record;
+mod wrap;

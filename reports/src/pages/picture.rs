@@ -11,6 +11,7 @@ use fencepost_history::printable;
 use crate::ReportError;
 use crate::draw::bars::drawn;
 use crate::draw::svg::esc;
+use crate::explain::headline::sentence;
 use crate::pages::report::{CSS, Page, Section};
 use crate::words::{Tone, clip, count};
 
@@ -64,7 +65,7 @@ pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
                 .find(|(n, _)| *n == process)
                 .map(|(_, name)| name.to_string())
         };
-        section("picture", "What no order explains", drawn(p, r, &named));
+        section("picture", "The conflicting operations", drawn(p, r, &named));
     }
     if let Outcome::Violated(e) = &r.outcome {
         let steps = e.story.iter();
@@ -73,13 +74,13 @@ pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
         section("story", "The evidence, step by step", body);
     }
     if r.violations.len() > 1 || !r.holding.is_empty() {
-        section("keys", "Key by key", keys(r));
+        section("keys", "Results by key", keys(r));
     }
     if !r.unjudged.is_empty() {
         let items = r.unjudged.iter();
         let items = items.map(|u| format!("<li>{} {}</li>", count(u.count), esc(&u.what)));
         let body = format!("<ul>{}</ul>", items.collect::<String>());
-        section("unjudged", "Read and not judged", body);
+        section("unjudged", "Read but not checked", body);
     }
     let notes = r.notes.iter().chain(s.warnings);
     let notes: Vec<String> = notes.map(|n| printable(n).into_owned()).collect();
@@ -88,7 +89,7 @@ pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
         js: "",
         name: s.name,
         subject: format!("against model {}", r.model),
-        headline: printable(&finding(r)).into_owned(),
+        headline: sentence(&printable(&finding(r))),
         how: String::new(),
         remedy: None,
         outcome: s.word.to_owned(),
@@ -113,7 +114,7 @@ fn finding(r: &Report) -> String {
             None => s.reason.clone(),
         },
         Outcome::Linearizable if r.is_vacuous() => "Nothing was decided.".into(),
-        Outcome::Linearizable => "Some order of the operations explains every answer.".into(),
+        Outcome::Linearizable => "Some order of the operations explains every result.".into(),
     }
 }
 

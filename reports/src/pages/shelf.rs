@@ -1,6 +1,8 @@
 //! Pages about many run folders, for `fencepost serve`: the list of all, and some beside each
 //! other.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use fencepost_checker::checks::STALE_FENCE_ACCEPTED;
 use fencepost_checker::verdict::{Outcome, Verdict};
@@ -79,8 +81,26 @@ pub fn list(
     pages: &[String],
     more: bool,
 ) -> Result<String, ReportError> {
+    list_with_violations(all, &Violations::new(), asked, pages, more)
+}
+
+/// The names of the violated checks of each run, by the path of the run.
+pub type Violations = BTreeMap<String, Vec<String>>;
+
+/// As [`list`], but a run that passed although its lock broke gets no tick.
+///
+/// # Errors
+/// As [`list`].
+pub fn list_with_violations(
+    all: &[Listed],
+    violations: &Violations,
+    asked: &str,
+    pages: &[String],
+    more: bool,
+) -> Result<String, ReportError> {
     let rows = all.iter().filter(|l| l.fits(asked)).map(|it| {
-        let (outcome, tone) = outcome_of(it.outcome);
+        let violated = violations.get(&it.path).into_iter().flatten();
+        let (outcome, tone) = badge(it, violated);
         Row {
             it,
             href: escaped(&it.path),
@@ -99,6 +119,17 @@ pub fn list(
         more,
     };
     Ok(shown(page.render()?))
+}
+
+/// The outcome of a run that violated these checks. A green tick on a run that lost data would be
+/// misread, even if its scenario expects that.
+fn badge<'a>(run: &Listed, mut violated: impl Iterator<Item = &'a String>) -> (&'static str, Tone) {
+    let is_broken =
+        violated.any(|check| PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED);
+    match outcome_of(run.outcome) {
+        (_, Tone::Good) if is_broken => ("Broken, as expected", Tone::Plain),
+        outcome => outcome,
+    }
 }
 
 /// Some runs beside each other: a column each.
@@ -135,20 +166,11 @@ struct Cells<'a> {
 /// # Errors
 /// When the template cannot be filled in.
 pub fn beside(it: &Beside) -> Result<String, ReportError> {
-    let is_broken = |column: usize| {
-        it.rows.iter().any(|(check, cells)| {
-            (PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED)
-                && cells
-                    .get(column)
-                    .is_some_and(|cell| cell == Verdict::Violated.name())
-        })
-    };
     let heads = it.runs.iter().enumerate().map(|(column, run)| {
-        // A green tick on a run that lost data would be misread, even if its scenario expects that.
-        let (said, tone) = match outcome_of(run.outcome) {
-            (_, Tone::Good) if is_broken(column) => ("Broken, as expected", Tone::Plain),
-            outcome => outcome,
-        };
+        let violated = it.rows.iter().filter(|(_, cells)| {
+            (cells.get(column)).is_some_and(|cell| cell == Verdict::Violated.name())
+        });
+        let (said, tone) = badge(run, violated.map(|(check, _)| check));
         Head {
             run,
             href: escaped(&run.path),
@@ -216,6 +238,22 @@ mod tests {
         let at = |text: &str| html.find(text).unwrap();
         assert!(at("● Broken, as expected") < at("✓ As expected"));
         assert!(at("lost-update") < at("<details>") && at("<details>") < at("deadlock"));
+    }
+
+    #[test]
+    fn the_list_gives_no_tick_to_a_run_that_lost_data() {
+        let all = [Listed {
+            outcome: Some(Outcome::AsExpected),
+            ..run("a", "")
+        }];
+        for (check, badge) in [
+            ("lost-update", "● Broken, as expected"),
+            ("lease-overrun", "✓ As expected"),
+        ] {
+            let violations = Violations::from([("a".into(), vec![check.into()])]);
+            let html = list_with_violations(&all, &violations, "", &[], false).unwrap();
+            assert!(html.contains(badge), "{check}");
+        }
     }
 
     #[test]

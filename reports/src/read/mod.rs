@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 mod pass;
 mod run;
 pub(crate) mod scan;
+mod short_names;
 pub(crate) mod store;
 pub(crate) mod suite;
 pub(crate) mod trace;
@@ -113,19 +114,19 @@ impl Run {
         self.verdicts = Some(Answers::of(file));
     }
 
-    /// Gives the clients of a test case the names that they have in its trace.
+    /// Gives each client one name: in a test case, the name that it has in the trace.
     fn name_actors(&mut self) {
-        if !self.is_case {
-            return;
-        }
-        let checks = self.verdicts.iter_mut().flat_map(|v| &mut v.checks);
-        let of_checks = checks.flat_map(|check| {
-            let steps = check.result.story.iter_mut().map(|step| &mut step.text);
-            steps.chain([&mut check.result.reason])
-        });
-        let steps = self.story.iter_mut().flat_map(|story| &mut story.steps);
-        for text in of_checks.chain(steps.map(|step| &mut step.text)) {
-            *text = suite::actors::with_actor_names(text);
+        for check in self.verdicts.iter_mut().flat_map(|v| &mut v.checks) {
+            let story = (self.story.iter_mut()).filter(|s| s.checks.first() == Some(&check.name));
+            let steps = story
+                .flat_map(|s| &mut s.steps)
+                .chain(&mut check.result.story);
+            let texts = (steps.map(|step| &mut step.text)).chain([&mut check.result.reason]);
+            if self.is_case {
+                texts.for_each(|text| *text = suite::actors::with_actor_names(text));
+            } else {
+                short_names::shorten(texts.collect());
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::fold::{F, Fold, Grant, GrantId, Mode, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "deadlock",
-    about: "clients that hold a lock each wait for each other's",
+    about: "clients each hold a lock and wait for one that another holds",
     new: |_| Box::new(Deadlock::default()),
     live: Some(|_| Box::new(Deadlock::default())),
 };
@@ -125,7 +125,7 @@ fn story(circle: &Circle, op: &Op, now: Stamp) -> Finding {
         )
     };
     let all: Vec<String> = circle.links.iter().map(words).collect();
-    let mut f = Finding::new(format!("{}: none can proceed", all.join(", ")));
+    let mut f = Finding::new(format!("{}; none can proceed", all.join("; ")));
     for l in &circle.links {
         f = f.granted(&l.holds);
         let asks = format!("{} requests lock {:?}", l.waits.who, l.waits.name);
@@ -168,7 +168,7 @@ impl Check for Deadlock {
 
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         if self.exercised == 0 {
-            return not_applicable("nobody waited for a lock while it held another").into();
+            return not_applicable("no client waited for a lock while it held another").into();
         }
         let why = plural(self.exercised, "acquire")
             + " by a holder of another lock, and no cycle of waits";

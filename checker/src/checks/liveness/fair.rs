@@ -189,7 +189,7 @@ impl Check for Fair {
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         let otherwise = match (self.promised, self.exercised) {
             (false, _) => {
-                Otherwise::Unknown("not applicable: no order of waiters is promised".into())
+                Otherwise::Unknown("not applicable: the lock does not promise FIFO order".into())
             }
             (true, 0) => Otherwise::Unknown(
                 "no waiter was granted a lock with another queued behind it".into(),

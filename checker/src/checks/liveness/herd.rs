@@ -141,10 +141,10 @@ impl Check for Herd {
         } else if woken == 0 {
             Otherwise::Unknown("no client reports its wake-ups".into())
         } else if self.exercised == 0 {
-            Otherwise::Unknown("nobody was granted with another waiting".into())
+            Otherwise::Unknown("no client was granted the lock while another was waiting".into())
         } else {
             Otherwise::Holds(format!(
-                "{} for {} to waiters ({:.2} each), of whom up to {} stood in the queue",
+                "{} for {} to waiters ({:.2} each), with up to {} in the queue",
                 plural(woken, "wake-up"),
                 plural(self.handed, "hand-over"),
                 woken as f64 / self.handed as f64,

@@ -161,10 +161,10 @@ impl Check for LostEarly {
 
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         let why = format!(
-            "{} kept alive or lost with no fault near, none was given up while it stood",
+            "{} renewed or lost without a fault, and none was abandoned while it was valid",
             plural(self.exercised, "lease")
         );
-        let none = "no lease was kept alive or lost with no fault near";
+        let none = "no lease was renewed or lost without a fault";
         let otherwise = holds_if(self.exercised, why, none);
         self.findings.conclude(self.exercised, otherwise).into()
     }

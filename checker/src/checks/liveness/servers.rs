@@ -16,7 +16,7 @@ use crate::fold::{Fold, Stamp};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "servers-run-on",
-    about: "a server ended by itself: no fault and not the run ended it",
+    about: "a server exits although neither a fault nor the harness stopped it",
     new: |_| Box::new(Servers::default()),
     live: Some(|_| Box::new(Servers::default())),
 };
@@ -45,10 +45,11 @@ impl Servers {
             Some(name) => format!("{node} ({name})"),
             None => node.to_string(),
         };
-        let how = exit.reason.as_deref().unwrap_or("nobody knows how");
+        let how = exit.reason.as_deref().unwrap_or("cause unknown");
         if let Some(fault) = self.may_end.get(node) {
-            self.excused
-                .push(format!("{name} ended, as fault {fault} may end it: {how}"));
+            self.excused.push(format!(
+                "{name} exited, which fault {fault} can cause: {how}"
+            ));
             return;
         }
         let last_words = match exit.log.as_deref() {
@@ -57,11 +58,11 @@ impl Servers {
             Some(lines) => format!("; its log ends: {}", lines.join(" | ")),
         };
         let f = Finding::new(format!(
-            "{name} ended by itself at {}, {how}{last_words}",
+            "{name} exited unexpectedly at {}, {how}{last_words}",
             seconds(now.time),
         ));
         self.findings
-            .add(f.tell(now, format!("{name} ends, {how}")));
+            .add(f.tell(now, format!("{name} exits, {how}")));
     }
 }
 
@@ -81,7 +82,7 @@ impl Check for Servers {
     fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
         let watched = run.nodes.unwrap_or(0);
         let otherwise = match (run.nodes, self.excused.as_slice()) {
-            (None, _) => Otherwise::Unknown("nobody watched the servers".into()),
+            (None, _) => Otherwise::Unknown("the servers were not monitored".into()),
             (Some(0), _) => Otherwise::Unknown("there are no servers".into()),
             (Some(n), []) => Otherwise::Holds(format!(
                 "no server crashed ({} watched)",

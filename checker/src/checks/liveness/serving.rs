@@ -64,12 +64,12 @@ impl Window {
 
     fn finding(&self, i: &Fault) -> Finding {
         let demanded = match (self.serves.share, self.serves.within_ms) {
-            (Some(share), _) => format!("{} % were to be answered", share * 100.0),
-            (None, 0) => "the service was to serve on".to_owned(),
-            (None, ms) => format!("the service was to serve within {}", seconds(millis(ms))),
+            (Some(share), _) => format!("{} % had to receive a response", share * 100.0),
+            (None, 0) => "the service had to stay available".to_owned(),
+            (None, ms) => format!("the service had to recover within {}", seconds(millis(ms))),
         };
         let name = format!("{} {}", i.fault, i.id);
-        let while_held = format!("while {name} held");
+        let while_held = format!("while {name} was active");
         let f = if self.tally.failed > 0 {
             self.tally.finding("", "acquire", &while_held)
         } else {
@@ -80,7 +80,7 @@ impl Window {
             reason: format!("{}, though {demanded}", f.reason),
             ..f
         };
-        let f = f.tell(self.sure, format!("{name} has taken hold"));
+        let f = f.tell(self.sure, format!("{name} takes effect"));
         match i.heal {
             Some(heal) => f.tell(heal, format!("{name} is about to be healed")),
             None => f,
@@ -152,7 +152,7 @@ impl Serving {
         let idle = self.windows.iter().find(|w| w.tally.asked == 0)?;
         let i = &fold.faults.all[idle.fault];
         Some(format!(
-            "nobody whom {} {} left alone asked for a lock while it held, and the service was to serve",
+            "no unaffected client requested a lock while {} {} was active, so availability was not tested",
             i.fault, i.id
         ))
     }

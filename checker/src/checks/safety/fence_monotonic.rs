@@ -14,7 +14,7 @@ use crate::fold::{F, Fold, Grant, KeyId, Mode, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "fence-monotonic",
-    about: "a later grant has no higher fence, or two owners got one fence",
+    about: "a later grant has no higher fencing token, or two owners received the same token",
     new: |_| Box::new(FenceMonotonic::default()),
     live: Some(|_| Box::new(FenceMonotonic::default())),
 };
@@ -143,17 +143,17 @@ impl Check for FenceMonotonic {
     fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
         let (with, without) = (self.fences, self.fenceless);
         if with == 0 && self.findings.is_empty() && (without > 0 || !run.system.fence) {
-            return not_applicable("no grant has a fence").into();
+            return not_applicable("no grant has a fencing token").into();
         }
         if without > 0 && run.system.fence && self.findings.is_empty() {
             let why = format!(
-                "{without} of {} have no fence",
+                "{without} of {} have no fencing token",
                 plural(with + without, "grant")
             );
             return unknown(why).into();
         }
-        let unmet = "no two grants of one name, one after the other";
-        let why = format!("{} in order", plural(self.ordered, "fence"));
+        let unmet = "no lock was granted twice in succession";
+        let why = format!("{} in order", plural(self.ordered, "token"));
         let otherwise = holds_if(self.ordered, why, unmet);
         self.findings.conclude(self.ordered, otherwise).into()
     }

@@ -71,7 +71,7 @@ fn story(a: &Grant, b: &Grant, write: Culprit, act: Stamp, came: &str) -> Findin
     .caused_by(write)
     .granted(a)
     .granted(b)
-    .tell(op, format!("{} is asked to write", a.who()));
+    .tell(op, format!("{} starts a write", a.who()));
     if act != op {
         f = f.tell(act, format!("{} is resumed and writes", a.who()));
     }

@@ -60,9 +60,9 @@ pub(crate) fn model_of(run: &RunFile) -> Result<String, &'static str> {
     // A hold that ends with its connection ends as a lease does: without a release.
     if s.lease || s.ends_with_connection {
         return match (s.fence, mode, s.reentrant) {
-            (false, ..) => Err("a hold may end unseen and has no fence"),
+            (false, ..) => Err("a lease can expire unobserved, and the lock has no fencing token"),
             (true, Mode::Exclusive, false) => Ok("fenced-mutex-leased".into()),
-            _ => Err("holds that end unseen have a model for exclusive locks only"),
+            _ => Err("only exclusive locks have a model with expiring leases"),
         };
     }
     Ok(match (mode, s.reentrant, s.fence) {
@@ -187,8 +187,8 @@ fn conclude(answer: Answer, workers: &HashMap<u64, Who>) -> CheckResult {
             ..result(
                 Verdict::Violated,
                 match &why.key {
-                    Some(key) => format!("{key}: model {}: {}", report.model, why.summary),
-                    None => format!("model {}: {}", report.model, why.summary),
+                    Some(key) => format!("lock {key:?}: {} (model {})", why.summary, report.model),
+                    None => format!("{} (model {})", why.summary, report.model),
                 },
                 operations,
             )
@@ -229,9 +229,9 @@ impl Check for Linearizable {
         let answer = match (&self.model, self.engine.take()) {
             (Err(why), _) => not_applicable(why),
             (Ok(model), _) if self.fenceless > 0 && model.contains("fenced") => match self.fences {
-                0 => not_applicable("no grant has a fence"),
+                0 => not_applicable("no grant has a fencing token"),
                 n => unknown(format!(
-                    "{} of {} have no fence",
+                    "{} of {} have no fencing token",
                     self.fenceless,
                     plural(n + self.fenceless, "grant")
                 )),

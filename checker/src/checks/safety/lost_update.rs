@@ -309,7 +309,7 @@ impl Check for LostUpdate {
             return not_applicable(why).into();
         }
         if self.silent {
-            return crate::checks::finding::unknown("the store itself was under a fault").into();
+            return crate::checks::finding::unknown("a fault affected the store itself").into();
         }
         self.missing(fold);
         let unread = self
@@ -324,7 +324,7 @@ impl Check for LostUpdate {
             Otherwise::Unknown("no final read: an update may be missing at the end".into())
         } else {
             Otherwise::Holds(format!(
-                "{}, each made from the one before, all there at the end",
+                "{}, and none was lost",
                 plural(self.updates, "acknowledged update")
             ))
         };

@@ -12,7 +12,7 @@ use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "owner-only",
-    about: "a release or renewal succeeded for somebody who did not hold the lock",
+    about: "a release or renewal succeeded for a client that did not hold the lock",
     new: |_| Box::new(OwnerOnly::default()),
     live: Some(|_| Box::new(OwnerOnly::default())),
 };
@@ -209,13 +209,13 @@ impl Check for OwnerOnly {
         }
         let s = if self.exercised == 1 { "" } else { "s" };
         let why = format!(
-            "{} or renewal{s} of what was not held, all refused",
+            "{} or renewal{s} by a client that did not hold the lock, all refused",
             plural(self.exercised, "release")
         );
         let otherwise = holds_if(
             self.exercised,
             why,
-            "nobody released or renewed what it did not hold; leave it out of `expect`, or set `story.again`",
+            "no client released or renewed a lock that it did not hold; leave this check out of `expect`, or set `story.again`",
         );
         self.findings.conclude(self.exercised, otherwise).into()
     }

@@ -11,7 +11,7 @@ use crate::fold::{F, Fold, Grant, Mode, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "reentrant",
-    about: "a holder is refused its own lock, where it may take it once more",
+    about: "the holder of a re-entrant lock is refused that lock",
     new: |run| Box::new(Reentrant::new(run)),
     live: Some(|run| Box::new(Reentrant::new(run))),
 };
@@ -90,12 +90,12 @@ impl Check for Reentrant {
 
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         if !self.promised {
-            return not_applicable("no lock may be taken once more by its holder").into();
+            return not_applicable("the locks are not re-entrant").into();
         }
         if self.entered + self.findings.count == 0 {
-            return not_applicable("nobody asked for a lock that it had").into();
+            return not_applicable("no client requested a lock that it already held").into();
         }
-        let why = plural(self.entered, "lock") + " taken once more by their holders";
+        let why = plural(self.entered, "lock") + " acquired again by their holders";
         self.findings
             .conclude(self.entered, Otherwise::Holds(why))
             .into()

@@ -15,7 +15,7 @@ use crate::verdict::{CheckResult, Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "stale-fence-accepted",
-    about: "the store accepted a lower fence after a higher one",
+    about: "the store accepted a lower fencing token after a higher one",
     new: |run| Box::new(StaleFence::new(run)),
     live: Some(|run| Box::new(StaleFence::new(run))),
 };
@@ -66,7 +66,7 @@ impl StaleFence {
         let mode = run.mode;
         let silent = match (mode, run.store.faulted) {
             (Mode::Exclusive, false) => None,
-            (Mode::Exclusive, true) => Some("the store itself was under a fault"),
+            (Mode::Exclusive, true) => Some("a fault affected the store itself"),
             _ => Some("locks are not exclusive"),
         };
         StaleFence {
@@ -259,7 +259,7 @@ impl StaleFence {
             None => {}
         }
         if self.lines > 0 && self.fenced == 0 {
-            return not_applicable("no operation on the store has a fence");
+            return not_applicable("no store operation has a fencing token");
         }
         let mut findings = Findings::default();
         if let Some(pair) = self.plainest() {
@@ -267,10 +267,10 @@ impl StaleFence {
         }
         findings.count = self.count;
         let unmet = match self.lines {
-            0 => "no log of the store's own order",
-            _ => "no operation with a superseded fence reached the store",
+            0 => "the store has no log of its operations",
+            _ => "no operation with an old token reached the store",
         };
-        let why = plural(self.exercised, "operation") + " with a superseded fence, all refused";
+        let why = plural(self.exercised, "operation") + " with an old token, all rejected";
         findings.conclude(self.exercised, holds_if(self.exercised, why, unmet))
     }
 }

@@ -1,5 +1,6 @@
 //! What a check of a history says, in words or as JSON.
 
+use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use fencepost_checker::explain::Explanation;
 use fencepost_checker::{Outcome, Report, clip, exit};
 use fencepost_history::printable;
 use fencepost_reports::picture::{self, Subject};
+use fencepost_reports::terminal::wrap_column;
 use serde_json::json;
 
 use crate::out::raw;
@@ -171,7 +173,7 @@ impl Answer {
             line(&format!("linearizable: {}{more}", names.join(", ")));
         }
         for u in &r.unjudged {
-            line(&format!("not judged: {} {}", u.count, u.what));
+            line(&format!("not checked: {} {}", u.count, u.what));
         }
         for note in r.notes.iter().chain(&self.warnings) {
             line(&format!("note: {note}"));
@@ -203,7 +205,12 @@ fn explained(e: &Explanation) {
     }
 }
 
-/// One line, whatever the history's names have in them.
+/// One line, whatever the history's names contain. On a terminal it is wrapped between words.
 fn line(text: &str) {
-    println!("{}", printable(text));
+    if !std::io::stdout().is_terminal() {
+        return println!("{}", printable(text));
+    }
+    let words = text.trim_start_matches(' ');
+    let indent = &text[..text.len() - words.len()];
+    println!("{}", wrap_column(indent, words).join("\n"));
 }

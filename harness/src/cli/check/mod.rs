@@ -19,6 +19,7 @@ use fencepost_checker::{
 use fencepost_history::{F, History, ReadError, Reading, Shape, Value, Writer};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
+use fencepost_reports::terminal::Digest;
 
 use self::answer::Answer;
 use self::origin::Origin;
@@ -90,6 +91,9 @@ pub(crate) struct Args {
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
+    /// Also print a run's trace and the result of every check
+    #[arg(long, conflicts_with = "json")]
+    verbose: bool,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -107,7 +111,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let ours = path.join("history.jsonl");
     if ours.exists() || path.join("run.json").exists() {
         return match &args.model {
-            None => folder(path, args.json),
+            None => folder(path, args.json, args.verbose),
             Some(_) => file(&ours, args, true),
         };
     }
@@ -117,7 +121,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
 }
 
-fn folder(dir: &Path, json: bool) -> ExitCode {
+fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     let judged = match json {
         true => judge(dir).map(|verdict| (verdict, Pass::default())),
         false => Pass::judge(dir),
@@ -135,11 +139,9 @@ fn folder(dir: &Path, json: bool) -> ExitCode {
     if json {
         raw(verdict.to_json().trim_end())
     } else {
-        // It is told from the file.
-        if written.is_ok() {
-            show::headline_of(dir, pass);
-        }
-        show::verdict(&verdict)
+        // The digest is read from verdict.json, so it would be stale if that was not written.
+        let digest = written.ok().and_then(|()| Digest::read(dir, pass).ok());
+        show::saved_run(dir, &digest.unwrap_or_default(), &verdict, &[], verbose);
     }
     ExitCode::from(verdict.exit_code)
 }

@@ -15,7 +15,7 @@ use fencepost_nemesis::schedule::Span;
 use self::file::Gate;
 use super::process::{block_on, fail};
 use super::{run, show, test};
-use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise, table};
+use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
 use crate::out::raw;
 use crate::scenario::longest;
 
@@ -124,7 +124,7 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let mut ended = 0;
     let tell = |row: &Row| {
         ended += 1;
-        eprintln!("{ended}/{}: {}", left.len(), table::line(row));
+        show::progress(&format!("{ended}/{}: ", left.len()), row);
     };
     let interrupted = block_on(carry_out(&mut results, pool, tell))?.map_err(harness)?;
     results.leave_out(interrupted);

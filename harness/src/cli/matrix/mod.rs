@@ -13,7 +13,7 @@ pub(crate) use self::args::Args;
 use super::explored::{Explored, instead};
 use super::process::{block_on, fail};
 use super::show;
-use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, table};
+use crate::batch::{Planned, Pool, Results, Row, carry_out, clear};
 use crate::out::raw;
 use crate::scenario::longest;
 
@@ -51,7 +51,7 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
 async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> {
     let tell = |row: &Row| {
         if !args.json {
-            eprintln!("{}", table::line(row));
+            show::progress("", row);
         }
     };
     let mut pool = Pool {

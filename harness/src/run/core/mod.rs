@@ -179,7 +179,7 @@ impl Core {
             Command::ExpectExit { worker } => router.workers.expect_exit(worker),
             Command::Exited { worker, how } => router.exited(worker, &how),
             Command::NodeEnded(ended) => {
-                let note = format!("{} ended by itself: {}", ended.node, ended.how);
+                let note = format!("{} exited unexpectedly: {}", ended.node, ended.how);
                 router.progress.set_note(note);
                 router.recording.record(events::node_exit(&ended));
             }

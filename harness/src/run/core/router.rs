@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_history::body::FaultStatus;
+use fencepost_history::body::{self, FaultStatus};
 use fencepost_history::{F, Stamp};
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
@@ -264,8 +264,15 @@ impl Router {
             // Whoever does not wait any more need not be told.
             let _ = recorded.send(());
         }
-        let note = format!("{} {} {}", report.fault, report.action, report.status);
-        self.progress.set_note(note);
+        let state = match report.status {
+            FaultStatus::Started if report.action == body::Action::Heal => "ending",
+            FaultStatus::Started => "starting",
+            FaultStatus::Installed => "active",
+            FaultStatus::Healed => "healed",
+            FaultStatus::Skipped => "skipped",
+            FaultStatus::Indeterminate => "unconfirmed",
+        };
+        self.progress.set_note(format!("{} {state}", report.fault));
         self.workers.note_pauses(report, self.recording.now());
         if report.status != FaultStatus::Started {
             let actions = self.schedule.ended(report, holds, self.since_load());

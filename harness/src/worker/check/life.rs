@@ -20,14 +20,14 @@ pub(crate) fn version(terms: &Terms, started: Started) -> Found {
     let number = talk.ask(Op::Init(Box::new(init)));
     match talk.answer_within(number, terms.start_timeout) {
         Ok(Answer::Hello(hello)) if hello.protocol == NO_VERSION => {
-            let why = "claims to speak a version that there is not: answer the one that it speaks";
+            let why = "claims a protocol version that does not exist; respond with the version that the worker supports";
             Found::Wrong(talk.wrong(number, why))
         }
         Ok(Answer::Hello(hello)) => {
-            let speaks = format!("names the version that it speaks: {}", hello.protocol);
+            let speaks = format!("reports protocol version {}", hello.protocol);
             Found::Right(speaks)
         }
-        Ok(_) => Found::Right("refuses a version that it does not speak".into()),
+        Ok(_) => Found::Right("rejects an unknown protocol version".into()),
         Err(wrong) => Found::Wrong(wrong),
     }
 }
@@ -61,7 +61,7 @@ pub(crate) fn ends(
     let closed = held(&mut first, &lock)
         .and_then(|()| close(&mut first))
         .and_then(|()| first.hang_up());
-    let closed = closed.map(|how| format!("answered, then ended: {how}"));
+    let closed = closed.map(|how| format!("responded, then exited ({how})"));
     tell("close", &told(closed));
     let mut second = Talk::with(2, start(2)?, terms.timeout);
     let wait = Acquire {
@@ -69,7 +69,7 @@ pub(crate) fn ends(
         ..lock.clone()
     };
     let freed = greet(terms, &mut second, 2).and_then(|_| held(&mut second, &wait));
-    let freed = freed.map(|()| "what it held is free".to_owned());
+    let freed = freed.map(|()| "its lock was released".to_owned());
     let goes_on = freed.is_ok();
     tell("close-frees", &told(freed));
     let ended = second.hang_up();
@@ -81,7 +81,7 @@ pub(crate) fn ends(
         _ if terms.facts.ends_with_connection => {
             Found::Skipped("a hold of this service ends with its connection".into())
         }
-        false => Found::Skipped("the lock was not had before".into()),
+        false => Found::Skipped("the previous worker did not acquire the lock".into()),
         true => kept(terms, start(3)?, lock),
     };
     tell("end-frees-nothing", &kept);
@@ -103,14 +103,14 @@ fn told(result: Result<String, Wrong>) -> Found {
 fn held(talk: &mut Talk, lock: &Acquire) -> Result<(), Wrong> {
     match talk.say(Op::Acquire(lock.clone()))? {
         (_, Answer::Granted(_)) => Ok(()),
-        (number, _) => Err(talk.wrong(number, "the lock is free, and was not granted")),
+        (number, _) => Err(talk.wrong(number, "did not acquire a free lock")),
     }
 }
 
 fn close(talk: &mut Talk) -> Result<(), Wrong> {
     match talk.say(Op::Close)? {
         (_, Answer::Done) => Ok(()),
-        (number, _) => Err(talk.wrong(number, "could not free what it held")),
+        (number, _) => Err(talk.wrong(number, "could not release its locks")),
     }
 }
 
@@ -122,10 +122,10 @@ fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
         Ok((number, talk.answer_unless_blocked(number)?))
     });
     match asked {
-        Ok((_, None | Some(Answer::Fail(_)))) => Found::Right("the lock stays to the end of its lease".into()),
+        Ok((_, None | Some(Answer::Fail(_)))) => Found::Right("the lock stays held until its lease expires".into()),
         Ok((number, _)) => Found::Wrong(talk.wrong(
             number,
-            "the worker before it ended without `close`, which must free nothing: locks stay to their leases, as in a crash",
+            "the previous worker released its lock when its input ended; without `close` it must release nothing, as in a crash",
         )),
         Err(wrong) => Found::Wrong(wrong),
     }

@@ -16,20 +16,23 @@ use self::terms::{Start, greet};
 
 /// Starts workers one after another and looks at all that they must do; `tell` hears of each step.
 ///
+/// Returns whether the worker could use the service. If it could not, the other steps are not run,
+/// because each would fail for the same reason.
+///
 /// # Errors
 /// When a worker cannot be started.
 pub(crate) fn check(
     terms: &Terms,
     start: Start<'_>,
     tell: &mut dyn FnMut(&str, &Found),
-) -> Result<(), String> {
+) -> Result<bool, String> {
     tell("version", &life::version(terms, start(0)?));
     let mut talk = Talk::with(1, start(1)?, terms.timeout);
     let hello = match greet(terms, &mut talk, 1) {
         Ok(hello) => hello,
         Err(wrong) => {
             tell("init", &Found::Wrong(wrong));
-            return Ok(());
+            return Ok(false);
         }
     };
     tell("init", &Found::Right(introduced(&hello)));
@@ -37,8 +40,11 @@ pub(crate) fn check(
     let mut bench = steps::Bench::new(terms, hello, talk);
     for (name, step) in steps::STEPS.iter().chain(modes::STEPS) {
         tell(name, &step(&mut bench).unwrap_or_else(Found::Wrong));
+        if bench.first_acquire_succeeded == Some(false) {
+            return Ok(false);
+        }
     }
-    life::ends(terms, bench.talk, start, tell)
+    life::ends(terms, bench.talk, start, tell).map(|()| true)
 }
 
 fn introduced(hello: &Hello) -> String {
@@ -48,8 +54,8 @@ fn introduced(hello: &Hello) -> String {
     };
     let (name, clients) = (&hello.name, hello.clients);
     let deadline = match hello.deadline {
-        true => "a deadline of its own",
-        false => "no deadline of its own",
+        true => "checks its lease deadline",
+        false => "does not check its lease deadline",
     };
     format!("`{name}`, clients {clients}, {points}, {deadline}")
 }

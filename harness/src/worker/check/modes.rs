@@ -38,7 +38,7 @@ impl Bench<'_> {
             }
             (number, _) => {
                 let why = format!(
-                    "the lock can be had in mode {}, and was not granted",
+                    "did not acquire a lock that is available in mode {}",
                     mode.name()
                 );
                 Err(self.talk.wrong(number, why))
@@ -71,12 +71,12 @@ fn shared(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let why = "a writer has the lock, and a reader was granted it";
     b.refused(0, "shared", Mode::Shared, why)?;
     b.free(writer)?;
-    right("readers together, a writer alone")
+    right("readers share the lock, and a writer excludes them")
 }
 
 fn semaphore(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.terms.facts.semaphore {
-        return skipped("its locks are no semaphores (`promises`)");
+        return skipped("its locks are not semaphores (`promises`)");
     }
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
@@ -90,16 +90,16 @@ fn semaphore(b: &mut Bench<'_>) -> Result<Found, Wrong> {
 
 fn reentrant(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.terms.facts.reentrant {
-        return skipped("its locks are not taken twice (`promises`)");
+        return skipped("its locks are not re-entrant (`promises`)");
     }
     let (first, hold) = b.gets(0, "reentrant", Mode::Exclusive)?;
     let (number, again) = b.ask(0, "reentrant", Mode::Exclusive)?;
     let Answer::Granted(again) = again else {
-        let why = "its holder may take the lock once more, and was refused";
+        let why = "the holder of a re-entrant lock was refused that lock";
         return Err(b.talk.wrong(number, why));
     };
     if (&again.owner, again.fence) != (&first.owner, first.fence) {
-        let why = "a lock that is taken once more keeps its `owner` and its `fence`";
+        let why = "a re-entrant acquire must keep its `owner` and its `fence`";
         return Err(b.talk.wrong(number, why));
     }
     b.free(hold.clone())?;

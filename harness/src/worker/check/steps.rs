@@ -43,6 +43,8 @@ pub(crate) struct Bench<'a> {
     pub talk: Talk,
     pub terms: &'a Terms,
     hello: Hello,
+    /// `None` until the worker has been sent an acquire.
+    pub first_acquire_succeeded: Option<bool>,
 }
 
 pub(crate) fn right(text: impl Into<String>) -> Result<Found, Wrong> {
@@ -55,7 +57,12 @@ pub(crate) fn skipped(text: impl Into<String>) -> Result<Found, Wrong> {
 
 impl<'a> Bench<'a> {
     pub(crate) fn new(terms: &'a Terms, hello: Hello, talk: Talk) -> Self {
-        Bench { talk, terms, hello }
+        Bench {
+            talk,
+            terms,
+            hello,
+            first_acquire_succeeded: None,
+        }
     }
 
     pub(super) fn lock(&self, client: u32, name: &str, wait_ms: u64) -> Op {
@@ -71,11 +78,12 @@ impl<'a> Bench<'a> {
 
     /// Client 0 takes the lock of this name, which is free.
     pub(super) fn take(&mut self, name: &str) -> Result<(usize, Granted, Hold), Wrong> {
-        let (number, answer) = self.talk.say(self.lock(0, name, 0))?;
+        let response = self.talk.say(self.lock(0, name, 0));
+        let succeeded = matches!(response, Ok((_, Answer::Granted(_))));
+        self.first_acquire_succeeded.get_or_insert(succeeded);
+        let (number, answer) = response?;
         let Answer::Granted(granted) = answer else {
-            return Err(self
-                .talk
-                .wrong(number, "the lock is free, and was not granted"));
+            return Err(self.talk.wrong(number, "did not acquire a free lock"));
         };
         let hold = hold_of(0, name, &granted);
         Ok((number, granted, hold))
@@ -90,12 +98,12 @@ impl<'a> Bench<'a> {
                 },
             ) => Ok(()),
             (number, Answer::Released { .. }) => {
-                let why = "says that it was not held, and nobody else had it";
+                let why = "reported that the lock was not held, although it was";
                 Err(self.talk.wrong(number, why))
             }
             (number, _) => Err(self
                 .talk
-                .wrong(number, "the lock is held, and was not released")),
+                .wrong(number, "did not release a lock that it held")),
         }
     }
 
@@ -125,7 +133,7 @@ impl<'a> Bench<'a> {
 
     pub(crate) fn second_client(&self) -> Option<Found> {
         let alone = self.hello.clients < 2;
-        alone.then(|| Found::Skipped("it carries one client only".into()))
+        alone.then(|| Found::Skipped("the worker supports only one client".into()))
     }
 
     /// Writes a value and reads it back; `None` where the worker has no store.
@@ -144,16 +152,14 @@ impl<'a> Bench<'a> {
                 return Ok(None);
             }
             _ => {
-                return Err(self
-                    .talk
-                    .wrong(number, "the store is there, and was not reached"));
+                return Err(self.talk.wrong(number, "could not reach the store"));
             }
         }
         let (number, read) = self.talk.say(Op::Read(hold.clone()))?;
         if read != Answer::Value(Some(value)) {
             return Err(self
                 .talk
-                .wrong(number, "is not what was written just before"));
+                .wrong(number, "the read did not return the value just written"));
         }
         self.free(hold)?;
         Ok(Some(number))
@@ -162,7 +168,7 @@ impl<'a> Bench<'a> {
     fn kept(&mut self, name: &str, values: Vec<Item>, what: &str) -> Result<Found, Wrong> {
         for value in values {
             if self.keeps(name, value)?.is_none() {
-                return skipped("it writes nothing");
+                return skipped("the worker does not support writes");
             }
         }
         right(what)
@@ -182,7 +188,9 @@ pub(crate) fn hold_of(client: u32, name: &str, granted: &Granted) -> Hold {
 fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (number, before) = b.claims()?;
     if !before.is_empty() {
-        return Err(b.talk.wrong(number, "claims a lock, and has none"));
+        return Err(b
+            .talk
+            .wrong(number, "claims a lock before it has acquired one"));
     }
     let (number, first, hold) = b.take("acquire")?;
     if first.owner.is_empty() {
@@ -209,13 +217,13 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if second.owner == first.owner {
         return Err(b.talk.wrong(
             number,
-            "two grants have one `owner`: it must be unique for ever",
+            "two grants have the same `owner`, which must be unique",
         ));
     }
     if second.fence.is_some() && second.fence <= first.fence {
         return Err(b
             .talk
-            .wrong(number, "the fence of a later grant is no higher"));
+            .wrong(number, "the fencing token of a later grant is not higher"));
     }
     b.free(hold)?;
     let said = |what: Option<u64>, none: &str| what.map_or(none.to_owned(), |n| n.to_string());
@@ -246,7 +254,7 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         Answer::Fail(why) if Refusal::Busy.is(&why) => {}
         Answer::Granted(_) => return Err(b.talk.wrong(number, "two clients hold one lock")),
         _ => {
-            let why = "a lock that stayed busy is answered `fail` with the error `busy`";
+            let why = "an acquire of a held lock must return `fail` with the error `busy`";
             return Err(b.talk.wrong(number, why));
         }
     }
@@ -264,18 +272,19 @@ fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     std::thread::sleep(Duration::from_millis(100));
     b.claims()?;
     if b.talk.is_answered(waits) {
-        return Err(b
-            .talk
-            .wrong(waits, "answered while the lock is held: it was to wait"));
+        return Err(b.talk.wrong(
+            waits,
+            "responded while the lock was held, instead of waiting",
+        ));
     }
     b.free(hold)?;
     let Answer::Granted(granted) = b.talk.answer(waits)? else {
         return Err(b
             .talk
-            .wrong(waits, "the lock was released, and not granted to who waits"));
+            .wrong(waits, "the waiter did not acquire the released lock"));
     };
     b.free(hold_of(1, "wait", &granted))?;
-    right("a waiter gets the lock, others go on meanwhile")
+    right("a waiter gets the lock and blocks no other client")
 }
 
 fn renew(b: &mut Bench<'_>) -> Result<Found, Wrong> {
@@ -295,19 +304,19 @@ fn renew(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let found = match answer {
         Answer::Renewed { ttl_ms: Some(ms) } => format!("for {ms} ms"),
         Answer::Renewed { ttl_ms: None } => {
-            return Err(b.talk.wrong(number, "does not say for how long (`ttl_ms`)"));
+            return Err(b
+                .talk
+                .wrong(number, "does not report the new lease (`ttl_ms`)"));
         }
         Answer::Fail(why) if Refusal::NotHeld.is(&why) => {
-            return Err(b.talk.wrong(number, "the lock is held, and its lease runs"));
+            return Err(b.talk.wrong(number, "failed to renew a valid lease"));
         }
         Answer::Fail(_) => {
             b.free(hold)?;
-            return skipped("it renews nothing when asked");
+            return skipped("the worker does not support renewal");
         }
         _ => {
-            return Err(b
-                .talk
-                .wrong(number, "the service is there, and was not reached"));
+            return Err(b.talk.wrong(number, "could not reach the service"));
         }
     };
     b.free(hold)?;
@@ -320,21 +329,25 @@ fn read_write(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         (_, Answer::Value(None)) => {}
         (_, Answer::Fail(_)) => {
             b.free(hold)?;
-            return skipped("it reads nothing");
+            return skipped("the worker does not support reads");
         }
-        (number, _) => return Err(b.talk.wrong(number, "nothing was written: `value` is null")),
+        (number, _) => {
+            return Err(b
+                .talk
+                .wrong(number, "`value` must be null before the first write"));
+        }
     }
     b.free(hold)?;
     b.kept(
         "read-write",
         vec![Item::str("v1")],
-        "what was written is read",
+        "a read returns the value written",
     )
 }
 
 fn strings(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let values = vec![Item::str(""), Item::str(ESCAPES)];
-    b.kept("strings", values, "every escape comes back as it was")
+    b.kept("strings", values, "JSON escapes are preserved")
 }
 
 fn numbers(b: &mut Bench<'_>) -> Result<Found, Wrong> {
@@ -345,7 +358,7 @@ fn numbers(b: &mut Bench<'_>) -> Result<Found, Wrong> {
 
 fn long_lines(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let values = vec![Item::str(&"x".repeat(LONG))];
-    b.kept("long-lines", values, "a line may have 1 MiB")
+    b.kept("long-lines", values, "long lines are accepted")
 }
 
 /// The store is told the fence of the grant.
@@ -353,25 +366,25 @@ fn fences(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (_, granted, hold) = b.take("fences")?;
     let Some(fence) = granted.fence else {
         b.free(hold)?;
-        return skipped("its locks have no fence");
+        return skipped("its locks have no fencing token");
     };
     let (number, answer) = b.talk.say(Op::Read(hold.clone()))?;
     b.free(hold)?;
     let log = std::fs::read_to_string(&b.terms.store_log).unwrap_or_default();
     let line = log.lines().find(|l| l.contains("\"check-fences\""));
     match line {
-        _ if !matches!(answer, Answer::Value(_)) => skipped("it reads nothing"),
+        _ if !matches!(answer, Answer::Value(_)) => skipped("the worker does not support reads"),
         Some(line) if line.contains(&format!("\"fence\":{fence},")) => {
-            right("the store is told the fence of the grant")
+            right("the store receives the token of the grant")
         }
         Some(line) => Err(Wrong {
-            answered: Some(format!("the store was told {line}")),
+            answered: Some(format!("the store received {line}")),
             ..b.talk.wrong(
                 number,
-                format!("the fence was {fence}, the store was told another"),
+                format!("the token was {fence}, but the store received another"),
             )
         }),
-        None => skipped("it does not read from the store that it was named"),
+        None => skipped("it does not read from the store that `init` named"),
     }
 }
 
@@ -386,10 +399,8 @@ fn add(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.free(hold)?;
     match answer {
         Answer::Done => right("an element was added"),
-        Answer::Fail(_) => skipped("it adds nothing"),
-        _ => Err(b
-            .talk
-            .wrong(number, "the store is there, and was not reached")),
+        Answer::Fail(_) => skipped("the worker does not support `add`"),
+        _ => Err(b.talk.wrong(number, "could not reach the store")),
     }
 }
 
@@ -397,7 +408,7 @@ fn add(b: &mut Bench<'_>) -> Result<Found, Wrong> {
 fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.points.iter().any(|p| **p == *BEFORE_STORE_WRITE) {
         return skipped(
-            "it has no points: a fault may find it past its write (add `before-store-write`)",
+            "it has no pause point, so a fault may miss its write (add `before-store-write`)",
         );
     }
     let (_, _, hold) = b.take("point")?;
@@ -416,14 +427,14 @@ fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     std::thread::sleep(Duration::from_millis(100));
     b.claims()?;
     if b.talk.is_answered(write) {
-        return Err(b.talk.wrong(write, "went on before it was told `go`"));
+        return Err(b.talk.wrong(write, "continued before it received `go`"));
     }
     b.talk.go(id);
     if b.talk.answer(write)? != Answer::Done {
-        return Err(b.talk.wrong(write, "was told `go`, and did not write"));
+        return Err(b.talk.wrong(write, "received `go`, but did not write"));
     }
     b.free(hold)?;
-    right("stands still until `go`")
+    right("waits for `go`")
 }
 
 fn release_twice(b: &mut Bench<'_>) -> Result<Found, Wrong> {
@@ -431,20 +442,20 @@ fn release_twice(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.free(hold.clone())?;
     match b.talk.say(Op::Release(hold))? {
         (_, Answer::Released { held: Some(false) }) => {
-            right("the second one frees nothing, and says so")
+            right("the second release reports `held: false`")
         }
-        (_, Answer::Released { held: None }) => right("does not say whether it was held"),
-        (_, Answer::Fail(_)) => right("the second one is refused"),
+        (_, Answer::Released { held: None }) => right("does not report whether the lock was held"),
+        (_, Answer::Fail(_)) => right("the second release is refused"),
         (number, _) => Err(b
             .talk
-            .wrong(number, "says that it was held, and it was released before")),
+            .wrong(number, "reported that a released lock was still held")),
     }
 }
 
 /// Who checks its own deadline writes nothing under a grant that is over.
 fn deadline(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.deadline {
-        return skipped("it has no deadline of its own");
+        return skipped("the worker does not check its lease deadline");
     }
     let (_, _, hold) = b.take("deadline")?;
     b.free(hold.clone())?;

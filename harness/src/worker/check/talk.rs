@@ -243,7 +243,7 @@ impl Talk {
             Ok(Reading::Drained) => Ok(()),
             Ok(Reading::Closed) => Err(match self.exited(Duration::from_secs(2)) {
                 Some(how) => format!("it ended: {how}"),
-                None => "it closed its output, and runs on".into(),
+                None => "it closed its output but did not exit".into(),
             }),
             Err(e) => Err(e.to_string()),
         }
@@ -257,7 +257,7 @@ impl Talk {
         self.session.hang_up();
         self.exited(self.limit).ok_or_else(|| {
             let ms = self.limit.as_millis();
-            Wrong::new(format!("runs on {ms} ms after the end of its input"))
+            Wrong::new(format!("is still running {ms} ms after its input ended"))
         })
     }
 

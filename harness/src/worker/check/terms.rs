@@ -59,11 +59,14 @@ pub(crate) fn greet(terms: &Terms, talk: &mut Talk, worker: u32) -> Result<Hello
     let (ours, number) = (init.protocol, talk.ask(Op::Init(Box::new(init))));
     match talk.answer_within(number, terms.start_timeout)? {
         Answer::Hello(hello) if hello.protocol != ours => {
-            let why = format!("speaks protocol {}, asked for was {ours}", hello.protocol);
+            let why = format!(
+                "speaks protocol {}, but {ours} was requested",
+                hello.protocol
+            );
             Err(talk.wrong(number, why))
         }
         Answer::Hello(hello) if hello.clients == 0 => {
-            Err(talk.wrong(number, "carries no client at all"))
+            Err(talk.wrong(number, "supports no clients"))
         }
         Answer::Hello(hello) => Ok(hello),
         _ => Err(talk.wrong(number, "refuses to start")),

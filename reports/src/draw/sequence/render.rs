@@ -302,8 +302,14 @@ impl Pen<'_> {
         let x = (middle - width / 2.0)
             .min(self.width - width - 4.0)
             .max(self.gutter + 2.0);
+        // A wide or bold font needs up to a fifth more room, so a label near the edge is squeezed.
+        let fit = if x + 1.2 * width > self.width {
+            format!(" textLength=\"{width:.1}\" lengthAdjust=\"spacingAndGlyphs\"")
+        } else {
+            String::new()
+        };
         self.add(format_args!(
-            "<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>",
+            "<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\"{fit}>{}</text>",
             esc(&text)
         ));
     }

@@ -5,11 +5,9 @@ use std::path::Path;
 use fencepost_history::printable;
 
 use crate::explain::suite::findings::{self, Finding, some_of};
+use crate::pages::wrap::{WIDTH, fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
 use crate::words::of;
-
-/// Prose is wrapped at this width. Requests and commands are never wrapped.
-const WIDTH: usize = 80;
 
 /// What the test covered, then its findings, and last its outcome. `dir` is the test's folder.
 pub fn text(dir: &Path, results: &Results) -> String {
@@ -93,11 +91,6 @@ fn title(label: &str, finding: &Finding<'_>) -> Vec<String> {
     }
 }
 
-/// Wraps `text` at word boundaries after `label`.
-fn wrap(label: &str, text: &str) -> Vec<String> {
-    fill(label, text.split_whitespace())
-}
-
 /// Wraps a comma-separated list between its items. An empty list gives no line.
 fn wrap_list(label: &str, mut items: Vec<String>) -> Vec<String> {
     let Some((_, others)) = items.split_last_mut() else {
@@ -105,20 +98,4 @@ fn wrap_list(label: &str, mut items: Vec<String>) -> Vec<String> {
     };
     others.iter_mut().for_each(|item| item.push(','));
     fill(label, items.iter().map(String::as_str))
-}
-
-fn fill<'a>(label: &str, words: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let indent = " ".repeat(label.len().min(label.len() - label.trim_start().len() + 2));
-    let (mut lines, mut line, mut is_empty) = (Vec::new(), label.to_owned(), true);
-    for word in words {
-        if !is_empty && line.chars().count() + 1 + word.chars().count() > WIDTH {
-            lines.push(std::mem::replace(&mut line, indent.clone()));
-        } else if !is_empty {
-            line.push(' ');
-        }
-        line.push_str(word);
-        is_empty = false;
-    }
-    lines.push(line);
-    lines
 }

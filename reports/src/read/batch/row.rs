@@ -391,12 +391,12 @@ mod tests {
     #[test]
     fn what_broke_without_being_demanded_says_why() {
         let mut row = row(Came::Judged(Outcome::AsExpected));
-        row.undemanded = vec!["not demanded of r: x".into()];
+        row.undemanded = vec!["waived for r: x".into()];
         row.checks
             .insert("fence-monotonic".into(), Verdict::Violated);
         assert_eq!(
             row.said(),
-            "allowed violations: fence-monotonic; not demanded of r: x"
+            "allowed violations: fence-monotonic; waived for r: x"
         );
         row.checks.insert("fence-monotonic".into(), Verdict::Holds);
         assert_eq!(row.said(), "");

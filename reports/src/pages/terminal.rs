@@ -1,0 +1,362 @@
+//! The result of a run on one terminal screen.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, told};
+use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Step, Verdict, VerdictFile};
+use fencepost_history::printable;
+
+use super::files::write_run;
+use super::wrap::WIDTH;
+pub use super::wrap::{wrap, wrap_column};
+use crate::ReportError;
+use crate::explain::headline::{self, Lines};
+use crate::read::{Pass, Run};
+use crate::words::{clip, count, of, outcome_of, plainly, seconds};
+
+/// The rows of a 24-row terminal that remain after the command and the next prompt.
+const ROWS: usize = 22;
+/// The number of warnings that are shown, and the characters of each warning or reason.
+const WARNINGS: usize = 3;
+const REASON: usize = 400;
+
+/// What the report of a run says first. The default is for a run whose report cannot be read.
+#[derive(Clone, Debug, Default)]
+pub struct Digest {
+    pub headline: Lines,
+    /// The reason of each check, with the names that the headline gives to the clients.
+    pub reasons: BTreeMap<String, String>,
+    remedy: &'static str,
+    /// The command that demonstrates the remedy.
+    command: Option<String>,
+    trace: Vec<Step>,
+}
+
+/// What the caller knows about a run, in addition to its verdict.
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    /// Why the harness failed, if it did.
+    pub failure: Option<String>,
+    pub warnings: Vec<String>,
+    /// The checks that were waived, and why.
+    pub waivers: Vec<String>,
+    /// Throughput and latency, in one sentence.
+    pub load: Option<String>,
+    /// The last lines, such as the path of the report. They are never wrapped.
+    pub footer: Vec<String>,
+}
+
+impl Digest {
+    /// Reads a run folder, and writes nothing.
+    ///
+    /// # Errors
+    /// If `folder` cannot be read.
+    pub fn read(folder: &Path, pass: Pass) -> Result<Digest, ReportError> {
+        Ok(Digest::new(&Run::load(folder, pass)?))
+    }
+
+    /// Reads a run folder, and writes its reports as [`crate::render_after`] does.
+    ///
+    /// # Errors
+    /// If `folder` cannot be read, or a report cannot be written.
+    pub fn render(folder: &Path, pass: Pass) -> Result<Digest, ReportError> {
+        let run = Run::load(folder, pass)?;
+        write_run(folder, &run)?;
+        Ok(Digest::new(&run))
+    }
+
+    fn new(run: &Run) -> Digest {
+        let remedy = headline::of(run).remedy;
+        let checks = run.verdicts.iter().flat_map(|verdicts| &verdicts.checks);
+        Digest {
+            headline: Lines::of(run),
+            reasons: checks
+                .map(|c| (c.name.clone(), c.result.reason.clone()))
+                .collect(),
+            remedy: remedy.as_ref().map_or("", |remedy| remedy.text),
+            command: remedy.and_then(|remedy| remedy.command(run)),
+            trace: (run.story.iter().flat_map(|story| story.steps.clone())).collect(),
+        }
+    }
+
+    /// The headline, the violated checks and the result, with as much explanation as fits 80x24.
+    pub fn screen(&self, verdict: &VerdictFile, context: &Context) -> String {
+        let what = paragraph(&self.headline.what);
+        let mut checks = checks(verdict);
+        checks.extend(warnings(verdict, context));
+        let result = result(verdict, context);
+        let mut left = ROWS.saturating_sub(rows(&what) + rows(&checks) + rows(&result) + 2);
+        // The optional parts claim the remaining rows in this order. `gap` is the blank line
+        // before.
+        let mut if_it_fits = |gap: usize, lines: Vec<String>| {
+            if lines.is_empty() || rows(&lines) + gap > left {
+                return Vec::new();
+            }
+            left -= rows(&lines) + gap;
+            lines
+        };
+        // Without a violation, the reason for a failure is already part of the result.
+        let is_repeated = verdict.outcome != Outcome::AsExpected && violated(verdict).is_empty();
+        let how = if is_repeated { "" } else { &self.headline.how };
+        let how = if_it_fits(0, paragraph(how));
+        let waivers = context.waivers.iter().flat_map(|why| wrap("Note: ", why));
+        checks.extend(if_it_fits(0, waivers.collect()));
+        let remedy = if_it_fits(1, self.remedy());
+        let trace = if_it_fits(1, self.trace());
+        let load = context.load.iter().flat_map(|load| wrap("Load: ", load));
+        checks.extend(if_it_fits(0, load.collect()));
+        join([[what, how].concat(), trace, remedy, checks, result])
+    }
+
+    /// The headline, the trace and the remedy, however long they are.
+    pub fn explanation(&self) -> String {
+        let (what, how) = (&self.headline.what, &self.headline.how);
+        join([paragraph(what), paragraph(how), self.trace(), self.remedy()])
+    }
+
+    fn remedy(&self) -> Vec<String> {
+        let Some(command) = &self.command else {
+            return paragraph(self.remedy);
+        };
+        let mut lines = paragraph(&format!("{} To see it, run:", self.remedy));
+        lines.push(format!("  {}", printable(command)));
+        lines
+    }
+
+    fn trace(&self) -> Vec<String> {
+        let step = |step: &Step| wrap_column(&format!("{:>10}  ", seconds(step.time)), &step.text);
+        self.trace.iter().flat_map(step).collect()
+    }
+}
+
+/// The last lines of a run: what happened to the data, PASS or FAIL and why, and the footer.
+pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
+    let mut lines = wrap("Data: ", &data(verdict));
+    let violated = violated(verdict);
+    let reason = |text: &str| clip(&plainly(text), REASON);
+    lines.extend(match verdict.outcome {
+        Outcome::AsExpected if violated.is_empty() => wrap("PASS  ", "No check was violated."),
+        Outcome::AsExpected => wrap(
+            "PASS  ",
+            "Every violation is one that this scenario expects or allows.",
+        ),
+        Outcome::Violated => {
+            let names = names(&violated, |check| !check.as_expected());
+            let s = if names.len() == 1 { "" } else { "s" };
+            wrap(
+                "FAIL  ",
+                &format!("Unexpected violation{s}: {}", names.join(", ")),
+            )
+        }
+        other => {
+            let (words, _) = outcome_of(Some(other));
+            let (code, why) = (verdict.exit_code, reason(&verdict.reason));
+            wrap("FAIL  ", &format!("{words} (exit code {code}): {why}"))
+        }
+    });
+    if let Some(failure) = (context.failure.as_ref()).filter(|why| **why != verdict.reason) {
+        lines.extend(wrap("  The run also failed: ", &reason(failure)));
+    }
+    let footer = context.footer.iter();
+    lines.extend(footer.map(|line| printable(line).into_owned()));
+    lines
+}
+
+fn data(verdict: &VerdictFile) -> String {
+    let check = |name: &str| verdict.checks.get(name);
+    let updates = match check(LOST_UPDATE).map(|c| (c.verdict, c.count, &c.reason)) {
+        Some((Verdict::Violated, 1, _)) => "1 acknowledged update was LOST.".into(),
+        Some((Verdict::Violated, n, _)) => format!("{} acknowledged updates were LOST.", count(n)),
+        Some((Verdict::Holds, ..)) => "No update was lost.".into(),
+        Some((Verdict::Unknown, _, why)) => {
+            let why = why.trim_start_matches("not applicable: ");
+            format!("Not checked ({}).", clip(why, REASON))
+        }
+        None => "Not checked.".into(),
+    };
+    match check(STALE_FENCE_ACCEPTED).map(|c| c.verdict) {
+        Some(Verdict::Violated) => updates + " The store accepted an old token.",
+        Some(Verdict::Holds) => updates + " The store rejected every old token.",
+        _ => updates,
+    }
+}
+
+/// The violated checks, most important first. A check is omitted if one of its classes is listed.
+fn violated(verdict: &VerdictFile) -> Vec<(&str, &CheckResult)> {
+    let all = told(verdict.checks.iter().map(|(name, c)| (name.as_str(), c)));
+    let is_covered = |name: &str, whole: &CheckResult| {
+        all.iter().any(|(class, c)| {
+            class.split_once('.').is_some_and(|(of, _)| of == name)
+                && (whole.as_expected() || !c.as_expected())
+        })
+    };
+    let listed = all.iter().filter(|(name, c)| !is_covered(name, c));
+    listed.copied().collect()
+}
+
+fn names<'a>(
+    checks: &[(&'a str, &CheckResult)],
+    wanted: impl Fn(&CheckResult) -> bool,
+) -> Vec<&'a str> {
+    let found = checks.iter().filter(|(_, check)| wanted(check));
+    found.map(|(name, _)| *name).collect()
+}
+
+/// Counts the checks, and names the violations that do not fail the run.
+fn checks(verdict: &VerdictFile) -> Vec<String> {
+    let violated = violated(verdict);
+    let number = |wanted: Verdict, applicable: bool| {
+        let all = verdict.checks.values();
+        all.filter(|c| c.verdict == wanted && c.applicable == applicable)
+            .count()
+    };
+    let counts = format!(
+        "{} violated, {} passed, {} undecided, {} not applicable (see --verbose)",
+        violated.len(),
+        number(Verdict::Holds, true),
+        number(Verdict::Unknown, true),
+        number(Verdict::Unknown, false),
+    );
+    let mut lines = wrap("Checks: ", &counts);
+    for (label, expected) in [
+        ("Violated, as expected: ", Expected::Violated),
+        ("Violated, but allowed: ", Expected::Any),
+    ] {
+        let names = names(&violated, |check| check.expected == expected);
+        if !names.is_empty() {
+            lines.extend(wrap(label, &names.join(", ")));
+        }
+    }
+    lines
+}
+
+fn warnings(verdict: &VerdictFile, context: &Context) -> Vec<String> {
+    let all: Vec<&String> = context.warnings.iter().chain(&verdict.warnings).collect();
+    let shown = all.iter().take(WARNINGS);
+    let mut lines: Vec<String> = shown
+        .flat_map(|warning| wrap("Warning: ", &clip(warning, REASON / 2)))
+        .collect();
+    if all.len() > WARNINGS {
+        let more = of(all.len() - WARNINGS, "more warning");
+        lines.push(format!("--verbose shows {more}."));
+    }
+    lines
+}
+
+fn paragraph(text: &str) -> Vec<String> {
+    if text.is_empty() {
+        return Vec::new();
+    }
+    wrap("", text)
+}
+
+/// The rows that `lines` take, including those into which the terminal folds a long command.
+fn rows(lines: &[String]) -> usize {
+    let rows = |line: &String| line.chars().count().div_ceil(WIDTH).max(1);
+    lines.iter().map(rows).sum()
+}
+
+/// Separates the sections that are not empty by blank lines.
+fn join(sections: impl IntoIterator<Item = Vec<String>>) -> String {
+    let sections = sections.into_iter().filter(|lines| !lines.is_empty());
+    let sections: Vec<String> = sections.map(|lines| lines.join("\n")).collect();
+    sections.join("\n\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn verdict(outcome: &str, reason: &str, checks: &[(&str, &str, &str)]) -> VerdictFile {
+        let check = |(name, verdict, expected): &(&str, &str, &str)| {
+            let check = json!({"verdict": verdict, "expected": expected, "reason": "why", "evidence": [], "count": 2});
+            ((*name).to_owned(), check)
+        };
+        let checks = Value::Object(checks.iter().map(check).collect());
+        let file = json!({"outcome": outcome, "exit_code": 3, "reason": reason, "checks": checks});
+        VerdictFile::salvage(file).0
+    }
+
+    fn last_lines(verdict: &VerdictFile) -> String {
+        result(verdict, &Context::default()).join("\n")
+    }
+
+    #[test]
+    fn a_pass_says_whether_data_was_lost() {
+        let lost = verdict("as-expected", "", &[(LOST_UPDATE, "violated", "violated")]);
+        assert_eq!(
+            last_lines(&lost),
+            "Data: 2 acknowledged updates were LOST.\nPASS  Every violation is one that this scenario expects or allows."
+        );
+        let kept = verdict("as-expected", "", &[(LOST_UPDATE, "holds", "holds")]);
+        assert_eq!(
+            last_lines(&kept),
+            "Data: No update was lost.\nPASS  No check was violated."
+        );
+    }
+
+    #[test]
+    fn a_failure_names_only_the_checks_that_caused_it() {
+        let checks = [
+            ("double-holder", "violated", "not-violated"),
+            ("double-holder.service", "violated", "not-violated"),
+            ("fair", "violated", "any"),
+            (LOST_UPDATE, "unknown", "not-violated"),
+        ];
+        assert_eq!(
+            last_lines(&verdict("violated", "", &checks)),
+            "Data: Not checked (why).\nFAIL  Unexpected violation: double-holder.service"
+        );
+        let whole = [
+            ("double-holder", "violated", "holds"),
+            ("double-holder.limit", "violated", "any"),
+        ];
+        let text = last_lines(&verdict("violated", "", &whole));
+        assert!(
+            text.ends_with("FAIL  Unexpected violation: double-holder"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_harness_failure_gives_its_reason() {
+        let text = last_lines(&verdict("harness-failure", "worker:0 died", &[]));
+        let expected = "FAIL  The harness failed (exit code 3): worker 0 died";
+        assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn a_long_trace_gives_way_and_a_long_command_stays_whole() {
+        let command = format!("fencepost run x --worker '{}'", "python3 a b ".repeat(9));
+        let step = Step {
+            index: 0,
+            time: 0,
+            text: "worker 0 acquires the lock".into(),
+        };
+        let digest = |steps: usize| Digest {
+            headline: Lines {
+                what: "It broke. ".repeat(12),
+                ..Lines::default()
+            },
+            reasons: BTreeMap::new(),
+            remedy: "Fix it.",
+            command: Some(command.clone()),
+            trace: vec![step.clone(); steps],
+        };
+        let verdict = verdict("violated", "", &[(LOST_UPDATE, "violated", "holds")]);
+        let context = Context {
+            footer: vec!["Report: r/report.html".into()],
+            ..Context::default()
+        };
+        for steps in 1..30 {
+            let text = digest(steps).screen(&verdict, &context);
+            let lines: Vec<String> = text.lines().map(String::from).collect();
+            assert!(rows(&lines) <= ROWS, "{text}");
+            assert!(text.contains(&command) && text.ends_with("Report: r/report.html"));
+            assert_eq!(text.contains(&step.text), steps <= 9, "{text}");
+        }
+    }
+}
