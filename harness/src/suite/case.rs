@@ -66,12 +66,17 @@ pub(super) struct Attempt {
 impl Attempt {
     /// Whether another attempt may give a result that this one could not. A safety violation is
     /// proof on any machine.
-    pub(super) fn is_inconclusive(&self) -> bool {
+    pub(super) fn is_inconclusive(&self, case: &Case) -> bool {
+        // Clients that compete for a majority can split the vote for a while, by chance.
+        let competes = matches!(
+            case,
+            Case::Script(Script::DeadHolderWaiters | Script::Contention)
+        );
         let is_about_time = |check: &str| DEADLINES.iter().any(|name| check.starts_with(name));
         match (&self.result.failure, self.result.status) {
             // Its deadline is half a lease, which a slow service misses without being overloaded.
             (Some(failure), _) if failure.check == checks::FAIR => true,
-            (Some(failure), _) => self.overloaded && is_about_time(&failure.check),
+            (Some(failure), _) => (self.overloaded || competes) && is_about_time(&failure.check),
             (None, CaseStatus::Unknown | CaseStatus::Error) => self.overloaded,
             (None, status) => status == CaseStatus::NotReached,
         }

@@ -23,6 +23,9 @@ pub(super) struct Schedule {
     cx: Arc<Context>,
     /// Each with the number of its next attempt.
     waiting: VecDeque<(Case, u32)>,
+    /// Last attempts that could fail the test. They run alone at the end, so that the test's own
+    /// load cannot cause its verdict, unless the test has failed already.
+    decisive: VecDeque<(Case, u32)>,
     running: JoinSet<(Case, u32, Attempt)>,
     /// How many cases may run at once. It shrinks while the machine is overloaded.
     jobs: usize,
@@ -42,6 +45,7 @@ impl Schedule {
             jobs: cx.options.jobs,
             cx,
             waiting: VecDeque::new(),
+            decisive: VecDeque::new(),
             running: JoinSet::new(),
             started: 0,
             missed_deadline: Vec::new(),
@@ -69,12 +73,22 @@ impl Schedule {
         }
     }
 
+    /// The next attempt that may start now.
+    fn next(&mut self) -> Option<(Case, u32)> {
+        if self.running.len() >= self.jobs {
+            return None;
+        }
+        self.waiting.pop_front().or_else(|| {
+            let has_failed = self.results.iter().any(|(_, r)| r.failure.is_some());
+            self.decisive
+                .pop_front_if(|_| has_failed || self.running.is_empty())
+        })
+    }
+
     /// Runs until no case is left. If the future is dropped, the results so far remain.
     pub(super) async fn run(&mut self, bar: &ProgressBar) {
         loop {
-            while self.running.len() < self.jobs
-                && let Some((case, attempt)) = self.waiting.pop_front()
-            {
+            while let Some((case, attempt)) = self.next() {
                 self.started += 1;
                 let cx = self.cx.clone();
                 let lock_name = format!("fp{}-{:04}", cx.cluster.run_id, self.started);
@@ -84,7 +98,8 @@ impl Schedule {
                 });
             }
             let done = self.results.len();
-            bar.set_length((done + self.running.len() + self.waiting.len()) as u64);
+            let left = self.running.len() + self.waiting.len() + self.decisive.len();
+            bar.set_length((done + left) as u64);
             bar.set_position(done as u64);
             let (case, attempt, ran) = match self.running.join_next().await {
                 Some(Ok(finished)) => finished,
@@ -97,11 +112,15 @@ impl Schedule {
                 self.jobs + 1
             };
             self.jobs = jobs.max(FEWEST_JOBS).min(self.cx.options.jobs);
-            if ran.is_inconclusive() && attempt < ATTEMPTS {
+            if ran.is_inconclusive(&case) && attempt < ATTEMPTS {
                 if ran.result.failure.is_some() {
                     self.missed_deadline.push(case.clone());
                 }
-                self.waiting.push_back((case, attempt + 1));
+                if attempt + 1 == ATTEMPTS && ran.result.status != CaseStatus::NotReached {
+                    self.decisive.push_back((case, ATTEMPTS));
+                } else {
+                    self.waiting.push_back((case, attempt + 1));
+                }
                 continue;
             }
             if !ran.reached && ran.result.failure.is_some() {

@@ -16,6 +16,10 @@ pub(super) const FRACTION: Duration = Duration::from_millis(450);
 /// How long the cases that look for a race keep repeating it.
 const RACING: Duration = Duration::from_secs(3);
 
+/// A race at a handoff is repeated for longer if it has had fewer rounds, up to `LONGEST_RACING`.
+const FEWEST_ROUNDS: u32 = 200;
+const LONGEST_RACING: Duration = Duration::from_secs(15);
+
 pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
     match script {
         Script::LongHold => {
@@ -245,9 +249,17 @@ async fn at_handoff(stage: &mut Stage, cancel: bool) -> Result<(), Stop> {
     const WAIT: Duration = Duration::from_millis(5);
     // The runtime's timers are too coarse for this.
     let delay = |time| tokio::task::spawn_blocking(move || std::thread::sleep(time));
-    let end = Instant::now() + RACING;
+    let started = Instant::now();
     let mut aim = Aim::new(WAIT, if cancel { stage.leases(0.25) } else { 4 * WAIT });
-    while Instant::now() < end {
+    for round in 0.. {
+        let time = if round < FEWEST_ROUNDS {
+            LONGEST_RACING
+        } else {
+            RACING
+        };
+        if started.elapsed() >= time {
+            break;
+        }
         stage.take(B).await?;
         stage.acquire(A, if cancel { stage.lock.lease } else { WAIT });
         let _ = delay(if cancel { WAIT } else { aim.delay }).await;
