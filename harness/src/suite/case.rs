@@ -78,6 +78,10 @@ impl Attempt {
             (Some(failure), _) if failure.check == checks::FAIR => true,
             (Some(failure), _) => (self.overloaded || competes) && is_about_time(&failure.check),
             (None, CaseStatus::Unknown | CaseStatus::Error) => self.overloaded,
+            // Timeouts change which requests a client sends, so the recording may be misleading.
+            (None, CaseStatus::Passed) if self.overloaded => {
+                matches!(case, Case::Operation(_, steps) if steps.is_empty())
+            }
             (None, status) => status == CaseStatus::NotReached,
         }
     }

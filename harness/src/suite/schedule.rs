@@ -14,6 +14,9 @@ use crate::proxy::RequestId;
 /// How often a case is tried before an inconclusive result stands.
 const ATTEMPTS: u32 = 3;
 
+/// The number of an attempt that runs alone.
+const DECISIVE: u32 = ATTEMPTS + 1;
+
 /// Cases that run at once even on an overloaded machine.
 const FEWEST_JOBS: usize = 4;
 
@@ -37,6 +40,16 @@ pub(super) struct Schedule {
     pub results: Vec<(Case, CaseResult)>,
     /// The requests of each undisturbed operation. One that failed or was not reached has none.
     pub recorded: BTreeMap<Operation, Vec<RequestId>>,
+}
+
+/// The attempt that follows an inconclusive one. A result that would keep the test from passing
+/// stands only after a decisive attempt.
+fn next_attempt(attempt: u32, status: CaseStatus) -> Option<u32> {
+    match status {
+        CaseStatus::NotReached | CaseStatus::Passed => (attempt < ATTEMPTS).then_some(attempt + 1),
+        _ if attempt == 1 => Some(2),
+        _ => (attempt != DECISIVE).then_some(DECISIVE),
+    }
 }
 
 impl Schedule {
@@ -112,14 +125,14 @@ impl Schedule {
                 self.jobs + 1
             };
             self.jobs = jobs.max(FEWEST_JOBS).min(self.cx.options.jobs);
-            if ran.is_inconclusive(&case) && attempt < ATTEMPTS {
+            let next = next_attempt(attempt, ran.result.status);
+            if let Some(next) = next.filter(|_| ran.is_inconclusive(&case)) {
                 if ran.result.failure.is_some() {
                     self.missed_deadline.push(case.clone());
                 }
-                if attempt + 1 == ATTEMPTS && ran.result.status != CaseStatus::NotReached {
-                    self.decisive.push_back((case, ATTEMPTS));
-                } else {
-                    self.waiting.push_back((case, attempt + 1));
+                match next {
+                    DECISIVE => self.decisive.push_back((case, next)),
+                    _ => self.waiting.push_back((case, next)),
                 }
                 continue;
             }
@@ -169,5 +182,24 @@ impl Schedule {
     /// Ends the cases that are still running.
     pub(super) async fn stop(&mut self) {
         self.running.shutdown().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_inconclusive_failure_stands_only_after_a_decisive_attempt() {
+        use CaseStatus::{Failed, NotReached};
+        let attempts = |statuses: &[CaseStatus]| {
+            statuses
+                .iter()
+                .try_fold(1, |attempt, status| next_attempt(attempt, *status))
+        };
+        assert_eq!(attempts(&[Failed, Failed]), Some(DECISIVE));
+        assert_eq!(attempts(&[NotReached, NotReached, Failed]), Some(DECISIVE));
+        assert_eq!(attempts(&[Failed; 3]), None);
+        assert_eq!(attempts(&[NotReached; 3]), None);
     }
 }
