@@ -15,6 +15,13 @@ const GSS_REQUEST: i32 = 80_877_104;
 /// Prepared statements that are remembered. Others are shown as `EXECUTE`.
 const MAX_STATEMENTS: usize = 4096;
 
+/// Parameter types that are remembered for each statement. A trace has no room for more values.
+const MAX_TYPES: usize = 32;
+
+/// The OIDs of the floating-point types.
+const FLOAT4: i32 = 700;
+const FLOAT8: i32 = 701;
+
 /// The type of the messages before startup, which have no type byte.
 const UNTYPED: u8 = 0;
 
@@ -86,7 +93,8 @@ pub(super) struct Postgres {
     started: bool,
     /// The request for encryption that the server answers with a single byte.
     negotiation: Option<u64>,
-    statements: HashMap<String, Statement>,
+    /// Each with the types that the client declared for its parameters.
+    statements: HashMap<String, (Statement, Vec<i32>)>,
     batch: Batch,
     pending: VecDeque<Pending>,
 }
@@ -153,7 +161,10 @@ impl Protocol for Postgres {
                 output.response(pending.id.take(), &describe_error(fields, pending.secret))
             }
             (b'D', Some(pending)) if pending.first_row.is_none() => {
-                pending.first_row = Some(format!("({})", describe_values(fields, pending.secret)));
+                pending.first_row = Some(format!(
+                    "({})",
+                    describe_values(fields, pending.secret, |_| None)
+                ));
             }
             (b'Z', _) => {
                 // After an error, the server skips everything up to the next Sync.
@@ -206,8 +217,10 @@ impl Postgres {
                 let name = name(fields.c_string());
                 self.statements.remove(&name);
                 if self.statements.len() < MAX_STATEMENTS {
-                    self.statements
-                        .insert(name, Statement::new(fields.c_string()));
+                    let statement = Statement::new(fields.c_string());
+                    let count = fields.u16().unwrap_or_default().min(MAX_TYPES);
+                    let types = std::iter::from_fn(|| fields.i32()).take(count).collect();
+                    self.statements.insert(name, (statement, types));
                 }
             }
             b'C' if fields.take(1) == Some(b"S") => {
@@ -216,12 +229,21 @@ impl Postgres {
             b'B' => {
                 let _portal = fields.c_string();
                 let known = self.statements.get(&name(fields.c_string())).cloned();
-                let statement = known.unwrap_or_else(|| Statement {
-                    secret: true,
-                    ..Statement::new(b"EXECUTE")
+                let (statement, types) = known.unwrap_or_else(|| {
+                    let unknown = Statement {
+                        secret: true,
+                        ..Statement::new(b"EXECUTE")
+                    };
+                    (unknown, Vec::new())
                 });
-                let _formats = fields.u16().and_then(|count| fields.take(2 * count));
-                let mut parameters = describe_values(fields, statement.secret);
+                let formats = fields.u16().and_then(|count| fields.take(2 * count));
+                let formats: Vec<&[u8]> = formats.unwrap_or_default().chunks(2).collect();
+                // A single format applies to every parameter.
+                let binary_type = |nth: usize| {
+                    let format = formats.get(if formats.len() == 1 { 0 } else { nth })?;
+                    types.get(nth).copied().filter(|_| *format == [0, 1])
+                };
+                let mut parameters = describe_values(fields, statement.secret, binary_type);
                 if !parameters.is_empty() {
                     parameters = format!(" [{parameters}]");
                 }
@@ -262,15 +284,38 @@ impl Postgres {
     }
 }
 
-/// The parameters of a Bind, or the columns of a row.
-fn describe_values(mut fields: Fields, secret: bool) -> String {
+/// A binary value of a floating-point type.
+fn describe_float(bytes: &[u8], oid: i32) -> Option<String> {
+    match oid {
+        FLOAT4 => Some(f32::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        FLOAT8 => Some(f64::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        _ => None,
+    }
+}
+
+/// The parameters of a Bind, or the columns of a row. `binary_type` gives the type of each value
+/// that is known to be binary.
+fn describe_values(
+    mut fields: Fields,
+    secret: bool,
+    binary_type: impl Fn(usize) -> Option<i32>,
+) -> String {
     let mut list = String::new();
     let count = fields.u16().unwrap_or_default();
-    for value in std::iter::from_fn(|| fields.nullable()).take(count) {
-        // The types are not tracked, so a binary value is recognised by its length.
+    for (nth, value) in std::iter::from_fn(|| fields.nullable())
+        .take(count)
+        .enumerate()
+    {
+        // Apart from floats, a binary value is recognised by its length.
         let shown = match value {
             None => "NULL".into(),
             Some(bytes) if secret => text::hidden(bytes),
+            Some(bytes)
+                if let Some(float) =
+                    binary_type(nth).and_then(|oid| describe_float(bytes, oid)) =>
+            {
+                float
+            }
             Some(bytes) if text::is_printable(bytes) => text::argument(bytes),
             Some([0]) => "f".into(),
             Some([1]) => "t".into(),

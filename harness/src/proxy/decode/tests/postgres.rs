@@ -67,6 +67,21 @@ fn an_encrypted_connection_is_bursts() {
 }
 
 #[test]
+fn a_binary_float_is_shown_by_its_declared_type() {
+    let types = [&[0, 2][..], &701_i32.to_be_bytes(), &20_i32.to_be_bytes()].concat();
+    let parse = message('P', [b"\0SELECT $1, $2\0", &types[..]].concat());
+    let parameters = values(&[&1.5_f64.to_be_bytes(), &7_i64.to_be_bytes()]);
+    let bind = message(
+        'B',
+        [b"\0\0\0\x01\0\x01", &parameters[..], b"\0\0"].concat(),
+    );
+    check_session(
+        &[client([parse, bind, message('S', "")].concat())],
+        &["4 [SELECT $1, $2] SELECT $1, $2 [1.5, 7]"],
+    );
+}
+
+#[test]
 fn simple_queries_show_a_tag_or_an_error() {
     check_session(
         &[
