@@ -126,6 +126,21 @@ fn a_call_that_hangs_is_blamed_on_its_own_method() {
 }
 
 #[test]
+fn a_token_from_a_separate_request_is_not_blamed_on_the_holder() {
+    if !have_redis() {
+        return;
+    }
+    let options = "--system redis --case acquire/2/delay-past-lease";
+    let out = test(
+        tempfile::tempdir().unwrap().path(),
+        options,
+        "separate-token",
+    );
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(!stdout(&out).contains("did not hold"), "{}", told(&out));
+}
+
+#[test]
 fn a_file_lock_is_tested_without_a_server() {
     if !have(&["python3"]) {
         return;
@@ -163,6 +178,12 @@ fn a_worker_that_cannot_be_tested_gets_an_error() {
             "correct",
             2,
             "has no case",
+        ),
+        (
+            "--system redis --case relase/1/outage",
+            "correct",
+            2,
+            "did you mean release",
         ),
         ("--system redis --ttl 1ms", "correct", 2, "--ttl"),
     ] {

@@ -10,6 +10,10 @@ use super::history::Actor::A;
 use super::lock::Lock;
 use super::stage::Stage;
 
+/// What to do if a worker needs a lease on a service that has none.
+pub(super) const NO_LEASE: &str =
+    "A worker that implements its own lease must promise `lease`, or it is given no TTL";
+
 /// # Errors
 /// A sentence that says why the worker cannot be tested.
 pub(super) async fn discover(
@@ -38,17 +42,13 @@ pub(super) async fn discover(
     if let Some(failure) = stage.history.state().failure.clone() {
         return Err(failure);
     }
-    if lock.endpoints > 0 && stage.victim.proxy.capture().exchanges.is_empty() {
-        return Err(stage.victim.explain(
-            "sent nothing to the addresses that it was given. It must connect to the endpoints in \
-             `init` (`setup.address()` in the Python kit), not to a fixed address",
-        ));
-    }
-    let Some((_, Answer::Granted(granted))) = stage.client(A).last else {
-        let why = taken.err().map(|stop| stop.to_string()).unwrap_or_default();
-        return Err(stage
-            .victim
-            .explain(&format!("does not work on {} ({why})", cluster.facts.name)));
+    let has_connected = !stage.victim.proxy.capture().exchanges.is_empty();
+    let granted = match (stage.client(A).last, taken) {
+        (Some((_, Answer::Granted(granted))), _) if has_connected || lock.endpoints == 0 => granted,
+        (_, taken) => {
+            let why = taken.err().map(|stop| stop.to_string());
+            return Err(stage.victim.explain(&unusable(&lock, why, has_connected)));
+        }
     };
     lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
     lock.facts.lease = granted.ttl_ms.is_some();
@@ -67,6 +67,27 @@ pub(super) async fn discover(
     stage.release(A);
     stage.returned(A, lock.timeout()).await;
     Ok(lock)
+}
+
+/// Why the worker cannot be tested, and the likely causes. `failure` is that of its first acquire.
+fn unusable(lock: &Lock, failure: Option<String>, has_connected: bool) -> String {
+    let name = &lock.facts.name;
+    let mut sentences =
+        Vec::from_iter(failure.map(|why| format!("does not work on {name} ({why})")));
+    if has_connected {
+        sentences
+            .push("Check that --system names the service that the worker was written for".into());
+    } else if lock.endpoints > 0 {
+        let subject = if sentences.is_empty() { "" } else { "It " };
+        sentences.push(format!(
+            "{subject}sent nothing to the addresses that it was given. It must connect to the \
+             endpoints in `init` (`setup.address()` in the Python kit), not to a fixed address"
+        ));
+    }
+    if lock.ttl.is_none() {
+        sentences.push(format!("Locks on {name} have no lease. {NO_LEASE}"));
+    }
+    sentences.join(". ")
 }
 
 /// Whether A renews the lease that it holds: on request, or else by itself before it runs out.

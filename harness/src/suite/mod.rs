@@ -108,6 +108,12 @@ async fn test(
         prepared = preparing => prepared?,
         Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
     };
+    if options.ttl.is_some() && lock.ttl.is_none() {
+        let advice = discover::NO_LEASE;
+        bar.suspend(|| {
+            eprintln!("warning: --ttl has no effect, because the lock has no lease. {advice}.")
+        });
+    }
     let mut results = Results::new(options.command(options.case.as_deref()), lock.facts.clone());
     results.renews = lock.renews;
     results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
@@ -161,6 +167,7 @@ async fn test(
 /// Keeps the case `id`, or the failed cases that prevented its discovery.
 fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
     let found = results.cases.iter().any(|case| case.id == id);
+    let near = plan::corrected(id);
     let is_bad = |status| matches!(status, CaseStatus::Failed | CaseStatus::Error);
     results.cases.retain(|case| {
         if found {
@@ -170,8 +177,12 @@ fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
         }
     });
     if results.cases.is_empty() && !results.interrupted {
+        let advice = match near {
+            Some(near) => format!("did you mean {near}?"),
+            None => format!("run the test without --case, and see {RESULTS_FILE} for the names"),
+        };
         return Err(RunError::Wrong(format!(
-            "this lock has no case {id:?}; run the test without --case, and see {RESULTS_FILE} for the names"
+            "this lock has no case {id:?}; {advice}"
         )));
     }
     Ok(())

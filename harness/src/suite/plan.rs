@@ -295,6 +295,17 @@ pub(crate) fn first_cases() -> Vec<Case> {
     recordings.chain(scripts).chain(quorums).collect()
 }
 
+/// `id` with its misspelt words corrected, if it has any.
+pub(crate) fn corrected(id: &str) -> Option<String> {
+    let words = (Operation::ALL.iter().map(|word| word.name()))
+        .chain(Disturbance::ALL.iter().map(|word| word.name()))
+        .chain(Quorum::ALL.iter().map(|word| word.name()))
+        .chain(Script::ALL.iter().map(|word| word.name()));
+    let correct = |part| crate::refusal::nearest(part, words.clone()).unwrap_or(part);
+    let parts: Vec<&str> = id.split('/').map(correct).collect();
+    Some(parts.join("/")).filter(|corrected| corrected != id)
+}
+
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
 /// requests of [`Operation::baseline`].
 pub(crate) fn disturbed(

@@ -64,6 +64,8 @@ class Redis(Lock):
             if BUG == "cleanup-after-error":
                 self.call("DEL", ask.key)
             raise
+        if taken and BUG == "separate-token":
+            return Held(owner, int(self.call("INCR", f"{ask.key}:token")), ask.ttl)
         return Held(owner, ttl=ask.ttl) if taken else None
 
     def renew(self, held):
@@ -124,6 +126,7 @@ REDIS = [
     "slow-try",
     "get-then-set",
     "separate-expire",
+    "separate-token",
     "oversleeps",
     "whole-seconds",
     "cleanup-after-error",

@@ -81,6 +81,17 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
                 .invoked
                 .is_some_and(|start| (start..=result.time).contains(&request.time))
     };
+    // A refused client may have polled. Its last attempt begins as its first one did.
+    let attempts = (trace.iter().filter(|line| line.kind == LineKind::Request))
+        .filter(|line| last.is_some_and(|refusal| belongs_to(line, refusal)));
+    let first = attempts.clone().next();
+    let last_attempt = attempts
+        .rev()
+        .find(|line| first.is_some_and(|first| same_command(first, line)));
+    let is_superseded = |line: &TraceLine| {
+        last.is_some_and(|refusal| belongs_to(line, refusal))
+            && last_attempt.is_some_and(|attempt| line.time < attempt.time)
+    };
     let relevant = |line: &&TraceLine| match line.kind {
         // A keepalive matters if it is all that an operation sent, as in a renewal of a session.
         LineKind::Keepalive => {
@@ -91,14 +102,20 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
             line.disturbed.is_some() || (under_test(line) && results.iter().any(is_whole))
         }
         LineKind::Request => {
-            under_test(line) || results.iter().any(|result| belongs_to(line, result))
+            let has_result = results.iter().any(|result| belongs_to(line, result));
+            under_test(line) || (has_result && !is_superseded(line))
         }
         LineKind::Refusal => under_test(line) || last == Some(line),
         LineKind::Renewal => under_test(line),
         LineKind::Result | LineKind::Event => true,
     };
+    shorten(rows(trace.iter().filter(relevant)))
+}
+
+/// Joins each result to its last request, and repeated lines to each other.
+fn rows<'a>(lines: impl Iterator<Item = &'a TraceLine>) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
-    for line in trace.iter().filter(relevant) {
+    for line in lines {
         let ends_operation = !is_request(line) && line.kind != LineKind::Event;
         let open = |row: &&mut Row| row.result.is_none() && same_process(&row.line, line);
         match rows.last_mut().filter(open) {
@@ -116,7 +133,12 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
             }),
         }
     }
-    shorten(rows)
+    rows
+}
+
+/// Whether two requests go to the same server and begin with the same two words.
+fn same_command(a: &TraceLine, b: &TraceLine) -> bool {
+    a.server == b.server && a.text.split(' ').take(2).eq(b.text.split(' ').take(2))
 }
 
 fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
@@ -124,13 +146,16 @@ fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
         == (&b.actor, &b.text, &b.response, b.disturbed.is_some())
 }
 
-/// Keeps the last rows, and the first few that show what was done to the client.
+/// Keeps the last rows, the first few that show what was done to the client, and the row before
+/// those.
 fn shorten(rows: Vec<Row>) -> Vec<Row> {
     let is_cause = |row: &Row| row.line.disturbed.is_some() || row.line.kind == LineKind::Event;
     let tail = rows.len().saturating_sub(ROWS);
+    let first_cause = rows.iter().position(is_cause);
     let (mut kept, mut cut) = (Vec::new(), 0);
     for (nth, row) in rows.into_iter().enumerate() {
-        if nth >= tail || (is_cause(&row) && kept.len() < ROWS / 2) {
+        if nth >= tail || first_cause == Some(nth + 1) || (is_cause(&row) && kept.len() < ROWS / 2)
+        {
             kept.push(Row {
                 cut_before: std::mem::take(&mut cut),
                 ..row
@@ -222,8 +247,21 @@ mod tests {
             .collect();
         trace[5].disturbed = Some("response lost".into());
         let lines = text(&excerpt(&trace, 100), 80);
-        assert_eq!(lines[0].trim(), "(5 lines not shown)");
-        assert!(lines[1].ends_with("response lost"), "{lines:?}");
-        assert_eq!(lines.len(), ROWS + 3);
+        assert_eq!(lines[0].trim(), "(4 lines not shown)");
+        assert!(lines[1].contains("GET 4"), "{lines:?}");
+        assert!(lines[2].ends_with("response lost"), "{lines:?}");
+        assert_eq!(lines.len(), ROWS + 4);
+    }
+
+    #[test]
+    fn only_the_last_attempt_of_a_refused_poller_is_shown() {
+        let mut trace = vec![request(1, "A", "SETNX k a", "1")];
+        trace.extend((10..40).map(|n| request(n, "C", &format!("SETNX k c{n}"), "0")));
+        trace.push(result(9, 40, "C", LineKind::Refusal, "is refused the lock"));
+        let wanted = [
+            "A  SETNX k a    -> 1",
+            "C  SETNX k c39  -> 0  (C is refused the lock)",
+        ];
+        assert_eq!(text(&excerpt(&trace, 40), 80), wanted);
     }
 }

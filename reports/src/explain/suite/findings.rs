@@ -57,7 +57,12 @@ impl<'a> Finding<'a> {
     }
 
     pub(crate) fn headline(&self) -> &'static str {
-        headline(&self.failure.check)
+        // The check says so if it cannot tell a stale holder from tokens in the wrong order.
+        let failure = self.failure;
+        if failure.check == checks::OWNER_ONLY && failure.explanation.contains("out of order") {
+            return "The holder's fencing token was lower than another client's.";
+        }
+        headline(&failure.check)
     }
 
     /// The excerpt of its trace, or why there is none. `test` is the folder of the test.
