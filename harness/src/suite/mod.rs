@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CaseResult, CaseStatus, RESULTS_FILE, Recorded, Results};
+use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Recorded, Results};
 use indicatif::ProgressBar;
 
 use self::case::Context;
@@ -146,17 +146,7 @@ async fn test(
             )
         })
         .collect();
-    // A case about the faulty method explains a bug better than one that met it on the way.
-    let is_incidental = |r: &CaseResult| r.failure.as_ref().is_some_and(|f| f.method != r.method);
-    schedule.results.sort_by_key(|(case, result)| {
-        let cut_short = schedule.cut_short.contains(case);
-        (is_incidental(result), cut_short, case.rank())
-    });
-    results.cases = schedule
-        .results
-        .into_iter()
-        .map(|(_, result)| result)
-        .collect();
+    results.cases = schedule.into_results();
     if let Some(id) = &cx.options.case {
         only(&mut results, id)?;
     }

@@ -36,8 +36,8 @@ pub(super) struct Schedule {
     /// Cases that were repeated after a liveness violation on an overloaded machine.
     missed_deadline: Vec<Case>,
     /// Cases that failed although their script did not run to its end.
-    pub cut_short: Vec<Case>,
-    pub results: Vec<(Case, CaseResult)>,
+    cut_short: Vec<Case>,
+    results: Vec<(Case, CaseResult)>,
     /// The requests of each undisturbed operation. One that failed or was not reached has none.
     pub recorded: BTreeMap<Operation, Vec<RequestId>>,
 }
@@ -177,6 +177,17 @@ impl Schedule {
                 self.add(plan::disturbed(*operation, requests, baseline));
             }
         }
+    }
+
+    /// The results, with the cases that best explain a bug first. A case about the faulty method
+    /// explains it better than one that met it on the way.
+    pub(super) fn into_results(mut self) -> Vec<CaseResult> {
+        self.results.sort_by_key(|(case, result)| {
+            let failure = result.failure.as_ref();
+            let is_incidental = failure.is_some_and(|f| f.method != result.method);
+            (is_incidental, self.cut_short.contains(case), case.rank())
+        });
+        self.results.into_iter().map(|(_, result)| result).collect()
     }
 
     /// Ends the cases that are still running.

@@ -77,7 +77,7 @@ fn a_binary_float_is_shown_by_its_declared_type() {
     );
     check_session(
         &[client([parse, bind, message('S', "")].concat())],
-        &["4 [SELECT $1, $2] SELECT $1, $2 [1.5, 7]"],
+        &["4 [SELECT ?, ?] SELECT $1, $2 [1.5, 7]"],
     );
 }
 
