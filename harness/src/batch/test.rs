@@ -64,9 +64,9 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
     }
     Some(match Results::read(dir) {
         Ok(results) => {
-            let mut row = row_of(planned, results);
             // A single case has one verdict, which also shows the consequences of its finding.
-            let verdict = only_case(dir).and_then(|case| folder::verdict(&case).ok());
+            let verdict = only_case(&results, dir).and_then(|case| folder::verdict(&case).ok());
+            let mut row = row_of(planned, results);
             let checks = verdict.into_iter().flat_map(|verdict| verdict.checks);
             row.checks
                 .extend(checks.map(|(name, check)| (name, check.verdict)));
@@ -81,8 +81,8 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
 }
 
 /// The run folder of the test in `dir`, if the test ran a single case.
-pub(crate) fn only_case(dir: &Path) -> Option<PathBuf> {
-    match &Results::read(dir).ok()?.cases[..] {
+pub(crate) fn only_case(results: &Results, dir: &Path) -> Option<PathBuf> {
+    match &results.cases[..] {
         [case] => case.dir(dir),
         _ => None,
     }

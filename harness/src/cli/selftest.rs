@@ -8,7 +8,7 @@ use fencepost_checker::exit;
 use serde::Serialize;
 
 use super::process::{block_on, fail};
-use super::{run, show, test};
+use super::{show, test};
 use crate::batch::{Pool, Results, carry_out, summary, table as runs_table};
 use crate::out::raw;
 use crate::record;
@@ -162,12 +162,7 @@ fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Results), String> {
     };
     let plan = selftest::plan(&controls, &wish, machine, &files)?;
     for one in &plan.runs {
-        let check = if one.test.is_some() {
-            test::check
-        } else {
-            run::check
-        };
-        check(&one.command()).map_err(|e| format!("{}: {e}", one.run))?;
+        test::check_planned(one).map_err(|e| format!("{}: {e}", one.run))?;
     }
     let results = Results::create(&args.out, RUNS, "selftest", plan.runs.clone())?;
     Ok((plan, results))

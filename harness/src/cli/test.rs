@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use fencepost_checker::exit;
+use fencepost_reports::row::Planned;
 use fencepost_reports::suite::{self as pages, Results};
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -121,11 +122,23 @@ pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
     }
 }
 
+/// Validates a run of a batch, which is either a test or a scenario.
+///
+/// # Errors
+/// The message that its command would print.
+pub(super) fn check_planned(planned: &Planned) -> Result<(), String> {
+    if planned.test.is_some() {
+        check(&planned.command())
+    } else {
+        super::run::check(&planned.command())
+    }
+}
+
 /// Validates the arguments of a test without running it. `command` begins with `test`.
 ///
 /// # Errors
 /// The message that `fencepost test` would print.
-pub(super) fn check(command: &[String]) -> Result<(), String> {
+fn check(command: &[String]) -> Result<(), String> {
     let parser = <Args as clap::Args>::augment_args(clap::Command::new("test"));
     let args = (parser.try_get_matches_from(command))
         .and_then(|matches| clap::FromArgMatches::from_arg_matches(&matches))

@@ -6,6 +6,7 @@ use fencepost_checker::exit;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_history::{EventType, Process, Reader};
 use fencepost_reports::row::Came;
+use fencepost_reports::suite::Results;
 use serde::Serialize;
 
 use super::plan::Line;
@@ -126,7 +127,9 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
 /// When a check's evidence was complete; `None` where it was not violated or the folder cannot be
 /// read.
 fn found(run: &Path, check: &str) -> Option<Found> {
-    let run = &batch::test::only_case(run).unwrap_or_else(|| run.into());
+    let test = Results::read(run).ok();
+    let case = test.and_then(|results| batch::test::only_case(&results, run));
+    let run = case.as_deref().unwrap_or(run);
     let verdict = folder::verdict(run).ok()?;
     let result = verdict.checks.get(check)?;
     // What only the store's log shows is known when the run is over.

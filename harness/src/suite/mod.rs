@@ -157,7 +157,6 @@ async fn test(
 /// Keeps the case `id`, or the failed cases that prevented its discovery.
 fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
     let found = results.cases.iter().any(|case| case.id == id);
-    let near = plan::corrected(id);
     let is_bad = |status| matches!(status, CaseStatus::Failed | CaseStatus::Error);
     results.cases.retain(|case| {
         if found {
@@ -167,7 +166,7 @@ fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
         }
     });
     if results.cases.is_empty() && !results.interrupted {
-        let advice = match near {
+        let advice = match plan::corrected(id) {
             Some(near) => format!("did you mean {near}?"),
             None => format!("run the test without --case, and see {RESULTS_FILE} for the names"),
         };

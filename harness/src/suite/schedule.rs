@@ -28,7 +28,7 @@ pub(super) struct Schedule {
     waiting: VecDeque<(Case, u32)>,
     /// Last attempts that could fail the test. They run alone at the end, so that the test's own
     /// load cannot cause its verdict, unless the test has failed already.
-    decisive: VecDeque<(Case, u32)>,
+    decisive: VecDeque<Case>,
     running: JoinSet<(Case, u32, Attempt)>,
     /// How many cases may run at once. It shrinks while the machine is overloaded.
     jobs: usize,
@@ -93,8 +93,8 @@ impl Schedule {
         }
         self.waiting.pop_front().or_else(|| {
             let has_failed = self.results.iter().any(|(_, r)| r.failure.is_some());
-            self.decisive
-                .pop_front_if(|_| has_failed || self.running.is_empty())
+            let may_start = has_failed || self.running.is_empty();
+            Some((self.decisive.pop_front_if(|_| may_start)?, DECISIVE))
         })
     }
 
@@ -131,7 +131,7 @@ impl Schedule {
                     self.missed_deadline.push(case.clone());
                 }
                 match next {
-                    DECISIVE => self.decisive.push_back((case, next)),
+                    DECISIVE => self.decisive.push_back(case),
                     _ => self.waiting.push_back((case, next)),
                 }
                 continue;

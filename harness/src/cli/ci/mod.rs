@@ -14,7 +14,7 @@ use fencepost_nemesis::schedule::Span;
 
 use self::file::Gate;
 use super::process::{block_on, fail};
-use super::{run, show, test};
+use super::{show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
 use crate::out::raw;
 use crate::scenario::longest;
@@ -171,12 +171,7 @@ fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
         .map_err(|e| format!("{path}: {e}"))?;
     let mut checked = BTreeSet::new();
     for one in planned.iter().filter(|one| checked.insert(one.kind())) {
-        let check = if one.test.is_some() {
-            test::check
-        } else {
-            run::check
-        };
-        check(&one.command()).map_err(|e| format!("{path}: {}: {e}", one.run))?;
+        test::check_planned(one).map_err(|e| format!("{path}: {}: {e}", one.run))?;
     }
     let (k, n) = args.shard.unwrap_or((1, 1));
     let ours = planned.into_iter().skip(k - 1).step_by(n).collect();
