@@ -71,9 +71,8 @@ fn write(dir: &Path, name: &str, text: &str) {
 /// What the commands of README speak of: a scenario, a lock client, a service and a gate of
 /// somebody's own.
 fn somebodys_own(dir: &Path) {
-    let kit = repo("workloads/kits/python");
-    std::fs::copy(kit.join("raftlock_http.py"), dir.join("my_lock.py")).unwrap();
-    symlink(kit.join("fencepost_worker"), dir.join("fencepost_worker")).unwrap();
+    let worker = repo("examples/workers/redis_lock.py");
+    std::fs::copy(worker, dir.join("my_lock.py")).unwrap();
     write(dir, "my.toml", SHORT);
     write(dir, "shop.toml", "like = \"raftlock\"\nnodes = 3\n");
     write(dir, "gate.toml", "[[runs]]\nscenarios = [\"my.toml\"]\n");
@@ -98,7 +97,7 @@ fn every_command_of_the_readme_does_what_it_says() {
             _ if long.iter().any(|name| line.starts_with(name)) => continue,
             _ if line.contains("--on docker") && !on_docker() => continue,
             _ if line.starts_with("bench") => &["etcd"],
-            _ if line.contains("python3") => &["python3"],
+            _ if line.contains("python3") => &["python3", "redis-server"],
             _ => &[],
         };
         if !have(needs) {
