@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::host::docker;
-use crate::host::namespace::NetNs;
+use crate::host::namespace::{self, DISABLED_BY, Isolation, NetNs};
 use crate::host::spawn::find_program;
 use crate::images::{self, RECIPES};
 
@@ -88,39 +88,22 @@ fn program(name: &str, needed_for: &str, fix: &str) -> Finding {
     )
 }
 
-/// Tried by a process of its own: a user namespace cannot be left.
 fn namespaces() -> Finding {
-    let found = if NetNs::create().is_ok() {
-        Ok("network namespaces are available".to_string())
-    } else if try_user_namespace() {
-        Ok("network namespaces are available in a user namespace".into())
-    } else {
-        Err("not permitted, so all processes share the loopback interface".into())
+    let found = match namespace::available() {
+        Isolation::Root => Ok("network namespaces are available".into()),
+        Isolation::User => Ok("network namespaces are available in a user namespace".into()),
+        Isolation::Loopback { reason } => Err(format!(
+            "{reason}, so all processes share the loopback interface"
+        )),
     };
-    finding(
-        "namespaces",
-        found,
-        "network faults on the local host",
-        "run as root, or allow user namespaces \
-         (sysctl kernel.unprivileged_userns_clone=1, kernel.apparmor_restrict_unprivileged_userns=0)",
-    )
-}
-
-fn try_user_namespace() -> bool {
-    // SAFETY: the child makes two system calls and ends without returning.
-    unsafe {
-        match libc::fork() {
-            0 => {
-                let flags = libc::CLONE_NEWUSER | libc::CLONE_NEWNET | libc::CLONE_NEWNS;
-                libc::_exit(if libc::unshare(flags) == 0 { 0 } else { 1 })
-            }
-            -1 => false,
-            child => {
-                let mut status = 0;
-                libc::waitpid(child, &mut status, 0) == child && status == 0
-            }
-        }
-    }
+    let fix: &str = if std::env::var_os(DISABLED_BY).is_some() {
+        &format!("unset {DISABLED_BY}")
+    } else {
+        "run as root, or allow user namespaces (on Ubuntu: sysctl \
+         kernel.apparmor_restrict_unprivileged_userns=0; on Debian: sysctl \
+         kernel.unprivileged_userns_clone=1)"
+    };
+    finding("namespaces", found, "network faults on the local host", fix)
 }
 
 fn queue() -> Finding {

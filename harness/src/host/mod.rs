@@ -15,6 +15,7 @@ mod disk;
 pub mod docker;
 mod error;
 mod id;
+mod isolate;
 mod local;
 mod machine;
 pub mod namespace;

@@ -7,11 +7,16 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
+use fencepost_checker::exit;
 use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::unistd::{getgid, getuid};
+use nix::unistd::getuid;
 
 use super::HostError;
+use super::isolate::{self, IdMaps};
+
+/// If this environment variable is set, a run uses the machine's loopback interface.
+pub(crate) const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
 
 /// What [`enter_run_namespace`] achieved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,39 +49,42 @@ pub fn mode() -> Option<&'static Isolation> {
 pub fn enter_run_namespace() -> &'static Isolation {
     MODE.get_or_init(|| {
         let _before_any_user_namespace = real_uid();
-        if std::env::var_os("FENCEPOST_NO_NAMESPACES").is_some() {
-            return Isolation::Loopback {
-                reason: "FENCEPOST_NO_NAMESPACES is set".into(),
-            };
+        let isolation = available();
+        let ids = match isolation {
+            Isolation::Loopback { .. } => return isolation,
+            Isolation::Root => None,
+            Isolation::User => Some(IdMaps::of_this_user()),
+        };
+        match isolate::enter(ids.as_ref()) {
+            Ok(()) => private_mounts(),
+            Err(refusal) if refusal.changed_nothing() => {
+                let reason = refusal.to_string();
+                return Isolation::Loopback { reason };
+            }
+            // This process is now in an empty network namespace that it cannot leave or set up.
+            Err(refusal) => {
+                eprintln!("error: {refusal}; set {DISABLED_BY}=1 to run without namespaces");
+                std::process::exit(exit::HARNESS.into());
+            }
         }
-        enter()
+        isolation
     })
 }
 
-fn enter() -> Isolation {
-    let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
-    if unshare(flags).is_ok() {
-        private_mounts();
+/// What [`enter_run_namespace`] would achieve. A namespace cannot be left, so child processes try.
+pub(crate) fn available() -> Isolation {
+    if std::env::var_os(DISABLED_BY).is_some() {
+        let reason = format!("{DISABLED_BY} is set");
+        return Isolation::Loopback { reason };
+    }
+    if isolate::probe(None).is_ok() {
         return Isolation::Root;
     }
-    let (uid, gid) = (getuid(), getgid());
-    let user = unshare(flags | CloneFlags::CLONE_NEWUSER)
-        .map_err(|e| format!("user namespaces are refused ({e})"))
-        .and_then(|()| {
-            let write = |file: &str, text: String| {
-                std::fs::write(format!("/proc/self/{file}"), text)
-                    .map_err(|e| format!("/proc/self/{file}: {e}"))
-            };
-            write("setgroups", "deny".into())?;
-            write("uid_map", format!("0 {uid} 1"))?;
-            write("gid_map", format!("0 {gid} 1"))
-        });
-    match user {
-        Ok(()) => {
-            private_mounts();
-            Isolation::User
-        }
-        Err(reason) => Isolation::Loopback { reason },
+    match isolate::probe(Some(&IdMaps::of_this_user())) {
+        Ok(()) => Isolation::User,
+        Err(refusal) => Isolation::Loopback {
+            reason: format!("user namespaces are refused ({refusal})"),
+        },
     }
 }
 

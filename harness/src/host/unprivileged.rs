@@ -1,8 +1,11 @@
 //! Starting a server that refuses to be root.
 
-use std::ffi::CStr;
 use std::io;
 use std::sync::OnceLock;
+
+use nix::sched::{CloneFlags, unshare};
+
+use super::isolate::write_id_maps;
 
 /// What a child does after fork; every value is ready, so that it allocates nothing.
 #[derive(Debug, Clone, Copy)]
@@ -10,7 +13,7 @@ pub(super) enum Drop {
     /// We are the machine's root: become `nobody`.
     To { uid: u32, gid: u32 },
     /// We are root in a user namespace only: a further one in which we are an ordinary user.
-    NestedUser { map: &'static CStr },
+    NestedUser { map: &'static str },
 }
 
 /// Debian's `nobody`; it exists on every machine and in every user namespace that maps it.
@@ -22,7 +25,7 @@ pub(super) fn how() -> Option<Drop> {
         return None;
     }
     Some(match super::namespace::mode() {
-        Some(super::namespace::Isolation::User) => Drop::NestedUser { map: c"1000 0 1" },
+        Some(super::namespace::Isolation::User) => Drop::NestedUser { map: "1000 0 1" },
         _ => Drop::To {
             uid: NOBODY,
             gid: NOBODY,
@@ -50,26 +53,10 @@ impl Drop {
                 check(libc::setuid(uid))
             },
             Self::NestedUser { map } => {
-                // SAFETY: a plain system call; the child has one thread.
-                check(unsafe { libc::unshare(libc::CLONE_NEWUSER) })?;
-                write(c"/proc/self/setgroups", c"deny")?;
-                write(c"/proc/self/uid_map", map)?;
-                write(c"/proc/self/gid_map", map)
+                unshare(CloneFlags::CLONE_NEWUSER)?;
+                write_id_maps(map, map).map_err(|refusal| refusal.errno.into())
             }
         }
-    }
-}
-
-fn write(path: &CStr, text: &CStr) -> io::Result<()> {
-    let bytes = text.to_bytes();
-    // SAFETY: the pointers are valid for the calls, and the descriptor is ours.
-    unsafe {
-        let fd = libc::open(path.as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
-        check(fd)?;
-        let written = libc::write(fd, bytes.as_ptr().cast(), bytes.len());
-        let result = check(if written < 0 { -1 } else { 0 });
-        libc::close(fd);
-        result
     }
 }
 
