@@ -1,5 +1,5 @@
 // Package fencepost is a worker for Fencepost in one file: write a Lock and hand it to Run. Watchdog, own deadline, stamps,
-// points and the fenced store come with it; docs/reference/worker-protocol.md says what they are.
+// points and the fenced store come with it; `fencepost explain worker-protocol` says what they are.
 package fencepost
 
 import (
@@ -31,7 +31,7 @@ type Renewer interface {
 	Renew(held *Held) (bool, error)
 }
 
-// A Promiser is a Lock that promises something else than its service: {"shared": true} (docs/guides/adding-a-system.md has the words).
+// A Promiser is a Lock that promises something else than its service: {"shared": true} (`fencepost explain adding-a-system` has the words).
 //
 // With "self_renewing", the library does the renewing and the waiting. The kit calls Acquire once, never calls Renew, and keeps no
 // deadline. It learns of a loss from Ask.Lose, Setup.Lose or IsHeld. With "cancellable", the kit may cancel Ask.Context.

@@ -10,7 +10,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 /**
  * A worker for Fencepost in one file: write a {@link Lock} and hand it to {@link #run}. Watchdog, own deadline, stamps, points
- * and the fenced store come with it; docs/reference/worker-protocol.md says what they are. Times are in milliseconds.
+ * and the fenced store come with it; `fencepost explain worker-protocol` says what they are. Times are in milliseconds.
  */
 public final class Fencepost {
     /** One caller of a lock service: acquire and release one after another on a thread of its own, renew on another. */
@@ -37,7 +37,7 @@ public final class Fencepost {
         default void close() throws Exception {}
 
         /**
-         * What this lock promises otherwise than its service: {"shared": true} (docs/guides/adding-a-system.md has the words).
+         * What this lock promises otherwise than its service: {"shared": true} (`fencepost explain adding-a-system` has the words).
          *
          * <p>With "self_renewing", the library does the renewing and the waiting. The kit calls acquire once, never calls renew, and
          * keeps no deadline. It learns of a loss from Ask.lose, Setup.lose or isHeld.

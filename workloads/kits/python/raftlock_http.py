@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A lock client for raftlock with nothing but the standard library: fencepost run healthy --worker "python3 raftlock_http.py" """
+"""A lock client for raftlock with nothing but the standard library."""
 
 import json
 from urllib.error import HTTPError

@@ -1,6 +1,6 @@
 """A worker for Fencepost: write a class with acquire, renew and release, and hand it to run().
 
-Watchdog, own deadline, stamps, points and the fenced store come with the kit; docs/reference/worker-protocol.md says what they are.
+Watchdog, own deadline, stamps, points and the fenced store come with the kit; `fencepost explain worker-protocol` says what they are.
 """
 
 from .lock import Acquire, AsyncLock, Held, Lock, NoEffect, Setup

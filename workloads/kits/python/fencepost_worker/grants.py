@@ -18,7 +18,7 @@ from .monitor import Monitor
 
 @dataclass(frozen=True)
 class Rules:
-    """The `params` that every worker understands (docs/reference/worker-protocol.md)."""
+    """The `params` that every worker understands (`fencepost explain worker-protocol`)."""
 
     watchdog: bool
     deadline_check: bool

@@ -88,7 +88,7 @@ class Lock:
     """
 
     promises: ClassVar[Mapping[str, Any]] = {}
-    """What this lock promises otherwise than its service: `{"shared": True}` (docs/guides/adding-a-system.md has the words)."""
+    """What this lock promises otherwise than its service: `{"shared": True}` (`fencepost explain adding-a-system` has the words)."""
 
     def __init__(self, setup: Setup) -> None:
         self.setup = setup
