@@ -1,51 +1,83 @@
-//! Embeds every `scenarios/*.toml`, and what is in `scenarios/systems/` and `scenarios/controls/`
-//! with the Python kit that their workers use: adding one is adding that one file.
+//! Embeds the scenarios, the systems, the self-test cases with the Python kit, and the templates
+//! of `fencepost init`. A file that is added to one of these folders needs no registration.
+//!
+//! Files from outside this package are read through the symlinks in `embedded/`, which
+//! `cargo package` follows.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+/// The name under which a file is embedded, and its path.
+type File = (String, PathBuf);
+
 fn main() {
-    write("scenarios.rs", &embedded("../scenarios", "", ".toml", ""));
-    let kit = embedded(
-        "../workloads/kits/python/fencepost_worker",
-        "fencepost_worker/",
-        ".py",
-        ".py",
-    );
-    for (list, dir) in [
-        ("systems.rs", "../scenarios/systems"),
-        ("controls.rs", "../scenarios/controls"),
-    ] {
-        write(list, &(embedded(dir, "", "", "") + &kit));
+    if env::var("CARGO_CFG_TARGET_OS").as_deref() != Ok("linux") {
+        println!(
+            "cargo::error=Fencepost runs only on Linux; on this system, use the container image (see the Dockerfile)."
+        );
+        return;
     }
+    let scenario = |(name, path): File| Some((name.strip_suffix(".toml")?.to_owned(), path));
+    let scenarios = files("embedded/scenarios", "").into_iter();
+    write("scenarios.rs", scenarios.filter_map(scenario));
+
+    let python_kit = files("embedded/kits/python/fencepost_worker", "fencepost_worker/");
+    let modules = python_kit.iter().filter(|(name, _)| name.ends_with(".py"));
+    for list in ["systems", "controls"] {
+        let own = files(&format!("embedded/scenarios/{list}"), "").into_iter();
+        write(&format!("{list}.rs"), own.chain(modules.clone().cloned()));
+    }
+
+    write("templates.rs", tree("templates/init", ""));
 }
 
-/// Lines with name and text of the files of a directory that end in `ending`; the name has `before`
-/// instead of the directory, and `after` instead of the ending.
-fn embedded(dir: &str, before: &str, ending: &str, after: &str) -> String {
+/// The entries of a folder of this package, sorted, with `prefix` before each name.
+fn entries(dir: &str, prefix: &str) -> Vec<File> {
     let root = env::var("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
     let dir = Path::new(&root).join(dir);
     println!("cargo:rerun-if-changed={}", dir.display());
-    let entries = fs::read_dir(&dir).expect("the directory is part of the repository");
-    let mut files: Vec<_> = entries.filter_map(|e| e.ok().map(|e| e.path())).collect();
-    files.retain(|p| p.is_file());
-    files.sort();
-    let mut lines = String::new();
-    for path in &files {
-        println!("cargo:rerun-if-changed={}", path.display());
-        let file = path.file_name().unwrap_or_default().to_string_lossy();
-        let Some(stem) = file.strip_suffix(ending) else {
-            continue;
-        };
-        let full = fs::canonicalize(path).expect("a listed file exists");
-        let name = format!("{before}{stem}{after}");
-        writeln!(lines, "    ({name:?}, include_str!({full:?})),").expect("writing to a string");
-    }
-    lines
+    let listed = fs::read_dir(&dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display()));
+    let mut entries: Vec<File> = listed
+        .map(|entry| entry.unwrap_or_else(|e| panic!("{}: {e}", dir.display())))
+        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
+        .filter(|entry| entry.file_name() != "__pycache__")
+        .map(|entry| {
+            (
+                format!("{prefix}{}", entry.file_name().display()),
+                entry.path(),
+            )
+        })
+        .collect();
+    entries.sort();
+    entries
 }
 
-fn write(list: &str, lines: &str) {
+/// The files of a folder, without those of its subfolders.
+fn files(dir: &str, prefix: &str) -> Vec<File> {
+    let mut files = entries(dir, prefix);
+    files.retain(|(_, path)| path.is_file());
+    files
+}
+
+/// The files of a folder and of all its subfolders.
+fn tree(dir: &str, prefix: &str) -> Vec<File> {
+    let expand = |(name, path): File| {
+        if path.is_dir() {
+            tree(&format!("{dir}/{name}"), &format!("{prefix}{name}/"))
+        } else {
+            vec![(format!("{prefix}{name}"), path)]
+        }
+    };
+    entries(dir, "").into_iter().flat_map(expand).collect()
+}
+
+/// Writes an expression of type `&[(&str, &str)]` with the name and text of each file.
+fn write(list: &str, files: impl IntoIterator<Item = File>) {
+    let mut lines = String::new();
+    for (name, path) in files {
+        writeln!(lines, "    ({name:?}, include_str!({path:?})),").expect("writing to a string");
+    }
     let target = Path::new(&env::var("OUT_DIR").expect("cargo sets OUT_DIR")).join(list);
     fs::write(target, format!("&[\n{lines}]\n")).expect("OUT_DIR is writable");
 }

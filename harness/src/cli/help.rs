@@ -6,7 +6,10 @@ use clap::Command;
 
 /// Each heading and its commands. Clap itself can only print one flat list.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Test a lock", &["test", "run", "ci", "worker-check"]),
+    (
+        "Test a lock",
+        &["test", "run", "ci", "init", "worker-check"],
+    ),
     ("Search for bugs", &["matrix", "hunt", "shrink"]),
     ("Read results", &["check", "report", "compare", "serve"]),
     ("Measure", &["bench", "risk"]),

@@ -11,9 +11,11 @@ mod heal;
 mod help;
 mod hunt;
 mod images;
+mod init;
 mod list;
 mod manual;
 mod matrix;
+mod packages;
 mod parts;
 mod process;
 mod progress;
@@ -42,6 +44,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Cmd {
+    Init(init::Args),
     Test(test::Args),
     Run(run::Args),
     Check(check::Args),
@@ -77,6 +80,7 @@ pub fn main() -> ExitCode {
     // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
     raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
     match cli.command {
+        Cmd::Init(args) => init::main(&args),
         Cmd::Test(args) => test::main(&args),
         Cmd::Run(args) => run::main(args),
         Cmd::Check(args) => check::main(&args),

@@ -14,7 +14,7 @@ use fencepost_nemesis::schedule::Span;
 
 use self::file::Gate;
 use super::process::{block_on, fail};
-use super::{show, test};
+use super::{packages, show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
 use crate::out::raw;
 use crate::scenario::longest;
@@ -32,6 +32,9 @@ pub(crate) struct Args {
     /// Print an example gate file and exit
     #[arg(long)]
     example: bool,
+    /// Print the Debian packages that the gate's servers need and this machine lacks, and exit
+    #[arg(long)]
+    missing_packages: bool,
     /// Run `fencepost test` on this system instead of reading a gate file; may be repeated
     #[arg(long = "system", value_name = "SYSTEM", conflicts_with = "file")]
     systems: Vec<String>,
@@ -97,6 +100,9 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let usage = |e: String| fail(exit::USAGE, e);
     let harness = |e: String| fail(exit::HARNESS, e);
     let (gate, planned) = read(args).map_err(usage)?;
+    if args.missing_packages {
+        return print_missing_packages(&planned).map_err(usage);
+    }
     if planned.is_empty() {
         println!("nothing to do: this shard has no runs");
         return Ok(ExitCode::SUCCESS);
@@ -141,6 +147,15 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     Ok(ExitCode::from(results.exit_code()))
 }
 
+fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
+    let mut missing = BTreeSet::new();
+    for run in planned {
+        missing.extend(packages::missing_for_run(run)?);
+    }
+    missing.iter().for_each(raw);
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Prints what each test covered and found, then the table of all runs.
 fn print(results: &Results) {
     for row in results.rows() {
@@ -156,7 +171,7 @@ fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
     let (path, gate) = if args.systems.is_empty() {
         let path = args.file.display().to_string();
         let text = std::fs::read_to_string(&args.file).map_err(|e| {
-            format!("cannot read {path}: {e}; pass --system to run without a gate file, or start from `fencepost ci --example`")
+            format!("cannot read {path}: {e}; pass --system to run without a gate file, or start from `fencepost init` or `fencepost ci --example`")
         })?;
         let gate: Gate = crate::refusal::read(&path, &text).map_err(|e| e.to_string())?;
         (path, gate)

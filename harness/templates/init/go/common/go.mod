@@ -1,0 +1,7 @@
+module locktest
+
+go 1.19
+
+require fencepost v0.0.0
+
+replace fencepost => ./kit

@@ -1,0 +1,1 @@
+../../../embedded/kits/python/raftlock_http.py
