@@ -8,7 +8,7 @@ inputs:
     description: The command line of your lock client, such as python3 my_lock.py
     default: ""
   gate:
-    description: The gate file (docs/guides/ci.md), relative to the checkout; gate.toml unless `system` is set
+    description: The gate file (see `fencepost explain ci`), relative to the checkout; gate.toml unless `system` is set
     default: ""
   out:
     description: The results folder
@@ -19,22 +19,38 @@ inputs:
   artifact:
     description: The name of the results artifact; each job of a matrix needs its own
     default: fencepost
+  binary:
+    description: The path or URL of a prebuilt fencepost, as a tarball or an executable; without it, the action builds one
+    default: ""
+  sha256:
+    description: The checksum that the file in `binary` must have
+    default: ""
+  sudo:
+    description: Run the gate as root, which Docker needs, and network faults on Ubuntu 24.04 (true or false)
+    default: "false"
+  install:
+    description: Install the gate's lock services with apt-get if they are missing (true or false)
+    default: "true"
 runs:
   using: composite
   steps:
-    - name: Which program
-      id: program
+    - name: Identify the source
+      id: source
+      if: inputs.binary == ''
       shell: bash
+      # actions/cache refuses a path that contains /./, as the path of a local action does.
       run: |
         cd "$GITHUB_ACTION_PATH"
         sum=$(tar --sort=name --mtime=@0 --owner=0 --group=0 --exclude=./.git --exclude=./target --exclude=./bin -cf - . | sha256sum)
-        echo "sum=${sum%% *}" >> "$GITHUB_OUTPUT"
-    - name: Program
-      uses: actions/cache@v4
+        printf 'sum=%s\npath=%s\n' "${sum%% *}" "$(pwd -P)/bin/fencepost" >> "$GITHUB_OUTPUT"
+    - name: Restore the build
+      id: cache
+      if: inputs.binary == ''
+      uses: actions/cache/restore@v4
       with:
-        path: ${{ github.action_path }}/bin
-        key: fencepost-${{ runner.os }}-${{ runner.arch }}-${{ steps.program.outputs.sum }}
-    - name: Runs
+        path: ${{ steps.source.outputs.path }}
+        key: fencepost-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.sum }}
+    - name: Run the gate
       shell: bash
       env:
         SYSTEM: ${{ inputs.system }}
@@ -42,12 +58,23 @@ runs:
         GATE: ${{ inputs.gate }}
         OUT: ${{ inputs.out }}
         OPTIONS: ${{ inputs.options }}
-      # OPTIONS is a list of words.
+        FENCEPOST_BINARY: ${{ inputs.binary }}
+        FENCEPOST_SHA256: ${{ inputs.sha256 }}
+        FENCEPOST_SUDO: ${{ inputs.sudo }}
+        FENCEPOST_INSTALL: ${{ inputs.install }}
       run: |
         export FENCEPOST="$GITHUB_ACTION_PATH/bin/fencepost"
+        # shellcheck disable=SC2086 # OPTIONS is a list of words.
         "$GITHUB_ACTION_PATH/.ci/gate" ${GATE:+"$GATE"} ${SYSTEM:+"--system=$SYSTEM"} ${WORKER:+"--worker=$WORKER"} \
           --out "$OUT" --format github $OPTIONS
-    - name: Results
+    # actions/cache itself would save nothing after a gate that fails.
+    - name: Save the build
+      if: ${{ !cancelled() && inputs.binary == '' && steps.cache.outputs.cache-hit != 'true' }}
+      uses: actions/cache/save@v4
+      with:
+        path: ${{ steps.source.outputs.path }}
+        key: ${{ steps.cache.outputs.cache-primary-key }}
+    - name: Upload the results
       if: always()
       uses: actions/upload-artifact@v4
       with:

@@ -7,7 +7,8 @@
 #     extends: .fencepost
 #     parallel: 4
 #
-# The program is built from the submodule FENCEPOST_DIR in every job. An image that has it (Dockerfile) saves that:
+# The program is built from the submodule FENCEPOST_DIR in every job, unless the variable FENCEPOST_BINARY is the path or URL
+# of a tarball or an executable. An image that has the program (Dockerfile) also saves the build:
 #
 #   image: { name: registry.example.com/fencepost, entrypoint: [""] }
 .fencepost:
@@ -15,6 +16,7 @@
   variables:
     GIT_SUBMODULE_STRATEGY: recursive
     FENCEPOST_DIR: fencepost
+    FENCEPOST_INSTALL: "true"
     GATE: gate.toml
   script:
     - '"$FENCEPOST_DIR/.ci/gate" "$GATE" --shard "${CI_NODE_INDEX:-1}/${CI_NODE_TOTAL:-1}"'

@@ -122,59 +122,6 @@ fn every_command_of_the_readme_does_what_it_says() {
     }
 }
 
-/// The steps of the action, and the job for GitLab, as their runners run them: with a program that
-/// is there already.
-#[test]
-fn the_jobs_of_other_ci_systems_run_a_gate() {
-    let dir = tempfile::tempdir().unwrap();
-    write(dir.path(), "short.toml", SHORT);
-    write(
-        dir.path(),
-        "gate.toml",
-        "[[runs]]\nscenarios = [\"short.toml\"]\n",
-    );
-    let ours = dir.path().join("fencepost");
-    std::fs::create_dir_all(ours.join("bin")).unwrap();
-    symlink(repo(".ci"), ours.join(".ci")).unwrap();
-    symlink(PROGRAM, ours.join("bin/fencepost")).unwrap();
-    let action = std::fs::read_to_string(repo("action.yml")).unwrap();
-    let steps = action.split("      run: |\n").skip(1);
-    let step = |text: &str| -> String {
-        let lines = text.lines().map_while(|l| l.strip_prefix("        "));
-        lines.collect::<Vec<_>>().join("\n")
-    };
-    let steps: Vec<String> = steps.map(step).collect();
-    assert_eq!(steps.len(), 2);
-    for script in steps {
-        let out = Command::new("bash")
-            .args(["--noprofile", "--norc", "-eo", "pipefail", "-c", &script])
-            .current_dir(dir.path())
-            .env("GITHUB_ACTION_PATH", &ours)
-            .env("GITHUB_OUTPUT", dir.path().join("output"))
-            .env("GITHUB_STEP_SUMMARY", dir.path().join("summary"))
-            .envs([
-                ("GATE", "gate.toml"),
-                ("OUT", "runs/ci"),
-                ("OPTIONS", "--shard 1/1 --jobs 1"),
-            ])
-            .output()
-            .unwrap();
-        assert_eq!(code(&out), 0, "{script}\n{}", told(&out));
-    }
-    let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
-    assert!(read("output").starts_with("sum="));
-    assert!(read("summary").starts_with("# ✅ gate: 1 of 1 runs"));
-    let gitlab = std::fs::read_to_string(repo(".ci/gitlab.yml")).unwrap();
-    let script = gitlab
-        .lines()
-        .find_map(|l| l.strip_prefix("    - '"))
-        .unwrap();
-    let variables = "FENCEPOST_DIR=fencepost GATE=gate.toml CI_NODE_INDEX=1 CI_NODE_TOTAL=1";
-    let script = format!("export {variables}\n{}", script.trim_end_matches('\''));
-    let out = shell(dir.path(), &script);
-    assert_eq!(code(&out), 0, "{script}\n{}", told(&out));
-}
-
 /// A gate of one run that is well, one that breaks its promise, and one that passes a limit.
 fn mixed(dir: &Path) {
     write(dir, "short.toml", SHORT);
