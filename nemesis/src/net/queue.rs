@@ -141,8 +141,10 @@ impl Drop for Running {
 fn open(ns: NetNs, number: u16) -> Result<Queue, Reason> {
     ns.enter_for_good()?;
     drop(ns);
+    // glibc has no wrapper before 2.34, and the packages run on 2.31.
+    let (last, flags) = (libc::c_uint::MAX, libc::CLOSE_RANGE_UNSHARE);
     // SAFETY: a plain system call. This thread owns no descriptor object.
-    if unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_UNSHARE as i32) } != 0 {
+    if unsafe { libc::syscall(libc::SYS_close_range, 3, last, flags) } != 0 {
         let e = io::Error::last_os_error();
         return Err(Reason(format!(
             "close_range: {e}: needs Linux 5.9 or later"
