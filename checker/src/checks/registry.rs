@@ -15,7 +15,7 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
 
 /// What docs/reference/checks.md says of this check, as Markdown.
 pub fn meaning(name: &str) -> Option<&'static str> {
-    let doc = include_str!("../../../docs/reference/checks.md");
+    let doc = include_str!("../../checks.md");
     let (_, rest) = doc.split_once(&format!("\n### `{name}`\n"))?;
     rest.split("\n#").next().map(str::trim)
 }

@@ -7,7 +7,7 @@ macro_rules! pages {
     ($($folder:literal / $name:literal,)*) => {
         /// The name and Markdown of each page. Messages cite one as `fencepost explain NAME`.
         pub(super) const PAGES: &[(&str, &str)] = &[$(
-            ($name, include_str!(concat!("../../../docs/", $folder, "/", $name, ".md"))),
+            ($name, include_str!(concat!("../../embedded/docs/", $folder, "/", $name, ".md"))),
         )*];
     };
 }

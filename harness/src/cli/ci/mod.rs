@@ -84,7 +84,7 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
 }
 
 /// Runs on every machine.
-const EXAMPLE: &str = include_str!("../../../../examples/gate.toml");
+const EXAMPLE: &str = include_str!("../../../embedded/gate.toml");
 
 pub(crate) fn main(args: &Args) -> ExitCode {
     if args.example {
