@@ -1,0 +1,19 @@
+# Builds the packages for a version tag, and attaches them to a draft release.
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: write
+jobs:
+  packages:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: sudo apt-get update && sudo apt-get install -y redis-server
+      - run: .ci/dist "$RUNNER_TEMP/dist"
+      - run: .ci/try-package "$RUNNER_TEMP"/dist/*.whl
+      - run: gh release create "$GITHUB_REF_NAME" --draft --notes-file CHANGELOG.md "$RUNNER_TEMP"/dist/*
+        env:
+          GH_TOKEN: ${{ github.token }}
