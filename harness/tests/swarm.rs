@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 //! Runs over `.ci/two-engines`, one at a time. Skipped unless TWO_ENGINES names their folder, as
-//! `.ci/e2e` does.
+//! `.ci/long` does.
 
 mod common;
 
@@ -15,7 +15,7 @@ use self::common::*;
 fn engines_are_up() -> bool {
     let up = std::env::var_os("TWO_ENGINES").is_some();
     if !up {
-        println!("run it by .ci/e2e");
+        println!("run it with .ci/long swarm");
     }
     up
 }
