@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{fmt, fs};
 
+use procfs::FromRead;
+use procfs::process::Process;
 use serde::{Deserialize, Serialize};
+use walkdir::WalkDir;
 
 use crate::far::Agent;
 
@@ -123,7 +126,7 @@ impl Proc {
     /// When `/proc` or the cgroup cannot be read, or the namespace is our own.
     pub fn pids(&self) -> Result<Vec<i32>, ProcError> {
         let found = match &self.members {
-            Members::Group(pgid) => all()?
+            Members::Group(pgid) => Stat::all()?
                 .into_iter()
                 .filter(|s| s.pgrp == *pgid)
                 .map(|s| s.pid)
@@ -131,11 +134,7 @@ impl Proc {
             Members::Far(_) => return Err(ProcError::Far(self.id)),
             Members::Tree => tree(self.root)?,
             Members::PidNamespace => same_pid_namespace(self.root)?,
-            Members::Cgroup(dir) => {
-                let mut pids = BTreeSet::new();
-                cgroup(dir, &mut pids)?;
-                pids
-            }
+            Members::Cgroup(dir) => cgroup(dir)?,
         };
         Ok(found
             .into_iter()
@@ -165,26 +164,32 @@ pub struct Stat {
 impl Stat {
     /// `None` when there is no such process.
     pub fn of(pid: i32) -> Option<Stat> {
-        Self::read(Path::new(&format!("/proc/{pid}/stat")))
+        let stat = procfs::process::Stat::from_file(format!("/proc/{pid}/stat"));
+        stat.ok().map(Self::from_procfs)
     }
 
-    fn read(path: &Path) -> Option<Stat> {
-        Self::parse(&fs::read_to_string(path).ok()?)
+    /// Every process that `/proc` shows, including zombies.
+    ///
+    /// # Errors
+    /// If `/proc` cannot be listed.
+    pub fn all() -> Result<Vec<Stat>, ProcError> {
+        let processes = procfs::process::all_processes().map_err(|e| ProcError::Read {
+            path: "/proc".into(),
+            source: std::io::Error::other(e),
+        })?;
+        let stats = processes.filter_map(|process| process.ok()?.stat().ok());
+        Ok(stats.map(Self::from_procfs).collect())
     }
 
-    /// The command name may hold spaces and parentheses: fields count from the last `)`.
-    fn parse(text: &str) -> Option<Stat> {
-        let open = text.find('(')?;
-        let close = text.rfind(')')?;
-        let rest: Vec<&str> = text.get(close + 1..)?.split_whitespace().collect();
-        Some(Stat {
-            pid: text.get(..open)?.trim().parse().ok()?,
-            state: rest.first()?.chars().next()?,
-            ppid: rest.get(1)?.parse().ok()?,
-            pgrp: rest.get(2)?.parse().ok()?,
-            session: rest.get(3)?.parse().ok()?,
-            start: rest.get(19)?.parse().ok()?,
-        })
+    fn from_procfs(stat: procfs::process::Stat) -> Stat {
+        Stat {
+            pid: stat.pid,
+            state: stat.state,
+            ppid: stat.ppid,
+            pgrp: stat.pgrp,
+            session: stat.session,
+            start: stat.starttime,
+        }
     }
 
     /// Whether it runs or could run again: zombies are dead.
@@ -200,30 +205,19 @@ impl Stat {
 
 /// States of all threads of a process, `(tid, state)`; empty when it is gone.
 pub(crate) fn thread_states(pid: i32) -> Vec<(i32, char)> {
-    let Ok(dir) = fs::read_dir(format!("/proc/{pid}/task")) else {
+    let Ok(threads) = Process::new(pid).and_then(|process| process.tasks()) else {
         return Vec::new();
     };
-    let mut found: Vec<_> = dir
-        .filter_map(|e| Stat::read(&e.ok()?.path().join("stat")))
+    let mut found: Vec<_> = threads
+        .filter_map(|thread| thread.ok()?.stat().ok())
         .map(|s| (s.pid, s.state))
         .collect();
     found.sort_unstable();
     found
 }
 
-fn all() -> Result<Vec<Stat>, ProcError> {
-    let path = PathBuf::from("/proc");
-    let dir = fs::read_dir(&path).map_err(|source| ProcError::Read { path, source })?;
-    Ok(dir
-        .filter_map(|e| {
-            let pid: i32 = e.ok()?.file_name().to_str()?.parse().ok()?;
-            Stat::of(pid)
-        })
-        .collect())
-}
-
 fn tree(root: i32) -> Result<BTreeSet<i32>, ProcError> {
-    let all = all()?;
+    let all = Stat::all()?;
     let mut found = BTreeSet::new();
     let mut open = vec![root];
     while let Some(pid) = open.pop() {
@@ -246,26 +240,23 @@ fn same_pid_namespace(root: i32) -> Result<BTreeSet<i32>, ProcError> {
     if ns("self").is_ok_and(|own| own == want) {
         return Err(ProcError::OwnNamespace(root));
     }
-    Ok(all()?
+    Ok(Stat::all()?
         .into_iter()
         .map(|s| s.pid)
         .filter(|p| ns(&p.to_string()).is_ok_and(|n| n == want))
         .collect())
 }
 
-fn cgroup(dir: &Path, pids: &mut BTreeSet<i32>) -> Result<(), ProcError> {
-    let path = dir.join("cgroup.procs");
-    let text = fs::read_to_string(&path).map_err(|source| ProcError::Read { path, source })?;
-    pids.extend(text.lines().filter_map(|l| l.trim().parse::<i32>().ok()));
-    let Ok(below) = fs::read_dir(dir) else {
-        return Ok(());
-    };
-    for entry in below.flatten() {
-        if entry.file_type().is_ok_and(|t| t.is_dir()) {
-            cgroup(&entry.path(), pids)?;
-        }
+fn cgroup(dir: &Path) -> Result<BTreeSet<i32>, ProcError> {
+    let below = WalkDir::new(dir).min_depth(1).into_iter().flatten();
+    let below = below.filter(|entry| entry.file_type().is_dir());
+    let mut pids = BTreeSet::new();
+    for group in std::iter::once(dir.to_path_buf()).chain(below.map(|entry| entry.into_path())) {
+        let path = group.join("cgroup.procs");
+        let text = fs::read_to_string(&path).map_err(|source| ProcError::Read { path, source })?;
+        pids.extend(text.lines().filter_map(|l| l.trim().parse::<i32>().ok()));
     }
-    Ok(())
+    Ok(pids)
 }
 
 #[cfg(test)]
@@ -284,23 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn stat_survives_odd_names() {
-        let line = "42 (a) b (c) T 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 999 0 0";
-        let s = Stat::parse(line).unwrap();
-        assert_eq!(
-            (s.pid, s.state, s.ppid, s.pgrp, s.start),
-            (42, 'T', 1, 7, 999)
-        );
-        assert!(Stat::parse("42 (a").is_none());
-        assert!(Stat::parse("").is_none());
-    }
-
-    #[test]
-    fn a_command_with_parentheses_is_read() {
-        let s = Stat::parse("7 (a) b) S 1 2 3 0 -1 4 5 6 7 8 9 10 11 12 13 14 15 16 99 1").unwrap();
-        assert_eq!((s.state, s.ppid, s.pgrp, s.session), ('S', 1, 2, 3));
-        assert_eq!(s.start, 99);
-        assert_eq!(Stat::parse("7 (a"), None);
+    fn a_thread_with_an_odd_name_is_read() {
+        let thread = std::thread::spawn(|| {
+            nix::sys::prctl::set_name(c"a) b (\xff").unwrap();
+            let tid = nix::unistd::gettid().as_raw();
+            assert_eq!(Stat::of(tid).unwrap().ppid, nix::unistd::getppid().as_raw());
+            assert!(thread_states(std::process::id().cast_signed()).contains(&(tid, 'R')));
+        });
+        thread.join().unwrap();
     }
 
     #[test]

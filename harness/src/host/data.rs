@@ -4,6 +4,8 @@
 use std::path::Path;
 use std::{fs, io};
 
+use walkdir::WalkDir;
+
 use super::{DataFate, FileSpec, HostError};
 
 /// Writes the files, parents too.
@@ -64,16 +66,10 @@ pub(super) fn snapshot(dir: &Path, aside: &Path, label: &str) -> Result<(), Host
 
 /// Hands the directory and all in it to a user.
 pub(super) fn own(dir: &Path, (uid, gid): (u32, u32)) -> Result<(), HostError> {
-    fn walk(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
-        std::os::unix::fs::lchown(path, Some(uid), Some(gid))?;
-        if path.symlink_metadata()?.is_dir() {
-            for entry in fs::read_dir(path)? {
-                walk(&entry?.path(), uid, gid)?;
-            }
-        }
-        Ok(())
-    }
-    walk(dir, uid, gid).map_err(HostError::io(dir.display()))
+    WalkDir::new(dir)
+        .into_iter()
+        .try_for_each(|entry| std::os::unix::fs::lchown(entry?.path(), Some(uid), Some(gid)))
+        .map_err(HostError::io(dir.display()))
 }
 
 /// Removes what is in the directory, not itself: it may be a mount point.
@@ -92,19 +88,19 @@ fn empty(dir: &Path) -> io::Result<()> {
 /// A live node renames and removes files while it is copied: those that vanish are left out.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     use std::os::unix::fs::{MetadataExt, chown};
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        let Ok(meta) = entry.path().symlink_metadata() else {
-            continue;
+    let vanished = |e: &io::Error| e.kind() == io::ErrorKind::NotFound;
+    for entry in WalkDir::new(from).min_depth(1) {
+        let (meta, entry) = match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {
+            Err(e) if e.depth() > 0 && e.io_error().is_some_and(vanished) => continue,
+            other => other?,
         };
+        let target = to.join(entry.path().strip_prefix(from).map_err(io::Error::other)?);
         if meta.is_dir() {
             fs::create_dir_all(&target)?;
             fs::set_permissions(&target, meta.permissions())?;
-            copy(&entry.path(), &target)?;
         } else if meta.is_file() {
             match fs::copy(entry.path(), &target) {
-                Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+                Err(e) if vanished(&e) => continue,
                 other => other?,
             };
         } else {

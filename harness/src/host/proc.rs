@@ -1,8 +1,10 @@
 //! What `/proc` says of processes.
 
 use std::collections::HashMap;
+use std::ffi::OsStr;
 
 use fencepost_nemesis::Stat;
+use procfs::process::Process;
 
 /// Whether the process runs or could run again: zombies are dead.
 #[must_use]
@@ -10,24 +12,16 @@ pub fn alive(pid: i32) -> bool {
     Stat::of(pid).is_some_and(|s| s.is_alive())
 }
 
-/// Every pid that `/proc` shows.
-#[must_use]
-fn all() -> Vec<i32> {
-    let Ok(dir) = std::fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    dir.filter_map(|e| e.ok()?.file_name().to_str()?.parse().ok())
-        .collect()
+fn living() -> impl Iterator<Item = Stat> {
+    Stat::all().into_iter().flatten().filter(Stat::is_alive)
 }
 
 /// `root` and its living descendants, parents first.
 #[must_use]
 pub(crate) fn tree(root: i32) -> Vec<i32> {
     let mut children: HashMap<i32, Vec<i32>> = HashMap::new();
-    for pid in all() {
-        if let Some(s) = Stat::of(pid).filter(Stat::is_alive) {
-            children.entry(s.ppid).or_default().push(pid);
-        }
+    for process in living() {
+        children.entry(process.ppid).or_default().push(process.pid);
     }
     if !alive(root) {
         return Vec::new();
@@ -44,19 +38,21 @@ pub(crate) fn tree(root: i32) -> Vec<i32> {
 /// The living processes of the session that `leader` began.
 #[must_use]
 pub(crate) fn session(leader: i32) -> Vec<i32> {
-    let member = |pid: &i32| Stat::of(*pid).is_some_and(|s| s.session == leader && s.is_alive());
-    all().into_iter().filter(member).collect()
+    let members = living().filter(|process| process.session == leader);
+    members.map(|process| process.pid).collect()
 }
 
 /// The living processes whose environment says `KEY=VALUE`. Those of other users are not seen.
 #[must_use]
 pub fn with_env(key: &str, value: &str) -> Vec<i32> {
-    let wanted = format!("{key}={value}");
-    let says = |pid: &i32| {
-        std::fs::read(format!("/proc/{pid}/environ"))
-            .is_ok_and(|env| env.split(|b| *b == 0).any(|line| line == wanted.as_bytes()))
+    let matches = |pid: &i32| {
+        let env = Process::new(*pid).and_then(|process| process.environ());
+        env.is_ok_and(|env| env.get(OsStr::new(key)).is_some_and(|found| found == value))
     };
-    all().into_iter().filter(|p| alive(*p) && says(p)).collect()
+    living()
+        .map(|process| process.pid)
+        .filter(matches)
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! A run folder as one zip file.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
 
+use walkdir::WalkDir;
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
@@ -25,18 +26,14 @@ pub(crate) fn folder(dir: &Path) -> io::Result<File> {
 }
 
 fn add(out: &mut ZipWriter<File>, dir: &Path, name: &str) -> io::Result<()> {
-    let mut entries: Vec<_> = fs::read_dir(dir)?.collect::<Result<_, _>>()?;
-    entries.sort_by_key(fs::DirEntry::file_name);
-    for entry in entries {
-        let name = format!("{name}/{}", entry.file_name().to_string_lossy());
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            add(out, &entry.path(), &name)?;
-        } else if kind.is_file() {
+    for entry in WalkDir::new(dir).sort_by_file_name() {
+        let entry = entry?;
+        if entry.file_type().is_file() {
+            let below = entry.path().strip_prefix(dir).map_err(io::Error::other)?;
             // A history may be longer than 4 GiB.
             let options = SimpleFileOptions::default()
                 .large_file(entry.metadata()?.len() > u64::from(u32::MAX));
-            out.start_file(name, options)?;
+            out.start_file(format!("{name}/{}", below.display()), options)?;
             io::copy(&mut File::open(entry.path())?, out)?;
         }
     }

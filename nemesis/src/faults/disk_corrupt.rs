@@ -2,7 +2,7 @@
 //!
 //! Proof: the bytes as they are read back.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
@@ -16,6 +16,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
+use walkdir::WalkDir;
 
 use super::kill::Kill;
 use super::layered::{blocking, reached};
@@ -178,8 +179,7 @@ impl DiskCorrupt {
 
     /// Relative to the directory, in the order of names.
     fn chosen(&self, dir: &Path) -> Result<Vec<PathBuf>, Reason> {
-        let mut all = Vec::new();
-        walk(dir, Path::new(""), &mut all)?;
+        let mut all = files_in(dir)?;
         all.retain(|(path, m)| m.len() > 0 && holds_data(&dir.join(path)));
         match &self.files {
             Some(pattern) => {
@@ -199,18 +199,20 @@ impl DiskCorrupt {
     }
 }
 
-fn walk(dir: &Path, below: &Path, all: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
-    for entry in fs::read_dir(dir.join(below))? {
-        let entry = entry?;
-        let path = below.join(entry.file_name());
-        match entry.metadata() {
-            Ok(m) if m.is_dir() => walk(dir, &path, all)?,
-            Ok(m) if m.is_file() => all.push((path, m)),
-            // Gone meanwhile, under a live server.
+/// Regular files, relative to `dir`. Those that a live server removes meanwhile are skipped.
+fn files_in(dir: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
+    let mut all = Vec::new();
+    for entry in WalkDir::new(dir) {
+        match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {
+            Ok((meta, entry)) if meta.is_file() => {
+                let path = entry.path().strip_prefix(dir).map_err(io::Error::other)?;
+                all.push((path.into(), meta));
+            }
+            Err(e) if e.depth() == 0 => return Err(e.into()),
             _ => {}
         }
     }
-    Ok(())
+    Ok(all)
 }
 
 fn holds_data(path: &Path) -> bool {
@@ -271,6 +273,8 @@ fn matches(pattern: &[u8], path: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::fs;
+
     use super::*;
     use crate::env::{DataDir, Restart};
     use crate::testing::{Started, TestEnv, block_on, order};

@@ -1,9 +1,12 @@
 //! A process's vDSO: where it is, what it exports, where it has room.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
+
+use procfs::FromRead;
+use procfs::process::{MMapPath, MemoryMaps};
 
 use crate::receipt::Reason;
 
@@ -114,15 +117,10 @@ impl Image {
 }
 
 fn place(pid: i32) -> Result<Option<(u64, u64)>, Reason> {
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))
+    let maps = MemoryMaps::from_file(format!("/proc/{pid}/maps"))
         .map_err(|e| Reason(format!("cannot read the memory map of process {pid}: {e}")))?;
-    Ok(maps.lines().find(|l| l.ends_with("[vdso]")).and_then(range))
-}
-
-fn range(line: &str) -> Option<(u64, u64)> {
-    let (from, to) = line.split_whitespace().next()?.split_once('-')?;
-    let hex = |s| u64::from_str_radix(s, 16).ok();
-    Some((hex(from)?, hex(to)?)).filter(|(a, b)| a < b)
+    let vdso = maps.iter().find(|map| map.pathname == MMapPath::Vdso);
+    Ok(vdso.map(|map| map.address))
 }
 
 fn u64_at(b: &[u8], at: usize) -> Option<u64> {

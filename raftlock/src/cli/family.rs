@@ -74,15 +74,12 @@ pub fn kill_all() {
 /// Descendants that live.
 fn descendants() -> Vec<u32> {
     let mut children: HashMap<u32, Vec<u32>> = HashMap::new();
-    let numbered =
-        |entry: io::Result<std::fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse().ok();
-    for pid in std::fs::read_dir("/proc")
-        .into_iter()
-        .flatten()
-        .filter_map(numbered)
-    {
-        if let Some(parent) = parent_of(pid) {
-            children.entry(parent).or_default().push(pid);
+    let processes = procfs::process::all_processes().into_iter().flatten();
+    for stat in processes.filter_map(|process| process.ok()?.stat().ok()) {
+        // A zombie has no children any more.
+        if !matches!(stat.state, 'Z' | 'X') {
+            let siblings = children.entry(stat.ppid.cast_unsigned()).or_default();
+            siblings.push(stat.pid.cast_unsigned());
         }
     }
     let mut found = Vec::new();
@@ -93,15 +90,4 @@ fn descendants() -> Vec<u32> {
         found.extend(of);
     }
     found
-}
-
-/// The parent of a process that lives: a zombie has no children any more.
-fn parent_of(pid: u32) -> Option<u32> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name stands in brackets and may hold anything.
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-    match fields.next()? {
-        "Z" | "X" => None,
-        _ => fields.next()?.parse().ok(),
-    }
 }

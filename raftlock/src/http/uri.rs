@@ -2,6 +2,7 @@
 //! misspelt would be left out otherwise.
 
 use axum::http::Uri;
+use percent_encoding::percent_decode_str;
 
 use super::ApiError;
 
@@ -39,25 +40,14 @@ pub(super) fn check(uri: &Uri) -> Result<(), ApiError> {
 
 /// A part of the address without its escapes.
 fn decoded(what: &str, text: &str) -> Result<String, ApiError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, after @ ..] = rest {
-        rest = after;
-        if *first != b'%' {
-            bytes.push(*first);
-            continue;
+    // The decoder would pass a malformed escape through.
+    for (at, _) in text.match_indices('%') {
+        let after = &text.as_bytes()[at + 1..text.len().min(at + 3)];
+        if after.len() < 2 || !after.iter().all(u8::is_ascii_hexdigit) {
+            return Err(no_escape(what, after));
         }
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        let [high, low, after @ ..] = rest else {
-            return Err(no_escape(what, rest));
-        };
-        let (Some(high), Some(low)) = (digit(high), digit(low)) else {
-            return Err(no_escape(what, &rest[..2]));
-        };
-        bytes.push((high << 4 | low) as u8);
-        rest = after;
     }
-    String::from_utf8(bytes)
+    String::from_utf8(percent_decode_str(text).collect())
         .map_err(|_| ApiError::bad_request(format!("{what}: it is no UTF-8 without its escapes")))
 }
 

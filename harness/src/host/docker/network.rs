@@ -144,19 +144,17 @@ fn cidr(text: &str) -> Option<Range> {
 
 /// Networks that this machine has a route to, but for the default route.
 fn routes() -> Vec<Range> {
-    parse_routes(&std::fs::read_to_string("/proc/net/route").unwrap_or_default())
+    let table = procfs::net::route();
+    let table = table.inspect_err(|e| tracing::warn!("cannot read the routing table: {e}"));
+    let routes = table.into_iter().flatten();
+    routes
+        .filter_map(|route| routed(route.destination, route.mask))
+        .collect()
 }
 
-fn parse_routes(text: &str) -> Vec<Range> {
-    let hex = |s: &str| u32::from_str_radix(s, 16).map(u32::swap_bytes).ok();
-    text.lines()
-        .skip(1)
-        .filter_map(|l| {
-            let f: Vec<&str> = l.split_ascii_whitespace().collect();
-            let (to, mask) = (hex(f.get(1)?)?, hex(f.get(7)?)?);
-            (mask != 0).then_some((to & mask, to | !mask))
-        })
-        .collect()
+fn routed(destination: Ipv4Addr, mask: Ipv4Addr) -> Option<Range> {
+    let (to, mask) = (u32::from(destination), u32::from(mask));
+    (mask != 0).then_some((to & mask, to | !mask))
 }
 
 /// How many of each were removed.
@@ -313,10 +311,9 @@ mod tests {
     }
 
     #[test]
-    fn routes_are_read_and_the_default_left_out() {
-        let text = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
-                    eth0 00000000 010011AC 0003 0 0 0 00000000 0 0 0\n\
-                    eth0 000011AC 00000000 0001 0 0 0 0000FFFF 0 0 0\n";
-        assert_eq!(parse_routes(text), vec![(0xac11_0000, 0xac11_ffff)]);
+    fn the_default_route_takes_no_range() {
+        assert_eq!(routed(Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED), None);
+        let range = routed([172, 17, 0, 0].into(), [255, 255, 0, 0].into());
+        assert_eq!(range, Some((0xac11_0000, 0xac11_ffff)));
     }
 }

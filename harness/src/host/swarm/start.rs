@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bollard::Docker;
 use fencepost_nemesis::far::{Agent, Engine};
 use futures_util::future::try_join_all;
+use walkdir::WalkDir;
 
 use super::call::{Brief, Call, agent_addr};
 use super::peer::Peer;
@@ -108,14 +109,14 @@ async fn meet(
 /// A built-in system that brings its own worker has written it there.
 fn worker_files(dir: &Path) -> std::io::Result<Vec<FileSpec>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir).into_iter().flatten() {
+    if !dir.is_dir() {
+        return Ok(files);
+    }
+    for entry in WalkDir::new(dir).follow_links(true) {
         let path = std::path::absolute(entry?.path())?;
-        match path.is_dir() {
-            true => files.extend(worker_files(&path)?),
-            false => files.push(FileSpec {
-                contents: fs::read_to_string(&path)?,
-                path,
-            }),
+        if !path.is_dir() {
+            let contents = fs::read_to_string(&path)?;
+            files.push(FileSpec { path, contents });
         }
     }
     Ok(files)

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use procfs::process::Process;
 use raftlock_client::Security;
 use serde_json::Value;
 
@@ -125,24 +126,14 @@ impl Cluster {
     /// The same of each replica.
     pub fn usage_each(&self) -> Vec<(Duration, u64)> {
         let one = |child: &Child| {
-            let stat =
-                std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap_or_default();
-            let fields: Vec<&str> = stat
-                .rsplit(')')
-                .next()
-                .unwrap_or("")
-                .split_whitespace()
-                .collect();
-            let field = |at: usize| {
-                fields
-                    .get(at)
-                    .and_then(|text| text.parse::<u64>().ok())
-                    .unwrap_or(0)
-            };
-            (
-                Duration::from_millis((field(11) + field(12)) * 10),
-                field(21) * 4096,
-            )
+            let stat = Process::new(child.id().cast_signed()).and_then(|process| process.stat());
+            stat.map_or((Duration::ZERO, 0), |stat| {
+                let millis = (stat.utime + stat.stime) * 1000 / procfs::ticks_per_second();
+                (
+                    Duration::from_millis(millis),
+                    stat.rss * procfs::page_size(),
+                )
+            })
         };
         self.children.iter().map(one).collect()
     }
