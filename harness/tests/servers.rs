@@ -69,6 +69,26 @@ fn one_that_exits_is_told_with_its_status_and_its_last_words() {
 }
 
 #[test]
+fn one_that_exits_at_startup_is_reported_with_its_log() {
+    let dir = tempfile::tempdir().unwrap();
+    // Node 0 runs but never serves, so only the exit of node 1 can end the wait.
+    let system = r#"
+        client = "redis"
+        port = 6379
+        program = "sh"
+        args = ["-c"]
+        nodes = [{ args = ["sleep 600"] }, { args = ["echo unknown flag; seq 20; exit 2"] }]
+        promises = { lease = true }
+    "#;
+    std::fs::write(dir.path().join("typo.toml"), system).unwrap();
+    let out = fencepost(dir.path(), "run healthy --system typo.toml --out run");
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    let expected = "typo did not start: node:1 (typo-1) exited at startup (exit status: 2); \
+                    its log begins: unknown flag; and ends: 18 | 19 | 20";
+    assert!(stderr(&out).contains(expected), "{}", told(&out));
+}
+
+#[test]
 fn one_that_a_fault_ends_or_may_end_is_none() {
     for line in ["service-down --seed 1", "node-rolled-back --seed 1"] {
         let dir = tempfile::tempdir().unwrap();

@@ -81,8 +81,9 @@ impl Local {
                 return Err(HostError::Start {
                     id: index,
                     reason: format!(
-                        "{} ended with {status}; see {}",
+                        "{} ended with {status}; {}; see {}",
                         first.program,
+                        super::log::excerpt(&log),
                         log.display()
                     ),
                 });

@@ -17,6 +17,7 @@ mod error;
 mod id;
 mod isolate;
 mod local;
+pub(crate) mod log;
 mod machine;
 pub mod namespace;
 mod net;

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use fencepost_nemesis::Env;
 
 use super::core::{Command, CoreHandle};
-use super::ended::{Ended, last_lines};
+use super::ended::Ended;
 use super::env::RunEnv;
+use crate::host::log::last_lines;
 
 const EVERY: Duration = Duration::from_millis(100);
 /// How long its host is asked how a server ended, before nobody knows.

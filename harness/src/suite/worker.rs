@@ -17,8 +17,8 @@ use tokio::process::Child;
 use tokio::sync::watch;
 
 use super::history::{Actor, History};
+use crate::host::log::last_lines;
 use crate::proxy::Proxy;
-use crate::run::ended::last_lines;
 use crate::worker::{Asked, Heard, Link, Reading, Session};
 
 /// How often a worker is asked for its claims.

@@ -22,12 +22,21 @@ pub enum SystemError {
     Unknown { name: String, known: String },
     #[error("system {system}: {reason}")]
     Params { system: String, reason: String },
-    #[error("{system} was not ready within {within:?}: {reason}; see the logs of its nodes")]
+    /// `within` is zero if a server exited, which ends the wait.
+    #[error("{system} {}: {reason}; see the logs of its nodes", not_ready(.within))]
     NotReady {
         system: String,
         within: Duration,
         reason: String,
     },
+}
+
+fn not_ready(within: &Duration) -> String {
+    if within.is_zero() {
+        "did not start".into()
+    } else {
+        format!("was not ready within {within:?}")
+    }
 }
 
 /// A configured lock service.

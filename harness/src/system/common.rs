@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use fencepost_nemesis::release::is_release;
 use serde::Deserialize;
 
-use super::{Facts, Params, Service, System, SystemConf, SystemError};
+use super::{Facts, Params, Service, System, SystemConf, SystemError, startup};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Running, Site};
 use crate::images;
 
@@ -120,9 +120,20 @@ impl System for Configured {
         self.inner.worker(dir)
     }
 
-    /// The release that was asked for is compared with what a server says of itself.
+    /// Stops waiting if a server exits. The release that was asked for is compared with what a
+    /// server says of itself.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let service = self.inner.join(host, within).await?;
+        let nodes = self.inner.nodes(host.site());
+        let service = tokio::select! {
+            joined = self.inner.join(host, within) => joined?,
+            reason = startup::first_exit(host.as_ref(), &nodes) => {
+                return Err(SystemError::NotReady {
+                    system: self.common.system.clone(),
+                    within: Duration::ZERO,
+                    reason,
+                });
+            }
+        };
         match &self.common.release {
             Some(wanted) if !is_release(&service.version, wanted) => Err(SystemError::Params {
                 system: self.common.system.clone(),

@@ -20,6 +20,7 @@ mod redlock;
 mod registry;
 #[cfg(test)]
 mod settings_tests;
+mod startup;
 mod which;
 mod zookeeper;
 

@@ -12,8 +12,8 @@ use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
 use super::api::Settings;
 use super::poll::Wakes;
 use super::timers::Timers;
+use crate::host::log::last_lines;
 use crate::record::Stamp;
-use crate::run::ended::last_lines;
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// A worker that closed its output and has not exited after so long counts as ended.

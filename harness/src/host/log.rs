@@ -1,0 +1,88 @@
+//! The lines of a log that are quoted in messages.
+
+use std::io::{Read, Seek, SeekFrom};
+use std::path::Path;
+
+/// Lines of a log that are told, and characters of each.
+const LINES: usize = 3;
+const WIDTH: usize = 300;
+const TAIL: u64 = 8192;
+
+/// What a program that failed to start has printed. The first line is included, because many
+/// programs name a wrong flag first and then print their usage.
+pub(crate) fn excerpt(path: &Path) -> String {
+    let last = last_lines(path);
+    let end = last.join(" | ");
+    match first_line(path) {
+        _ if last.is_empty() => "its log is empty".into(),
+        Some(first) if !last.contains(&first) => {
+            format!("its log begins: {first}; and ends: {end}")
+        }
+        _ => format!("its log ends: {end}"),
+    }
+}
+
+fn first_line(path: &Path) -> Option<String> {
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path).ok()?;
+    file.take(TAIL).read_to_end(&mut bytes).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    text.lines().map(plain).find(|line| !line.is_empty())
+}
+
+/// None where there is no such file, or nothing in it.
+pub(crate) fn last_lines(path: &Path) -> Vec<String> {
+    let read = || -> std::io::Result<Vec<u8>> {
+        let mut file = std::fs::File::open(path)?;
+        let from = file.metadata()?.len().saturating_sub(TAIL);
+        file.seek(SeekFrom::Start(from))?;
+        let mut bytes = Vec::new();
+        file.take(TAIL).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    };
+    let bytes = read().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let said = text.lines().map(plain).filter(|l| !l.is_empty());
+    let mut lines: Vec<String> = said.rev().take(LINES).collect();
+    lines.reverse();
+    lines
+}
+
+/// A line without colours and other control sequences.
+fn plain(line: &str) -> String {
+    let mut chars = line.chars();
+    let mut text = String::new();
+    while let Some(c) = chars.next() {
+        if c == '\u{1b}' {
+            // `ESC [ … letter`.
+            chars.by_ref().find(char::is_ascii_alphabetic);
+        } else if !c.is_control() {
+            text.push(c);
+        }
+    }
+    text.trim().chars().take(WIDTH).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_last_lines_of_a_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("node-0.log");
+        assert!(last_lines(&path).is_empty());
+        let long = "x".repeat(10_000);
+        std::fs::write(
+            &path,
+            "\u{1b}[2m12:00\u{1b}[0m \u{1b}[31mERROR\u{1b}[0m it broke",
+        )
+        .unwrap();
+        assert_eq!(last_lines(&path), ["12:00 ERROR it broke"]);
+        std::fs::write(&path, format!("{long}\none\n\ntwo\n three \u{7}\nfour\n\n")).unwrap();
+        assert_eq!(last_lines(&path), ["two", "three", "four"]);
+        std::fs::write(&path, &long).unwrap();
+        assert_eq!(last_lines(&path), ["x".repeat(WIDTH)]);
+    }
+}
