@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::host::docker;
 use crate::host::namespace::{self, DISABLED_BY, Isolation, NetNs};
 use crate::host::spawn::find_program;
+use crate::host::{HostError, docker};
 use crate::images::{self, RECIPES};
 
 /// One thing that was looked at.
@@ -25,7 +25,7 @@ pub(crate) struct Finding {
 /// Looks at everything. Changes nothing; namespaces are tried on threads and processes of their
 /// own.
 pub(crate) async fn examine() -> Vec<Finding> {
-    let engine = docker::engine().await;
+    let engine = docker::supported_engine().await;
     let mut all = vec![
         namespaces(),
         program("nft", "partitions", "apt-get install nftables"),
@@ -33,15 +33,7 @@ pub(crate) async fn examine() -> Vec<Finding> {
         queue(),
         ptrace(),
         fuse(),
-        finding(
-            "docker",
-            engine
-                .as_ref()
-                .map(|_| "the engine is running".into())
-                .map_err(ToString::to_string),
-            "--on docker",
-            "apt-get install docker.io, or start the engine",
-        ),
+        docker_engine(engine.as_ref().err()),
         docker_workers(),
     ];
     if let Ok(engine) = &engine {
@@ -146,6 +138,15 @@ fn ptrace() -> Finding {
         "clock faults",
         "sysctl kernel.yama.ptrace_scope=1",
     )
+}
+
+fn docker_engine(error: Option<&HostError>) -> Finding {
+    let (found, fix) = match error {
+        None => (Ok("the engine is running".into()), ""),
+        Some(HostError::Unavailable { reason, hint, .. }) => (Err(reason.clone()), hint.as_str()),
+        Some(other) => (Err(other.to_string()), "check `docker info`"),
+    };
+    finding("docker", found, "--on docker", fix)
 }
 
 fn docker_workers() -> Finding {

@@ -46,7 +46,7 @@ impl Attached {
     /// # Errors
     /// When a container is missing, does not run, or is in no network that all of them share.
     pub(crate) async fn open(options: HostOptions, wanted: &Containers) -> Result<Self, HostError> {
-        let engine = docker::engine().await?;
+        let engine = docker::supported_engine().await?;
         docker::can_plug()?;
         let mut found = Vec::new();
         for name in names(&engine, wanted).await? {

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::UnitId;
 
+/// In a server's arguments, a host that runs images replaces this with the image's `WORKDIR`.
+pub(crate) const IMAGE_WORKDIR: &str = "{image-workdir}";
+
 /// One server of a lock service, in words that hold on every host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::CreateImageOptionsBuilder;
@@ -11,11 +10,9 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{ChildStdout, Command};
 use tokio_util::bytes::Bytes;
 
+use super::pull::pull;
 use super::say::Say;
 use crate::host::HostError;
-
-/// Registries that do not answer shall not hold up a build.
-const PULL_WITHIN: Duration = Duration::from_secs(30);
 
 /// The name of an image of that release, made or pulled if it is not there.
 pub(super) async fn ensure(docker: &Docker, suite: &str, say: &Say) -> Result<String, HostError> {
@@ -33,29 +30,6 @@ pub(super) async fn ensure(docker: &Docker, suite: &str, say: &Say) -> Result<St
     }
     debootstrap(docker, suite, &ours, say).await?;
     Ok(ours)
-}
-
-/// Pulls an image by its name.
-pub(super) async fn pull(docker: &Docker, name: &str, say: &Say) -> Result<(), String> {
-    let (from, tag) = match name.rsplit_once(':') {
-        Some((from, tag)) if !tag.contains('/') => (from, tag),
-        _ => (name, "latest"),
-    };
-    let options = CreateImageOptionsBuilder::default()
-        .from_image(from)
-        .tag(tag)
-        .build();
-    let mut stream = Box::pin(docker.create_image(Some(options), None, None));
-    loop {
-        let next = tokio::time::timeout(PULL_WITHIN, stream.next()).await;
-        let progress = match next.map_err(|_| format!("silent for {PULL_WITHIN:?}"))? {
-            None => return Ok(()),
-            Some(progress) => progress.map_err(|e| e.to_string())?,
-        };
-        if let Some(status) = progress.status {
-            say.line(&format!("{name}: {status}"));
-        }
-    }
 }
 
 async fn debootstrap(docker: &Docker, suite: &str, name: &str, say: &Say) -> Result<(), HostError> {

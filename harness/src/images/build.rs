@@ -13,10 +13,11 @@ use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::base;
+use super::pull::pull;
 use super::recipe::{AGENT, Recipe, SCRIPT, fnv};
 use super::say::Say;
 use crate::host::HostError;
-use crate::host::docker::docker_error;
+use crate::host::docker::{NO_SELINUX_LABEL, docker_error};
 
 /// Containers in which images are made are called this and the pid of who makes them. (A label
 /// would be the image's too, and every container's that is made from it.)
@@ -80,6 +81,7 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
             cmd: Some(["cp", "/.fencepost", OURSELVES].map(Into::into).into()),
             host_config: Some(HostConfig {
                 binds: Some(vec![format!("{}:/.fencepost:ro", own.display())]),
+                security_opt: Some(vec![NO_SELINUX_LABEL.into()]),
                 ..HostConfig::default()
             }),
             ..ContainerCreateBody::default()
@@ -95,12 +97,12 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
 /// When it is not there and no registry has it.
 pub async fn named(docker: &Docker, name: &str, say: &Say) -> Result<Image, HostError> {
     if docker.inspect_image(name).await.is_err() {
-        base::pull(docker, name, say)
+        pull(docker, name, say)
             .await
             .map_err(|reason| HostError::Unavailable {
                 what: format!("image {name}"),
                 reason: format!("not here, and the pull failed: {reason}"),
-                hint: "leave out --image to use one built from Debian packages".into(),
+                hint: "check its name, run `docker login` if it is private, or leave out --image to use one built from Debian packages".into(),
             })?;
     }
     let found = docker.inspect_image(name).await;
@@ -114,7 +116,9 @@ fn describe(name: &str, found: ImageInspect) -> Image {
     let label = |key: &str| labels.get(key).cloned().unwrap_or_default();
     let packages = label(PACKAGES_LABEL);
     // By its digest a registry gives the same image again.
-    let digest = found.repo_digests.and_then(|all| all.into_iter().next());
+    let digests = found.repo_digests.unwrap_or_default();
+    let pinned = name.split_once('@').map_or("", |(_, digest)| digest);
+    let digest = digests.into_iter().find(|known| known.ends_with(pinned));
     Image {
         name: name.into(),
         id: digest.or(found.id).unwrap_or_default(),

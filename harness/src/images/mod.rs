@@ -2,6 +2,8 @@
 
 mod base;
 mod build;
+mod login;
+mod pull;
 mod recipe;
 mod say;
 

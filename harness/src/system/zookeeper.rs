@@ -18,6 +18,7 @@ use super::{
     Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, servers, until_ready,
     voting,
 };
+use crate::host::spec::IMAGE_WORKDIR;
 use crate::host::{FileSpec, Host, NodeSpec, Site};
 
 const PORT: u16 = 2181;
@@ -148,7 +149,9 @@ impl System for ZooKeeper {
                 // Else a vote that was missed on a busy machine is repeated after up to a minute.
                 "-Dzookeeper.fastleader.maxNotificationInterval=1000".into(),
                 "-cp".into(),
-                format!("{JAR}:{LOGGER}"),
+                // Debian's layout, then the official image's: its release is unpacked in its
+                // WORKDIR, and /conf has the logger's settings. Java skips missing entries.
+                format!("{JAR}:{LOGGER}:{IMAGE_WORKDIR}/lib/*:/conf"),
                 "org.apache.zookeeper.server.quorum.QuorumPeerMain".into(),
                 format!("{}/zoo.cfg", site.node_data_dir(i)),
             ]);

@@ -13,7 +13,7 @@ use bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, StartContainerOptions,
 };
 
-use super::engine::{DATA, LABEL, docker_error, volume};
+use super::engine::{DATA, LABEL, NO_SELINUX_LABEL, docker_error, volume};
 use super::idle;
 use crate::host::{HostError, NodeSpec, UnitId};
 use crate::images::{OURSELVES, fnv};
@@ -75,7 +75,7 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
         }),
         ..EndpointSettings::default()
     };
-    let binds = [format!("{}:{}:ro", w.idle.display(), idle::INSIDE)].into_iter();
+    let binds = [idle::bind(w.idle)].into_iter();
     ContainerCreateBody {
         image: Some(w.image.into()),
         hostname: Some(w.spec.name.clone()),
@@ -99,6 +99,7 @@ fn body(w: &Wanted<'_>) -> ContainerCreateBody {
                 HashMap::from([(DATA.to_string(), format!("size={bytes},mode=0755"))])
             }),
             network_mode: Some(w.network.into()),
+            security_opt: security_options(w),
             ..HostConfig::default()
         }),
         networking_config: Some(NetworkingConfig {
@@ -115,10 +116,17 @@ fn beside(w: &Wanted<'_>, home: &str) -> ContainerCreateBody {
         host_config: Some(HostConfig {
             network_mode: Some(format!("container:{home}")),
             volumes_from: Some(vec![home.into()]),
+            security_opt: security_options(w),
             ..HostConfig::default()
         }),
         ..body(w)
     }
+}
+
+/// SELinux would deny a container this program, which may be in a system folder and keeps its
+/// label, and a FUSE disk, which cannot be labelled.
+fn security_options(w: &Wanted<'_>) -> Option<Vec<String>> {
+    (w.ourselves || w.spec.layered).then(|| vec![NO_SELINUX_LABEL.into()])
 }
 
 fn ourselves() -> Option<String> {

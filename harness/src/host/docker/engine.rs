@@ -1,44 +1,134 @@
 //! The Docker engine, and words for what it answers.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use bollard::Docker as Engine;
+use bollard::errors::Error;
 use bollard::models::{Mount, MountType};
+use tokio::net::UnixStream;
 
+use super::config::{Endpoint, variable};
 use crate::host::error::HostError;
 
 /// The label of everything that a run creates: its id.
 pub const LABEL: &str = "fencepost.run";
 /// Committing an image of some hundred megabytes takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
+const CONNECT_WITHIN: Duration = Duration::from_secs(60);
+const USE_LOCAL_ENGINE: &str = "select a Docker Engine that runs as root on this machine (`docker context ls`), or use --on local";
 /// Where a node's data is inside its container.
 pub(crate) const DATA: &str = "/data";
+/// The SELinux option for a container that uses a file which Fencepost must not relabel, such as
+/// its own binary or the engine's socket. It has no effect without SELinux.
+pub(crate) const NO_SELINUX_LABEL: &str = "label=disable";
+/// Set it to try an engine that [`supported_engine`] would refuse.
+const ANY_ENGINE: &str = "FENCEPOST_ANY_ENGINE";
 
-/// Connects to the engine that `DOCKER_HOST` or the usual socket names, and settles the API
-/// version.
+/// Connects to the engine that the Docker CLI would use, and settles the API version.
 ///
 /// # Errors
 /// When it does not answer.
 pub async fn engine() -> Result<Engine, HostError> {
-    let unavailable = |e: &bollard::errors::Error| HostError::Unavailable {
-        what: "docker".into(),
-        reason: format!("the engine does not answer: {e}"),
-        hint: "start it (systemctl start docker), or use --on local".into(),
+    connect(&Endpoint::selected()?).await
+}
+
+/// Connects like [`engine`], for a run. Faults need to reach the containers' processes and bridge
+/// from this process.
+pub(crate) async fn supported_engine() -> Result<Engine, HostError> {
+    let endpoint = Endpoint::selected()?;
+    let engine = connect(&endpoint).await?;
+    if variable(ANY_ENGINE).is_some() {
+        return Ok(engine);
+    }
+    match unsupported(&engine).await {
+        None => Ok(engine),
+        Some((product, why)) => Err(HostError::Unavailable {
+            what: "docker".into(),
+            reason: format!("{endpoint} is {product}, which is not supported: {why}"),
+            hint: USE_LOCAL_ENGINE.into(),
+        }),
+    }
+}
+
+async fn connect(endpoint: &Endpoint) -> Result<Engine, HostError> {
+    let handshake = async {
+        let engine = Engine::connect_with_host(&endpoint.address)?;
+        let engine = engine
+            .with_timeout(CONNECT_WITHIN)
+            .negotiate_version()
+            .await?;
+        engine.ping().await?;
+        Ok::<_, Error>(engine.with_timeout(ANSWER_WITHIN))
     };
-    let engine = Engine::connect_with_defaults().map_err(|e| unavailable(&e))?;
-    let engine = engine.with_timeout(ANSWER_WITHIN);
-    let engine = engine
-        .negotiate_version()
-        .await
-        .map_err(|e| unavailable(&e))?;
-    engine.ping().await.map_err(|e| unavailable(&e))?;
-    Ok(engine)
+    match handshake.await {
+        Ok(engine) => Ok(engine),
+        Err(e) => Err(diagnose(endpoint, &e).await),
+    }
+}
+
+async fn diagnose(endpoint: &Endpoint, error: &Error) -> HostError {
+    // bollard hides the system's error, and reports a socket in a closed folder as missing.
+    let socket_error = match endpoint.address.strip_prefix("unix://") {
+        Some(path) => UnixStream::connect(path).await.err(),
+        None => None,
+    };
+    let start = "install or start Docker Engine (systemctl start docker), or use --on local";
+    let (reason, hint) = match (socket_error, error) {
+        (Some(e), _) if e.kind() == ErrorKind::PermissionDenied => (
+            format!("permission denied on {endpoint}"),
+            "run as root (sudo), or use --on local",
+        ),
+        (Some(e), _) => (format!("no engine is listening at {endpoint}: {e}"), start),
+        (None, Error::UnsupportedURISchemeError { .. }) => (
+            format!("{endpoint} is not a unix:// or tcp:// address"),
+            USE_LOCAL_ENGINE,
+        ),
+        (None, e) => (
+            format!("the engine at {endpoint} does not respond: {e}"),
+            start,
+        ),
+    };
+    HostError::Unavailable {
+        what: "docker".into(),
+        reason,
+        hint: hint.into(),
+    }
+}
+
+/// The product and the reason, if the engine identifies itself as one that a run cannot use.
+async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
+    let (version, info) = tokio::join!(engine.version(), engine.info());
+    let (version, info) = (version.unwrap_or_default(), info.unwrap_or_default());
+    let components = version.components.into_iter().flatten().map(|c| c.name);
+    let names = components.chain(version.platform.map(|p| p.name));
+    let names: Vec<String> = names.chain(info.operating_system).collect();
+    let named = |product: &str| names.iter().any(|name| name.contains(product));
+    let mut security = info.security_options.iter().flatten();
+    if named("Podman") {
+        Some((
+            "Podman",
+            "faults rely on Docker Engine's bridges and process ids",
+        ))
+    } else if named("Docker Desktop") {
+        Some((
+            "Docker Desktop",
+            "faults cannot reach containers in its virtual machine",
+        ))
+    } else if security.any(|option| option == "name=rootless") {
+        Some((
+            "rootless Docker",
+            "workers cannot join a bridge in its private network namespace",
+        ))
+    } else {
+        None
+    }
 }
 
 /// Words for what the engine answered.
-pub(crate) fn docker_error(what: &str, e: &bollard::errors::Error) -> HostError {
+pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {
     let reason = match e {
-        bollard::errors::Error::DockerResponseServerError { message, .. } => message.clone(),
+        Error::DockerResponseServerError { message, .. } => message.clone(),
         other => other.to_string(),
     };
     HostError::Docker {

@@ -9,6 +9,7 @@ use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::ExecInspectResponse;
+use bollard::query_parameters::InspectContainerOptions;
 use fencepost_nemesis::Stat;
 use futures_util::{Stream, StreamExt};
 use nix::sys::signal::Signal;
@@ -17,8 +18,12 @@ use super::engine::docker_error;
 use crate::host::machine::KILL_WITHIN;
 use crate::host::ran::{OUTPUT, late};
 use crate::host::spawn::{self, RUN_VAR};
+use crate::host::spec::IMAGE_WORKDIR;
 use crate::host::unprivileged::NOBODY;
-use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId};
+use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId, log};
+
+/// How long the output of a program that has exited may take to arrive.
+const DRAIN_WITHIN: Duration = Duration::from_secs(2);
 
 pub(in crate::host) struct Exec<'a> {
     pub engine: &'a Docker,
@@ -44,8 +49,9 @@ impl Exec<'_> {
             code => Err(HostError::Start {
                 id,
                 reason: format!(
-                    "{program} ended with {}; see {}",
-                    code.map_or("no status".into(), |c| c.to_string()),
+                    "{program} ended with {}; {}; see {}",
+                    code.map_or("no status".into(), in_words),
+                    log::excerpt(&self.log),
                     self.log.display()
                 ),
             }),
@@ -55,9 +61,9 @@ impl Exec<'_> {
     /// Starts the node's program. Answers its pid as this machine sees it, and what the engine
     /// calls this.
     pub(crate) async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
-        let exec = self.create(&self.spec.program, &self.spec.args).await?;
+        let exec = self.create(&self.spec.program, &self.args().await?).await?;
         let output = self.attach(&exec).await?;
-        tokio::spawn(drain(output, open(&self.log)?));
+        let drained = tokio::spawn(drain(output, open(&self.log)?));
         let failed = |reason: String| HostError::Start {
             id,
             reason: format!(
@@ -73,11 +79,36 @@ impl Exec<'_> {
                 return Ok((pid, exec));
             }
             if let Some(code) = seen.exit_code.filter(|_| seen.running != Some(true)) {
-                return Err(failed(format!("it ended at once with status {code}")));
+                let _ = tokio::time::timeout(DRAIN_WITHIN, drained).await;
+                let (status, log) = (in_words(code), log::excerpt(&self.log));
+                return Err(failed(format!("it exited at startup ({status}); {log}")));
             }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
         Err(failed("the engine shows no process of it".into()))
+    }
+
+    /// The program's arguments, with [`IMAGE_WORKDIR`] filled in.
+    async fn args(&self) -> Result<Vec<String>, HostError> {
+        let args = &self.spec.args;
+        if !args.iter().any(|arg| arg.contains(IMAGE_WORKDIR)) {
+            return Ok(args.clone());
+        }
+        let failed = |e: bollard::errors::Error| docker_error(&self.spec.name, &e);
+        let options = None::<InspectContainerOptions>;
+        let container = self.engine.inspect_container(self.container, options).await;
+        let image = container.map_err(failed)?.image.unwrap_or_default();
+        let config = self
+            .engine
+            .inspect_image(&image)
+            .await
+            .map_err(failed)?
+            .config;
+        let dir = config.and_then(|c| c.working_dir).unwrap_or_default();
+        Ok(args
+            .iter()
+            .map(|arg| arg.replace(IMAGE_WORKDIR, &dir))
+            .collect())
     }
 
     /// Runs a command to its end, or for so long at most, and keeps what it prints.

@@ -21,6 +21,11 @@ const CODE: (u16, &[u8]) = (
 /// Where it is inside a container.
 pub(super) const INSIDE: &str = "/.fencepost-idle";
 
+/// Mounts the file in a container. It is the run's own, so SELinux may relabel it (`z`).
+pub(super) fn bind(path: &Path) -> String {
+    format!("{}:{INSIDE}:ro,z", path.display())
+}
+
 /// An ELF file of one segment: header, program header, code (elf(5)).
 fn program((machine, code): (u16, &[u8])) -> Vec<u8> {
     const BASE: u64 = 0x40_0000;

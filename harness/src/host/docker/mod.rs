@@ -29,6 +29,7 @@ use super::{
 };
 use crate::images::{self, Image, Recipe};
 
+mod config;
 mod container;
 mod engine;
 mod exec;
@@ -37,9 +38,10 @@ mod network;
 mod plug;
 mod seats;
 
+pub(crate) use self::config::{Config, variable};
 pub(super) use self::engine::DATA;
-pub(crate) use self::engine::docker_error;
 pub use self::engine::{LABEL, engine, volume};
+pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error, supported_engine};
 pub(super) use self::exec::{Exec, in_words};
 pub(super) use self::network::{bridge_name, create_overlay, gone};
 pub(crate) use self::network::{remove_interfaces, remove_run, remove_settled};
@@ -80,7 +82,7 @@ impl Docker {
     /// # Errors
     /// Without an engine, or without the privilege to plug workers into its networks.
     pub async fn open(options: HostOptions) -> Result<Self, HostError> {
-        let engine = engine().await?;
+        let engine = supported_engine().await?;
         can_plug()?;
         let register = Registration::create(&options.run_id, HostKind::Docker)?;
         let bridge = network::bridge_name(&options.run_id);

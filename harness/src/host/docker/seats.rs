@@ -71,7 +71,7 @@ impl Seats<'_> {
             cmd: Some(Vec::new()),
             labels: Some(HashMap::from([label])),
             host_config: Some(HostConfig {
-                binds: Some(vec![format!("{}:{}:ro", idle.display(), idle::INSIDE)]),
+                binds: Some(vec![idle::bind(idle)]),
                 network_mode: Some(self.network.into()),
                 ..HostConfig::default()
             }),

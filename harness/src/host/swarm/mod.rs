@@ -61,7 +61,7 @@ pub(super) struct Swarm {
 
 impl Swarm {
     pub(crate) async fn open(options: HostOptions) -> Result<Self, HostError> {
-        let engine = docker::engine().await?;
+        let engine = docker::supported_engine().await?;
         let mut members = service::members(&engine).await?;
         // This machine's is `engine:0` in any case: where it takes no tasks, its agent is missed.
         let others = members.split_off(members.len().min(1));

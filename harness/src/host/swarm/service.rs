@@ -93,6 +93,8 @@ pub(crate) async fn create(
         "Command": ["fencepost", "agent", brief.text()],
         "Args": args,
         "Mounts": [{ "Type": "bind", "Source": SOCKET, "Target": SOCKET }],
+        // SELinux would deny the socket, which must keep its label.
+        "Privileges": { "SELinuxContext": { "Disable": true } },
         "Secrets": secrets,
         // With the machine's network: for the interface that a killed controller leaves.
         "CapabilityAdd": ["CAP_NET_ADMIN"],

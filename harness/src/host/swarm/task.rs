@@ -83,7 +83,7 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
             // Namespaces and mounts, rules, clocks, the layered disk: what faults need, and not all that there is.
             "CapAdd": ["SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE"],
             "Devices": [{ "PathOnHost": "/dev/fuse", "PathInContainer": "/dev/fuse", "CgroupPermissions": "rw" }],
-            "SecurityOpt": ["apparmor=unconfined"],
+            "SecurityOpt": ["apparmor=unconfined", docker::NO_SELINUX_LABEL],
             "PidMode": "host",
             "Mounts": [
                 { "Type": "bind", "Source": SOCKET, "Target": SOCKET },

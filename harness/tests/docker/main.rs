@@ -1,7 +1,13 @@
 #![allow(clippy::unwrap_used)]
-//! Runs on Docker. Skipped unless FENCEPOST_E2E=docker, and then they must run.
+//! Runs on Docker. Tests that need a real engine are skipped unless FENCEPOST_E2E=docker, and then
+//! they must run.
 
+#[path = "../common/mod.rs"]
 mod common;
+mod engines;
+mod layouts;
+mod mock;
+mod registry;
 
 use self::common::*;
 
@@ -59,5 +65,26 @@ fn fifty_waiters_are_woken_one_by_one() {
 fn systems_that_a_file_describes_give_no_lock_twice() {
     for system in ["valkey", "mariadb", "nats", "skip-locked"] {
         as_expected(&format!("holder-cut-off --system {system} --seed 1"));
+    }
+}
+
+#[test]
+fn a_server_that_exits_at_startup_is_reported_with_its_log() {
+    if !on_docker() {
+        return println!("set FENCEPOST_E2E=docker to run it");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let at_once = "like = 'redis'\nargs = ['--protected-mod', 'no']".to_string();
+    let image = fencepost::images::recipe_of("redis").unwrap().tag();
+    let later = format!(
+        "client = 'redis'\nimage = '{image}'\nport = 6379\nprogram = 'sh'\n\
+         args = ['-c', 'sleep 1; echo no licence; exit 7']\n[promises]\nlease = true"
+    );
+    for (system, quoted) in [(at_once, "protected-mod"), (later, "no licence")] {
+        std::fs::write(dir.path().join("typo.toml"), system).unwrap();
+        let out = fencepost(dir.path(), "run healthy --system typo.toml --on docker");
+        assert_eq!(code(&out), 3, "{}", told(&out));
+        assert!(told(&out).contains("exited at startup"), "{}", told(&out));
+        assert!(told(&out).contains(quoted), "{}", told(&out));
     }
 }

@@ -1,0 +1,166 @@
+//! The credentials that `docker login` saved for a registry.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
+use bollard::Docker;
+use nix::unistd::{User, geteuid};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+use crate::host::HostError;
+use crate::host::docker::{Config, variable};
+
+/// The name under which the Docker CLI saves a login to Docker Hub.
+const HUB: &str = "https://index.docker.io/v1/";
+/// A helper may wait for a keyring to be unlocked.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The engine's `X-Registry-Auth` object. It has no `Debug`, so that it cannot be logged.
+pub(super) struct Login(Value);
+
+impl Login {
+    /// The login for an image's registry. Under `sudo`, the invoking user's login is the fallback.
+    pub(super) async fn find(image: &str) -> Result<Option<Self>, HostError> {
+        let registry = registry_of(image);
+        if let Some(dir) = Config::dir()
+            && let Some(login) = saved_in(&dir, registry, None).await?
+        {
+            return Ok(Some(login));
+        }
+        match sudo_user() {
+            Some(user) => saved_in(&user.dir.join(".docker"), registry, Some(&user)).await,
+            None => Ok(None),
+        }
+    }
+
+    /// A client that sends this login with each request.
+    ///
+    /// bollard would encode the header in standard base64, but the engine expects the URL-safe
+    /// alphabet, and ignores a header that it cannot decode. That breaks some passwords with `?`,
+    /// `>` or `~`.
+    pub(super) fn client(&self, docker: &Docker) -> Docker {
+        let header = BASE64_URL_SAFE.encode(self.0.to_string());
+        docker.clone().with_request_modifier(move |mut request| {
+            if let Ok(value) = header.parse() {
+                request.headers_mut().insert("x-registry-auth", value);
+            }
+            request
+        })
+    }
+
+    fn password(registry: &str, user: &str, password: &str) -> Self {
+        Self(json!({ "serveraddress": registry, "username": user, "password": password }))
+    }
+
+    fn token(registry: &str, token: &str) -> Self {
+        Self(json!({ "serveraddress": registry, "identitytoken": token }))
+    }
+}
+
+/// The first component of a name is a registry if it looks like a host name.
+fn registry_of(image: &str) -> &str {
+    match image.split_once('/') {
+        Some(("docker.io" | "index.docker.io", _)) => HUB,
+        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
+        _ => HUB,
+    }
+}
+
+/// A key of `auths` may be a host or a URL.
+fn host_of(key: &str) -> &str {
+    let rest = key.split_once("://").map_or(key, |(_, rest)| rest);
+    rest.split('/').next().unwrap_or(rest)
+}
+
+fn sudo_user() -> Option<User> {
+    let applies = geteuid().is_root() && variable("DOCKER_CONFIG").is_none();
+    let name = variable("SUDO_USER").filter(|_| applies)?;
+    User::from_name(&name).ok()?
+}
+
+async fn saved_in(
+    dir: &Path,
+    registry: &str,
+    owner: Option<&User>,
+) -> Result<Option<Login>, HostError> {
+    let config = Config::read(dir)?;
+    let unusable = |reason: String| HostError::Unavailable {
+        what: format!("the login for {registry} in {}", dir.display()),
+        reason,
+        hint: "run `docker login` again".into(),
+    };
+    let helper = config.cred_helpers.get(registry);
+    let helper = helper.unwrap_or(&config.creds_store);
+    if !helper.is_empty() {
+        let program = format!("docker-credential-{helper}");
+        let login = from_helper(&program, registry, owner).await;
+        return login.map_err(|e| unusable(format!("{program}: {e}")));
+    }
+    let mut all = config.auths.iter();
+    let by_host = all.find(|(key, _)| host_of(key) == host_of(registry));
+    let Some(saved) = config.auths.get(registry).or(by_host.map(|(_, s)| s)) else {
+        return Ok(None);
+    };
+    if !saved.identitytoken.is_empty() {
+        return Ok(Some(Login::token(registry, &saved.identitytoken)));
+    }
+    if saved.auth.is_empty() {
+        return Ok(None);
+    }
+    let decoded = BASE64_STANDARD.decode(&saved.auth).unwrap_or_default();
+    match String::from_utf8_lossy(&decoded).split_once(':') {
+        Some((user, password)) => Ok(Some(Login::password(registry, user, password))),
+        None => Err(unusable("`auth` is not user:password in base64".into())),
+    }
+}
+
+/// Runs `PROGRAM get`. A helper that another user configured runs as that user, not as root.
+async fn from_helper(
+    program: &str,
+    registry: &str,
+    owner: Option<&User>,
+) -> std::io::Result<Option<Login>> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Response {
+        username: String,
+        secret: String,
+    }
+    let mut command = Command::new(program);
+    command.arg("get").kill_on_drop(true);
+    command.stdin(Stdio::piped());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    if let Some(user) = owner {
+        command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+        command.env("HOME", &user.dir);
+        command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", user.uid));
+    }
+    let mut child = command.spawn()?;
+    if let Some(mut input) = child.stdin.take() {
+        // If the helper exits without reading, its output has the reason.
+        let _ = input.write_all(registry.as_bytes()).await;
+    }
+    let output = tokio::time::timeout(HELPER_TIMEOUT, child.wait_with_output()).await??;
+    if !output.status.success() {
+        let printed = [output.stdout, output.stderr].join(&b'\n');
+        let printed = String::from_utf8_lossy(&printed);
+        if printed.contains("credentials not found") {
+            return Ok(None);
+        }
+        let first = printed.trim().lines().next().unwrap_or("no output");
+        return Err(std::io::Error::other(format!("{}: {first}", output.status)));
+    }
+    let response: Response = serde_json::from_slice(&output.stdout)
+        .map_err(|_| std::io::Error::other("its output has no Username and Secret"))?;
+    Ok(match response.username.as_str() {
+        _ if response.secret.is_empty() => None,
+        "<token>" => Some(Login::token(registry, &response.secret)),
+        user => Some(Login::password(registry, user, &response.secret)),
+    })
+}
