@@ -172,7 +172,7 @@ fn sources(of: &str) -> (PathBuf, Vec<PathBuf>) {
 fn functions_stay_short() {
     let mut long = Vec::new();
     for file in CRATES.into_iter().flat_map(|package| sources(package).1) {
-        let text = tidy::bare(&std::fs::read_to_string(&file).unwrap());
+        let text = std::fs::read_to_string(&file).unwrap();
         let found = tidy::functions(&text)
             .into_iter()
             .filter(|(.., lines)| *lines > 70);

@@ -4,21 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::{bare, shipped};
+use super::imports::{Imports, Name};
 
-type Name = Vec<String>;
 type Graph = BTreeMap<Name, BTreeSet<Name>>;
 
-#[derive(Default)]
-struct Module {
-    /// What `use` brings in, by the name that it has here.
-    names: BTreeMap<String, Name>,
-    /// Every path that is written here.
-    paths: Vec<Name>,
-}
-
 /// The modules of one crate that have a file of their own.
-pub struct Modules(BTreeMap<Name, Module>);
+pub struct Modules(BTreeMap<Name, Imports>);
 
 impl Modules {
     /// Reads the files below a `src` folder, tests left out.
@@ -39,9 +30,9 @@ impl Modules {
             ) {
                 name.pop();
             }
-            let text = std::fs::read_to_string(file).unwrap_or_default();
-            let read = Module::of(&shipped(&bare(&text)));
-            let module: &mut Module = all.entry(name).or_default();
+            let text = std::fs::read_to_string(file).unwrap();
+            let read = Imports::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+            let module: &mut Imports = all.entry(name).or_default();
             module.names.extend(read.names);
             module.paths.extend(read.paths);
         }
@@ -73,9 +64,9 @@ impl Modules {
                 rest = after;
                 continue;
             }
-            let brought = self.0.get(&here).and_then(|m| m.names.get(next));
+            let brought = self.0.get(&here).and_then(|m| m.imported_as(next));
             return match brought.filter(|target| depth < 8 && target.as_slice() != path) {
-                Some(target) => self.home(&here, &[target, after].concat(), depth + 1),
+                Some(target) => self.home(&here, &[target.as_slice(), after].concat(), depth + 1),
                 // A word that nothing here explains is another crate or a type.
                 None if bare && here == *at => None,
                 None => Some(here),
@@ -85,8 +76,12 @@ impl Modules {
     }
 
     fn uses(&self) -> Graph {
-        let of = |(name, module): (&_, &Module)| {
-            let named = module.names.values().chain(&module.paths);
+        let of = |(name, module): (&_, &Imports)| {
+            let named = module
+                .names
+                .iter()
+                .map(|(_, path)| path)
+                .chain(&module.paths);
             let homes = named.filter_map(|path| self.home(name, path, 0));
             homes
                 .filter(|home| home != name && self.0.contains_key(home))
@@ -144,130 +139,17 @@ fn cycles(graph: &Graph) -> Vec<Vec<String>> {
     all.into_iter().filter(|c| !c.is_empty()).collect()
 }
 
-impl Module {
-    fn of(text: &str) -> Module {
-        let mut module = Module::default();
-        // Who may see something is no use of it.
-        let mut rest = text.replace("pub(in crate::", "pub(");
-        while let Some(at) = find_use(&rest) {
-            let end = rest[at..].find(';').map_or(rest.len(), |n| at + n);
-            for (path, name) in tree(&rest[at + 4..end]) {
-                if name == "*" {
-                    module.paths.push(path);
-                } else {
-                    module.names.insert(name, path);
-                }
-            }
-            rest.replace_range(at..end, "");
-        }
-        module.paths.extend(written(&rest));
-        module
-    }
-}
-
-fn find_use(text: &str) -> Option<usize> {
-    let mut all = text.match_indices("use ").map(|(at, _)| at);
-    all.find(|at| {
-        text[..*at]
-            .chars()
-            .next_back()
-            .is_none_or(|c| c.is_whitespace())
-    })
-}
-
-/// `a::{b, c::d as e}` → `a::b` as `b`, `a::c::d` as `e`.
-fn tree(text: &str) -> Vec<(Name, String)> {
-    let text = text.trim();
-    if let Some(open) = text.find('{') {
-        let before: Name = words(&text[..open]);
-        let inner = text[open + 1..].trim_end().trim_end_matches('}');
-        let deep = split(inner).into_iter().flat_map(tree);
-        return deep
-            .map(|(path, name)| ([before.clone(), path].concat(), name))
-            .collect();
-    }
-    let (path, alias) = text.split_once(" as ").unwrap_or((text, ""));
-    let mut path = words(path);
-    // `a::{self}` names `a`.
-    if path.last().is_some_and(|last| last == "self") {
-        path.pop();
-        return vec![(path, "self".into())];
-    }
-    let Some(last) = path.last().cloned() else {
-        return Vec::new();
+fn modules(files: &[(&str, &str)]) -> Modules {
+    let read = |(name, text): &(&str, &str)| {
+        let name = name.split_terminator("::").map(String::from).collect();
+        (name, Imports::parse(text).unwrap())
     };
-    if last == "*" {
-        path.pop();
-    }
-    vec![(
-        path,
-        if alias.is_empty() {
-            last
-        } else {
-            alias.trim().into()
-        },
-    )]
-}
-
-/// At the commas that are in no braces.
-fn split(text: &str) -> Vec<&str> {
-    let (mut depth, mut from, mut parts) = (0, 0, Vec::new());
-    for (at, c) in text.char_indices() {
-        match c {
-            '{' => depth += 1,
-            '}' => depth -= 1,
-            ',' if depth == 0 => {
-                parts.push(&text[from..at]);
-                from = at + 1;
-            }
-            _ => {}
-        }
-    }
-    parts.push(&text[from..]);
-    parts.into_iter().filter(|p| !p.trim().is_empty()).collect()
-}
-
-fn words(path: &str) -> Name {
-    path.split("::")
-        .map(|w| w.trim().to_owned())
-        .filter(|w| !w.is_empty())
-        .collect()
-}
-
-/// Paths in code: `super::a::b`, `child::f`.
-fn written(text: &str) -> Vec<Name> {
-    let part = |c: char| !(c.is_alphanumeric() || c == '_' || c == ':');
-    let paths = text
-        .split(part)
-        .filter(|w| w.contains("::") && !w.starts_with("::"));
-    paths.map(words).filter(|p| p.len() > 1).collect()
-}
-
-#[test]
-fn a_use_names_everything_that_it_brings_in() {
-    let all = tree("crate::a::{self, b, c::{D as E, F}, *}");
-    let told: Vec<String> = all
-        .iter()
-        .map(|(p, n)| format!("{}={n}", p.join("/")))
-        .collect();
-    assert_eq!(
-        told,
-        [
-            "crate/a=self",
-            "crate/a/b=b",
-            "crate/a/c/D=E",
-            "crate/a/c/F=F",
-            "crate/a=*"
-        ]
-    );
+    Modules(files.iter().map(read).collect())
 }
 
 #[test]
 fn circles_are_found_through_what_a_module_passes_on() {
-    let modules = |files: &[(&str, &str)]| {
-        let read = |(name, text): &(&str, &str)| (words(name), Module::of(text));
-        Modules(files.iter().map(read).collect()).circles()
-    };
+    let modules = |files: &[(&str, &str)]| modules(files).circles();
     let facade = ("", "mod a; mod b; pub use a::A;");
     let clean = [
         facade,
@@ -295,11 +177,7 @@ fn a_cycle_between_folders_is_found_when_no_file_is_on_one() {
         ("load::run", "pub struct Run;"),
         ("focus", "use crate::load::Run;"),
     ];
-    let modules = Modules(
-        files
-            .map(|(name, text)| (words(name), Module::of(text)))
-            .into(),
-    );
+    let modules = modules(&files);
     assert!(modules.circles().is_empty());
     assert_eq!(modules.folder_cycles(), [["focus", "load"]]);
 }
