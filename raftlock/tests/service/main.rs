@@ -1,6 +1,7 @@
 //! The service from outside. One program, since each is long to build.
 #![allow(clippy::unwrap_used)]
 
+mod bench;
 mod breaking;
 mod buckets;
 mod clock_set_back;

@@ -1,6 +1,7 @@
-//! `raftlock bench`: a cluster of its own and load on it. Beside other services: `fencepost bench`.
+//! `raftlock bench`: a cluster of its own and load on it.
 
 mod cluster;
+mod compare;
 mod floor;
 mod growth;
 mod kill;
@@ -8,7 +9,7 @@ mod load;
 mod scenario;
 mod stream;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -17,8 +18,12 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::cluster::{Cluster, Setup};
+use self::compare::{Comparison, Peer};
 use self::load::{Outcome, Plan, drive, round};
 use self::stream::Work;
+
+/// `--connections each`.
+const EACH: usize = usize::MAX;
 
 /// Start a cluster on this machine and measure its performance
 #[derive(Debug, clap::Args)]
@@ -41,10 +46,19 @@ pub struct BenchArgs {
     /// How many clients to run, each in a closed loop
     #[arg(long, default_value_t = 512, value_parser = count)]
     clients: usize,
-    /// How many connections to each node the clients share; if this equals --clients, each client
-    /// has its own
-    #[arg(long, default_value_t = 4, value_parser = count)]
+    /// How many connections to each node the clients share; `each` gives every client its own, and
+    /// `shared` means 4
+    #[arg(long, default_value_t = 4, value_parser = connections)]
     connections: usize,
+    /// Give each client its own HTTP connection instead of a stream
+    #[arg(long)]
+    http: bool,
+    /// Compare with another service, by running `fencepost bench`
+    #[arg(long, value_enum, conflicts_with_all = ["scenario", "rate", "operations", "idle_groups", "snapshot_kb"])]
+    compare: Option<Peer>,
+    /// How many times --compare measures each service
+    #[arg(long, default_value_t = 3)]
+    rounds: u32,
     /// The workload
     #[arg(long, value_enum, default_value = "mix")]
     work: Work,
@@ -88,6 +102,14 @@ fn count(text: &str) -> Result<usize, String> {
     count.ok_or_else(|| "it is a number above 0".to_owned())
 }
 
+fn connections(text: &str) -> Result<usize, String> {
+    match text {
+        "shared" => Ok(4),
+        "each" => Ok(EACH),
+        _ => count(text).map_err(|why| format!("{why}, `shared` or `each`")),
+    }
+}
+
 /// Runs it and prints the figures. Its replicas and their data go when it ends, whatever ends it.
 pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
     let mut ended = signal(SignalKind::terminate()).context("signals")?;
@@ -110,6 +132,35 @@ async fn measure(args: BenchArgs) -> anyhow::Result<()> {
         None => tempfile::tempdir(),
     }
     .context("no directory for the replicas' data")?;
+    let mut figures = match args.compare {
+        Some(peer) => {
+            let comparison = Comparison {
+                peer,
+                replicas: args.replicas,
+                groups: args.groups,
+                seconds: args.seconds.max(1),
+                rounds: args.rounds.max(1),
+                data: data.path(),
+            };
+            comparison.run().await?
+        }
+        None => measure_cluster(&args, data.path()).await?,
+    };
+    figures["replicas"] = json!(args.replicas);
+    figures["groups"] = json!(args.groups);
+    if args.json {
+        println!("{figures}");
+    } else if args.compare.is_some() {
+        compare::print(&figures);
+    } else {
+        for (name, value) in figures.as_object().into_iter().flatten() {
+            println!("{name:>20}  {value}");
+        }
+    }
+    Ok(())
+}
+
+async fn measure_cluster(args: &BenchArgs, data: &Path) -> anyhow::Result<Value> {
     let mut setup = Setup {
         replicas: args.replicas,
         groups: args.groups,
@@ -121,27 +172,17 @@ async fn measure(args: BenchArgs) -> anyhow::Result<()> {
     setup
         .args
         .extend(args.snapshot_kb.map(|kb| format!("--snapshot-kb={kb}")));
-    let mut cluster = Cluster::start(&setup, data.path()).await?;
+    let mut cluster = Cluster::start(&setup, data).await?;
     let plan = Plan {
         work: args.work,
         seconds: Duration::from_secs(args.seconds.max(1)),
         operations: args.operations,
         rate: args.rate,
     };
-    let mut figures = match args.scenario {
-        Some(scenario) => scenario.run(&mut cluster, data.path()).await?,
-        None => load(&args, &mut cluster, plan).await?,
-    };
-    figures["replicas"] = json!(args.replicas);
-    figures["groups"] = json!(args.groups);
-    if args.json {
-        println!("{figures}");
-    } else {
-        for (name, value) in figures.as_object().into_iter().flatten() {
-            println!("{name:>20}  {value}");
-        }
+    match args.scenario {
+        Some(scenario) => scenario.run(&mut cluster, data).await,
+        None => load(args, &mut cluster, plan).await,
     }
-    Ok(())
 }
 
 async fn load(args: &BenchArgs, cluster: &mut Cluster, plan: Plan) -> anyhow::Result<Value> {
@@ -149,16 +190,31 @@ async fn load(args: &BenchArgs, cluster: &mut Cluster, plan: Plan) -> anyhow::Re
     let before = cluster.usage().0;
     let mut sizes = Vec::new();
     let busy = args.groups - args.idle_groups;
-    let clients =
-        stream::callers(&leaders, busy, args.clients, args.connections, plan.work).await?;
+    let connections = if args.http || args.connections == EACH {
+        args.clients
+    } else {
+        args.connections
+    };
+    let clients = stream::callers(
+        &leaders,
+        busy,
+        args.clients,
+        connections,
+        args.http,
+        plan.work,
+    )
+    .await?;
     let outcome = tokio::select! {
         outcome = drive(clients, plan) => outcome,
         never = growth::watch(cluster, &mut sizes) => match never? {},
     };
-    let cpu = cluster.usage().0.saturating_sub(before);
+    let (cpu, resident) = cluster.usage();
+    let cpu = cpu.saturating_sub(before);
     let mut figures = figures(&outcome);
     figures["clients"] = json!(args.clients);
-    figures["connections"] = json!(args.connections);
+    figures["connections"] = json!(connections);
+    figures["over"] = json!(if args.http { "http" } else { "stream" });
+    figures["replica_max_rss_mb"] = json!(resident >> 20);
     figures["work"] = json!(format!("{:?}", args.work).to_lowercase());
     figures["idle_groups"] = json!(args.idle_groups);
     figures["operations"] = json!(outcome.operations);

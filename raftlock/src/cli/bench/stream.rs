@@ -1,9 +1,10 @@
-//! Clients of a benchmark: over shared streams, as by the proxies of a fleet.
+//! Clients of a benchmark, which share streams or send plain HTTP requests.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use raftlock::buckets::BucketMap;
-use raftlock_client::{AcquireOptions, Stream};
+use raftlock_client::{AcquireOptions, Api, Stream};
 
 /// What the clients do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -17,9 +18,36 @@ pub enum Work {
     Contended,
 }
 
-/// A client over a shared stream.
+/// A connection to one node.
+#[derive(Clone)]
+enum Link {
+    Stream(Stream),
+    Http(Api),
+}
+
+impl Link {
+    async fn open(url: &str, http: bool) -> anyhow::Result<Link> {
+        if http {
+            let api = Api::new(&[url.to_owned()], Duration::from_secs(10))?;
+            return Ok(Link::Http(api));
+        }
+        let (stream, mut events) = Stream::connect(url).await?;
+        tokio::spawn(async move { while events.recv().await.is_some() {} });
+        Ok(Link::Stream(stream))
+    }
+
+    async fn create_session(&self, lock: &str) -> anyhow::Result<String> {
+        let opened = match self {
+            Link::Stream(stream) => stream.create_session(60_000, "bench", lock).await,
+            Link::Http(api) => api.create_session(60_000, "bench", Some(lock)).await,
+        };
+        Ok(opened.result()?.session)
+    }
+}
+
+/// One client and its lock.
 pub struct Caller {
-    stream: Stream,
+    link: Link,
     session: String,
     lock: String,
     options: AcquireOptions,
@@ -42,17 +70,18 @@ pub fn name_in(map: &BucketMap, group: u32, stem: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Opens streams and sessions for `clients`, each at the leader of its lock's group, which is one
-/// of the first `busy`. They share so many `connections` to each node.
+/// Opens connections and sessions for `clients`, each at the leader of its lock's group, which is
+/// one of the first `busy`. They share so many `connections` to each node.
 pub async fn callers(
     leaders: &[String],
     busy: u32,
     clients: usize,
     connections: usize,
+    http: bool,
     work: Work,
 ) -> anyhow::Result<Vec<Caller>> {
     let map = BucketMap::even(leaders.len() as u32);
-    let mut streams: HashMap<(String, usize), Stream> = HashMap::new();
+    let mut links: HashMap<(String, usize), Link> = HashMap::new();
     let mut sessions: HashMap<(u32, usize), String> = HashMap::new();
     // Who waits for a lock, or has a connection of its own, has a session of its own.
     let is_own = work == Work::Contended || connections >= clients;
@@ -64,24 +93,21 @@ pub async fn callers(
     for (number, lock) in locks.take(clients).enumerate() {
         let group = map.group_of(&lock);
         let key = (leaders[group as usize].clone(), number % connections);
-        if !streams.contains_key(&key) {
-            let (stream, mut events) = Stream::connect(&key.0).await?;
-            tokio::spawn(async move { while events.recv().await.is_some() {} });
-            streams.insert(key.clone(), stream);
+        if !links.contains_key(&key) {
+            links.insert(key.clone(), Link::open(&key.0, http).await?);
         }
-        let stream = streams[&key].clone();
+        let link = links[&key].clone();
         let slot = (group, number / shared);
         let session = match sessions.get(&slot) {
             Some(session) => session.clone(),
             None => {
-                let opened = stream.create_session(60_000, "bench", &lock).await;
-                let session = opened.result()?.session;
+                let session = link.create_session(&lock).await?;
                 sessions.insert(slot, session.clone());
                 session
             }
         };
         out.push(Caller {
-            stream,
+            link,
             session,
             lock,
             options: AcquireOptions {
@@ -97,33 +123,42 @@ pub async fn callers(
 impl Caller {
     /// Takes the lock, in turn with the others that want it.
     pub async fn acquire(&mut self) -> anyhow::Result<()> {
-        let taken = self
-            .stream
-            .acquire(&self.lock, &self.session, &self.options)
-            .await;
+        let (lock, session) = (&self.lock, &self.session);
+        let taken = match &self.link {
+            Link::Stream(stream) => stream.acquire(lock, session, &self.options).await,
+            Link::Http(api) => api.acquire(lock, session, &self.options).await,
+        };
         self.token = taken.result()?.token;
         Ok(())
     }
 
     /// Gives it back.
     pub async fn release(&mut self) -> anyhow::Result<()> {
-        let released = self
-            .stream
-            .release(&self.lock, &self.session, self.token, None)
-            .await;
+        let (lock, session) = (&self.lock, &self.session);
+        let released = match &self.link {
+            Link::Stream(stream) => stream.release(lock, session, self.token, None).await,
+            Link::Http(api) => api.release(lock, session, self.token, None).await,
+        };
         released.result()?;
         Ok(())
     }
 
     /// Keeps the session alive.
     pub async fn keepalive(&mut self) -> anyhow::Result<()> {
-        self.stream.keepalive(&self.session).await.result()?;
+        let alive = match &self.link {
+            Link::Stream(stream) => stream.keepalive(&self.session).await,
+            Link::Http(api) => api.keepalive(&self.session).await,
+        };
+        alive.result()?;
         Ok(())
     }
 
     /// Looks at the lock, linearizably.
     pub async fn read(&mut self) -> anyhow::Result<()> {
-        self.stream.show(&self.lock).await.result()?;
-        Ok(())
+        let shown = match &self.link {
+            Link::Stream(stream) => stream.show(&self.lock).await.result().map(drop),
+            Link::Http(api) => api.show(&self.lock).await.result().map(drop),
+        };
+        Ok(shown?)
     }
 }
