@@ -10,7 +10,23 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// An error that names the file.
 pub fn bad(path: &Path, what: impl Display) -> io::Error {
-    io::Error::other(format!("{}: {what}", path.display()))
+    let name = path.to_string_lossy();
+    // A private key that was pasted in place of its file must not reach the log.
+    if name.contains("-----BEGIN") || name.contains('\n') {
+        return io::Error::other("PEM text was given instead of a file name; save it in a file");
+    }
+    io::Error::other(format!("{name}: {what}"))
+}
+
+/// The parser's errors quote the file, so they are not passed on.
+fn unreadable(path: &Path, error: pem::Error) -> io::Error {
+    match error {
+        pem::Error::Io(error) => bad(path, error),
+        _ => bad(
+            path,
+            "is not valid PEM; check its line breaks and its BEGIN and END lines",
+        ),
+    }
 }
 
 /// The certificates of a file; at least one.
@@ -20,7 +36,7 @@ pub fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     match found {
         Ok(certs) if !certs.is_empty() => Ok(certs),
         Ok(_) => Err(bad(path, "holds no certificate")),
-        Err(error) => Err(bad(path, error)),
+        Err(error) => Err(unreadable(path, error)),
     }
 }
 
@@ -28,7 +44,7 @@ pub fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 pub fn key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
         pem::Error::NoItemsFound => bad(path, "holds no private key in PEM"),
-        other => bad(path, other),
+        other => unreadable(path, other),
     })
 }
 

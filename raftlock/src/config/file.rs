@@ -1,6 +1,8 @@
 //! A node's configuration as a TOML file. Flags go before what it says.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
@@ -93,16 +95,33 @@ impl ConfigFile {
     /// Reads it.
     pub fn read(path: &Path) -> Result<Self, String> {
         let place = path.display();
-        let text = std::fs::read_to_string(path).map_err(|error| format!("{place}: {error}"))?;
+        let text = read_text(path).map_err(|error| format!("{place}: {error}"))?;
         let mut file: ConfigFile = toml::from_str(&text)
             .map_err(|error| format!("{place}{}", in_one_line(&text, &error)))?;
-        file.admin_tokens
-            .extend(tokens_in(&file.admin_token_files)?);
-        for namespace in file.namespaces.values_mut() {
-            namespace.tokens.extend(tokens_in(&namespace.token_files)?);
+        let tokens = tokens_in(&file.admin_token_files, "admin_token_files")?;
+        file.admin_tokens.extend(tokens);
+        for (name, namespace) in &mut file.namespaces {
+            let key = format!("namespaces.{name}.token_files");
+            let tokens = tokens_in(&namespace.token_files, &key)?;
+            namespace.tokens.extend(tokens);
         }
         Ok(file)
     }
+}
+
+/// Reads a configuration or token file of at most 4 MiB.
+fn read_text(path: &Path) -> io::Result<String> {
+    const LIMIT: usize = 4 << 20;
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(LIMIT as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() > LIMIT {
+        return Err(io::Error::other(
+            "it is larger than the limit of 4 MiB; is it the right file?",
+        ));
+    }
+    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8 text"))
 }
 
 /// Where in a file, and what is wrong there.
@@ -113,14 +132,47 @@ fn in_one_line(text: &str, error: &toml::de::Error) -> String {
         let column = before[start.map_or(0, |at| at + 1)..].chars().count() + 1;
         format!(":{line}:{column}")
     });
-    format!("{at}: {}", error.message())
+    format!("{at}: {}", without_values(error.message()))
 }
 
-fn tokens_in(files: &[PathBuf]) -> Result<Vec<String>, String> {
-    let one = |path: &PathBuf| {
-        let text = std::fs::read_to_string(path);
-        text.map(|text| text.trim().to_owned())
-            .map_err(|error| format!("token file {}: {error}", path.display()))
+/// A serde message without the text that it quotes from the file, which may be a misplaced secret.
+/// An unknown key is kept if it looks like a misspelt one.
+fn without_values(message: &str) -> String {
+    let quoting = [
+        "invalid type",
+        "invalid value",
+        "unknown variant",
+        "unknown field",
+    ];
+    if !quoting.iter().any(|start| message.starts_with(start)) {
+        return message.to_owned();
+    }
+    let (found, expected) = message.split_at(message.rfind(", expected ").unwrap_or(message.len()));
+    let (kind, quoted) = found.split_once(['"', '`']).unwrap_or((found, ""));
+    let is_key = quoted
+        .bytes()
+        .all(|byte| matches!(byte, b'a'..=b'z' | b'_' | b'`'));
+    if kind.starts_with("unknown field") && is_key {
+        return message.to_owned();
+    }
+    format!("{}{expected}", kind.trim_end())
+}
+
+/// Reads the token files that `key` lists.
+fn tokens_in(files: &[PathBuf], key: &str) -> Result<Vec<String>, String> {
+    let one = |(number, path): (usize, &PathBuf)| match read_text(path) {
+        Ok(text) => Ok(text.trim().to_owned()),
+        Err(error) if is_surely_a_path(path) => {
+            Err(format!("token file {}: {error}", path.display()))
+        }
+        // The entry may be a token that was written in place of its file.
+        Err(error) => Err(format!("token file number {number} of {key}: {error}")),
     };
-    files.iter().map(one).collect()
+    (1..).zip(files).map(one).collect()
+}
+
+/// Whether it exists, or lies in an existing directory other than the root.
+fn is_surely_a_path(path: &Path) -> bool {
+    let is_inner_dir = |dir: &Path| dir.parent().is_some() && dir.is_dir();
+    path.exists() || path.parent().is_some_and(is_inner_dir)
 }

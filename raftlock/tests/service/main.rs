@@ -24,6 +24,7 @@ mod paused;
 mod peer_certificates;
 mod reload;
 mod restore;
+mod secrets;
 mod secure;
 mod set_back;
 mod stream;
