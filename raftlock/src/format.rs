@@ -1,7 +1,8 @@
 //! One number for all that replicas write: the log, snapshots, backups, and what they send each
 //! other.
 //!
-//! A release knows its own format and the one before. A cluster goes on in the format *in force*
+//! A release opens the data directories and backups of every released format. It talks only to
+//! peers that know its own format or the one before. A cluster goes on in the format *in force*
 //! until every replica knows the next and an administrator raises it; that is an entry in each
 //! group's log, and only what follows it may be of the new format.
 
@@ -21,7 +22,7 @@ pub const FORMAT: u32 = 4;
 pub(crate) const MOVES: u32 = 4;
 /// The format of directories and machines that name none.
 pub(crate) const UNNAMED: u32 = 3;
-/// The oldest format that this code can go on with.
+/// The first released format. Never raise it: stored data must open in every later release.
 const FIRST: u32 = 3;
 
 const FILE: &str = "format.json";
@@ -41,6 +42,7 @@ pub fn newest() -> u32 {
     PLAYED.unwrap_or(FORMAT)
 }
 
+/// The oldest format in which this release talks to a peer of another release.
 fn oldest() -> u32 {
     newest().saturating_sub(1).max(FIRST)
 }
@@ -71,12 +73,12 @@ pub(crate) fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
         }
     };
     check_known("it", format)?;
-    match oldest() {
-        oldest if format < oldest => Err(io::Error::other(format!(
-            "it is of format {format}, but this release supports none below {oldest}; upgrade one format at a time, and run `raftlock upgrade` after each"
-        ))),
-        _ => Ok(format),
+    if format < FIRST {
+        return Err(io::Error::other(format!(
+            "{FILE} names format {format}, but the first released format is {FIRST}; restore a backup"
+        )));
     }
+    Ok(format)
 }
 
 /// The format that a directory names.
@@ -132,8 +134,13 @@ impl Formats {
         if speaks > newest() {
             return Some("its format is too new for this release; upgrade one release at a time");
         }
-        (knows.max(speaks) < self.in_force())
-            .then_some("its release is too old for the format in force; start a later one there")
+        let knows = knows.max(speaks);
+        if knows < self.in_force() {
+            return Some("its release is too old for the format in force; start a later one there");
+        }
+        (knows < oldest()).then_some(
+            "its release is more than one format older than this one; stop all replicas, then start this release on each",
+        )
     }
 
     /// A peer was admitted that knows formats up to this one.

@@ -22,6 +22,7 @@ mod openapi;
 mod operating;
 mod paused;
 mod peer_certificates;
+mod released;
 mod reload;
 mod restore;
 mod secrets;

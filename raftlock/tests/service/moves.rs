@@ -238,7 +238,14 @@ async fn this_release_and_the_next_serve_together_under_load() {
     );
     cluster.nodes[0] = None;
     is_refused(&mut cluster.serve(0, FORMAT), &too_new);
-    is_refused(&mut cluster.serve(0, next + 2), "supports none below");
+
+    // A much later release opens the directory, but does not talk to these peers.
+    let later = Server::run(&mut cluster.serve(0, next + 2));
+    eventually("the later release refuses its peers", async || {
+        let said = later.said();
+        said.contains("more than one format older").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
