@@ -1,55 +1,65 @@
 //! Linearizability and lock-safety checks over histories of concurrent operations.
 //!
-//! [`check_events`] judges a history of events by one of the built-in models;
-//! [`check`] judges operations by any [`Model`].
+//! | to check | record with | then call |
+//! |---|---|---|
+//! | a lock | [`LockRecorder`] | [`LockRecorder::check`] |
+//! | your own [`Model`] or [`NondeterministicModel`] | [`Recorder`] | [`check_model`] |
+//! | events, against a built-in model | | [`check_events`] |
+//! | a run folder, or its events | | [`judge::judge`], [`judge::judge_events`] |
+//!
+//! The crate's README is a guide with examples.
 
 #![warn(unreachable_pub)]
 
+// The hidden modules serve the harness and the reports. `.ci/compat` checks them all the same.
+pub mod brute;
+#[doc(hidden)]
 pub mod checks;
 mod details;
+mod display;
 mod engine;
 mod error;
+#[doc(hidden)]
 pub mod exit;
 pub mod explain;
 mod fast;
+#[doc(hidden)]
 pub mod fold;
+pub mod generate;
 mod intake;
 pub mod judge;
 pub mod kind;
 mod memory;
 mod model;
 pub mod models;
+mod nondeterministic;
 pub mod ops;
 mod options;
 mod pair;
+pub mod record;
 mod report;
 mod search;
+#[doc(hidden)]
 pub mod store;
-// Unit tests use a part of it.
-#[cfg(test)]
-#[allow(dead_code, unreachable_pub)]
-#[path = "../testkit/src/lib.rs"]
-mod testkit;
+#[doc(hidden)]
 pub mod tried;
 pub mod verdict;
 mod vocabulary;
 
-/// The test kit names this crate so.
-#[cfg(test)]
-extern crate self as fencepost_checker;
-
-pub use self::engine::{check, check_events, check_history, check_records};
+pub use self::engine::{check, check_events, check_history, check_model, check_records};
 pub use self::error::CheckError;
 pub use self::intake::{Intake, OwnerBy, Unjudged};
 pub use self::kind::ModelKind;
 pub use self::model::Model;
 pub use self::models::values::clip;
+pub use self::nondeterministic::{NondeterministicModel, PowerSet};
 pub use self::ops::{NEVER, Timed};
 pub use self::options::{Engine, Options};
+pub use self::record::{LockRecorder, Recorder};
 pub use self::report::{KeyViolation, Outcome, Report, Spent};
 pub use self::vocabulary::{MODELS, ModelEntry};
 
-/// The README's example, run as a test.
+/// The README's examples, run as tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -45,6 +45,13 @@ pub trait Model: Sync {
     /// answered.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
+    /// The key of the object that `op` acts on, if the history has several independent objects.
+    /// Each key is checked separately and in parallel, starting from [`Model::initial`]. Return a
+    /// key for every operation or for none.
+    fn partition(&self, _op: &Self::Op) -> Option<String> {
+        None
+    }
+
     /// True if `op` leaves *every* state that allows it unchanged.
     fn is_read(&self, _op: &Self::Op) -> bool {
         false

@@ -9,8 +9,8 @@ pub(crate) const BEFORE: u64 = u64::MAX;
 
 /// One operation and the interval in which it took effect.
 ///
-/// `call` and `ret` are event indexes (or any stamps that are unique and rise
-/// with time); A precedes B if `A.ret < B.call`. A `ret` of [`NEVER`] means that
+/// `call` and `ret` are event indexes or timestamps. A precedes B if `A.ret < B.call`, so
+/// operations that meet at one stamp are concurrent. A `ret` of [`NEVER`] means that
 /// the operation is *optional*: nobody was told its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Timed<O> {

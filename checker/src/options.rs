@@ -50,7 +50,8 @@ pub struct Options {
     /// verdict on every machine.
     pub max_states: Option<u64>,
     /// Split a history by key before it is checked (locality: a history is
-    /// linearizable iff its part at each object is).
+    /// linearizable iff its part at each object is). A custom model decides this itself, in
+    /// `Model::partition`.
     pub partition: bool,
     /// Whether a try that failed as `busy` is evidence that the lock was held.
     pub busy_counts: bool,

@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::pair::Keyed;
 use crate::report::{KeyViolation, Outcome, Report, Spent};
 
-pub(super) fn outcome<O>(
+fn outcome<O>(
     decision: Decision,
     ops: &[Timed<O>],
     key: Option<&str>,
@@ -71,8 +71,8 @@ fn each<T: Send>(n: usize, parallel: bool, one: &(dyn Fn(usize) -> T + Sync)) ->
 }
 
 impl Job<'_> {
-    /// Time or memory was up before the history was read.
-    pub(crate) fn stopped(&self, why: &CheckError) -> Report {
+    /// The report of a history that could not be read.
+    pub(crate) fn stopped(&self, why: &dyn std::fmt::Display) -> Report {
         let spent = Spent {
             reason: why.to_string(),
             millis: self.started.elapsed().as_millis() as u64,

@@ -1,6 +1,7 @@
 //! From events to a report.
 
 mod advice;
+mod custom;
 mod decide;
 mod holders;
 mod judging;
@@ -13,13 +14,12 @@ use std::time::Instant;
 
 use fencepost_history::{Event, History, Record, Value};
 
+pub use self::custom::{check, check_model};
 use self::judging::Job;
 use self::stream::{Feed, Indexes, Sink, Stamps};
 use crate::error::CheckError;
 use crate::intake::Words;
 use crate::kind::ModelKind;
-use crate::model::Model;
-use crate::ops::Timed;
 use crate::options::Options;
 use crate::report::{Outcome, Report, Spent};
 
@@ -113,44 +113,6 @@ pub fn check_history(
         )
     });
     ranked(ranked_events, model, initial, options)
-}
-
-/// Checks operations of one object against a model of the caller's own.
-///
-/// Operations may come in any order; each interval must be sane (`call < ret`)
-/// and all stamps distinct.
-pub fn check<M: Model>(history: &[Timed<M::Op>], model: &M, options: &Options) -> Outcome {
-    let mut ops = history.to_vec();
-    ops.sort_by_key(|o| o.call);
-    if let Some(o) = ops.iter().find(|o| o.call >= o.ret) {
-        let reason = format!(
-            "malformed: an operation returns at {} and is called at {}",
-            o.ret, o.call
-        );
-        return Outcome::Unknown(Spent {
-            reason,
-            ..Spent::default()
-        });
-    }
-    let tell = kinds::Debugged;
-    let task = decide::Task {
-        model,
-        ops: &ops,
-        fast: None,
-        tell: &tell,
-        states: &tell,
-        options,
-        started: Instant::now(),
-        first_look: None,
-    };
-    match task.decide() {
-        Ok(d) => judging::outcome(d.decision, &ops, None, &tell, &|s| s),
-        // Only `both` can disagree, and there is no second engine here.
-        Err((fast, search)) => Outcome::Unknown(Spent {
-            reason: format!("engines disagree: {fast}, {search}"),
-            ..Spent::default()
-        }),
-    }
 }
 
 fn ranked<E: Borrow<Event>>(

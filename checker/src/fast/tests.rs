@@ -4,14 +4,15 @@
 
 use super::prefix::{NearLinear, Pending, cut};
 use super::{Fast, Finding, cores, counting, fenced, fenced_register, reentrant, zones};
+use crate::brute;
+use crate::generate::locks::{Habits, LockClients, perturb};
+use crate::generate::registers::{self, Mix, RegClients};
+use crate::generate::{self, Rng, Shape};
 use crate::model::Model;
 use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
-use crate::testkit::locks::{Habits, LockClients, perturb};
-use crate::testkit::registers::{self, Mix, RegClients};
-use crate::testkit::{self, Rng, Shape, brute};
 
 fn cases() -> u64 {
     std::env::var("FENCEPOST_CASES")
@@ -39,7 +40,7 @@ where
             unknown,
             lag: 30 + rng.below(40),
         };
-        let mut ops = testkit::history(
+        let mut ops = generate::history(
             &mut LockClients::new(make(), habits, clients),
             shape,
             &mut rng,
@@ -262,7 +263,7 @@ fn registers_against_oracle<M>(
             unknown,
             lag: 30 + rng.below(50),
         };
-        let mut ops = testkit::history(&mut RegClients::new(make(), mix), shape, &mut rng);
+        let mut ops = generate::history(&mut RegClients::new(make(), mix), shape, &mut rng);
         let faults = rng.below(4);
         for _ in 0..faults {
             registers::perturb(&mut ops, &mix, &mut rng);
@@ -388,7 +389,7 @@ fn long_locks<M: Model<Op = LockOp>>(
     };
     let of = |shape: Shape, rng: &mut Rng| {
         let mut clients = LockClients::new(make(), habits, shape.clients);
-        let mut ops = testkit::history(&mut clients, shape, rng);
+        let mut ops = generate::history(&mut clients, shape, rng);
         for _ in 0..rng.below(3) {
             perturb(&mut ops, &habits, rng);
         }
@@ -406,7 +407,7 @@ fn long_registers<M: Model<Op = RegOp>>(
     M::State: registers::Shows,
 {
     let of = |shape: Shape, rng: &mut Rng| {
-        let mut ops = testkit::history(&mut RegClients::new(make(), mix), shape, rng);
+        let mut ops = generate::history(&mut RegClients::new(make(), mix), shape, rng);
         for _ in 0..rng.below(3) {
             registers::perturb(&mut ops, &mix, rng);
         }

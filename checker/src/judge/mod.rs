@@ -6,6 +6,7 @@ mod live;
 mod outcome;
 mod tokenless;
 
+use std::borrow::Borrow;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -71,7 +72,7 @@ pub fn judge_observed(
     observer: &mut dyn Observer,
 ) -> Result<(VerdictFile, Option<Observed>), JudgeError> {
     let run = run_file(folder)?;
-    let mut judging = Judging::new(&run, folder, observer)?;
+    let mut judging = Judging::with_store(&run, folder, observer)?;
     let history = history_of(folder);
     let streamed = judging.stream(&history, observer);
     let plain = streamed.is_ok() && judging.warnings.is_empty();
@@ -95,9 +96,46 @@ pub fn judge_observed(
         Err(Stop::Read(e)) => judging.stop(&e),
         Ok(()) => {}
     }
-    let (mut verdict, observed) = judging.finish(&run, folder)?;
-    stamp_stories(&mut verdict, &history);
+    judging.mind_the_end(&run);
+    let lineup = &mut judging.lineup;
+    if !judging.cut && lineup.asks_store() {
+        read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
+    }
+    let (mut verdict, observed) = judging.finish(&run);
+    let readers = std::iter::once_with(|| Reader::open(&history)).flatten();
+    let records = readers.flat_map(|reader| reader.map_while(Result::ok));
+    stamp_stories(&mut verdict, records.map(|r| (r.event.index, r.event.time)));
     Ok((verdict, plain.then_some(observed)))
+}
+
+/// Applies the checks of a run to events in memory, which have the format of `history.jsonl` and
+/// rising indexes. `run` states what the lock promises and what is expected of each check.
+///
+/// There is no store's log, so the checks that need one are unknown.
+pub fn judge_events<I>(run: &RunFile, events: I) -> VerdictFile
+where
+    I: IntoIterator,
+    I::Item: Borrow<Event>,
+{
+    let mut judging = Judging::new(run);
+    let mut times = Vec::new();
+    for (position, event) in (1..).zip(events) {
+        let event: &Event = event.borrow();
+        let checked = if judging.last >= Some(event.index) {
+            let what = "the index does not rise; sort the events by index";
+            Err(ReadError::malformed(position, what))
+        } else {
+            judging.event(event, position, &mut ())
+        };
+        if let Err(error) = checked {
+            judging.malformed = Some(error.to_string());
+            break;
+        }
+        times.push((event.index, event.time));
+    }
+    let (mut verdict, _) = judging.finish(run);
+    stamp_stories(&mut verdict, times.into_iter());
+    verdict
 }
 
 /// Reads `run.json` of a folder.
@@ -114,19 +152,15 @@ pub(crate) fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
 }
 
 /// An engine knows the events of its story by index alone: their stamps come from the history.
-fn stamp_stories(verdict: &mut VerdictFile, history: &Path) {
+fn stamp_stories(verdict: &mut VerdictFile, times: impl Iterator<Item = (u64, i64)>) {
     let stories = verdict.checks.values_mut().map(|c| &mut c.story);
     let mut bare: Vec<&mut Step> = stories.flatten().filter(|s| s.time == 0).collect();
     if bare.is_empty() {
         return;
     }
-    let Ok(reader) = Reader::open(history) else {
-        return;
-    };
-    for record in reader.map_while(Result::ok) {
-        let e = record.event;
-        for step in bare.iter_mut().filter(|s| s.index == e.index) {
-            step.time = e.time;
+    for (index, time) in times {
+        for step in bare.iter_mut().filter(|s| s.index == index) {
+            step.time = time;
         }
     }
     for check in verdict.checks.values_mut() {
@@ -174,27 +208,9 @@ struct Judging {
 }
 
 impl Judging {
-    fn new(
-        run: &RunFile,
-        folder: &Path,
-        observer: &mut dyn Observer,
-    ) -> Result<Judging, JudgeError> {
-        let mut lineup = Lineup::new(run);
-        let (mut accepted, mut refused) = (0, 0);
-        let log = read_store(folder, |op| {
-            if op.f.changes() {
-                *(if op.accepted {
-                    &mut accepted
-                } else {
-                    &mut refused
-                }) += 1;
-            }
-            lineup.store(op);
-            observer.store(op);
-        });
-        let log = log.map_err(of_store)?;
-        Ok(Judging {
-            lineup,
+    fn new(run: &RunFile) -> Judging {
+        Judging {
+            lineup: Lineup::new(run),
             asked: Asked::default(),
             tokens: Tokens::default(),
             tried: tried::Count::default(),
@@ -203,14 +219,30 @@ impl Judging {
             malformed: None,
             cut: false,
             known_until: run.known_until.unwrap_or(i64::MAX),
-            log,
+            log: LogEnd::default(),
             phase: None,
             last: None,
-            accepted,
-            refused,
+            accepted: 0,
+            refused: 0,
             acknowledged: 0,
             told_refused: 0,
-        })
+        }
+    }
+
+    fn with_store(
+        run: &RunFile,
+        folder: &Path,
+        observer: &mut dyn Observer,
+    ) -> Result<Judging, JudgeError> {
+        let mut judging = Judging::new(run);
+        let log = read_store(folder, |op| {
+            judging.accepted += u64::from(op.f.changes() && op.accepted);
+            judging.refused += u64::from(op.f.changes() && !op.accepted);
+            judging.lineup.store(op);
+            observer.store(op);
+        });
+        judging.log = log.map_err(of_store)?;
+        Ok(judging)
     }
 
     fn event(
@@ -282,7 +314,7 @@ impl Judging {
 
     /// Reads all events, sorts them by index, and judges as far as they make sense.
     fn sorted(run: &RunFile, folder: &Path, path: &Path) -> Result<Judging, JudgeError> {
-        let mut judging = Judging::new(run, folder, &mut ())?;
+        let mut judging = Judging::with_store(run, folder, &mut ())?;
         let history = match read_path(path) {
             Ok(history) => history,
             Err(e) => {
@@ -335,16 +367,7 @@ impl Judging {
         })
     }
 
-    fn finish(
-        mut self,
-        run: &RunFile,
-        folder: &Path,
-    ) -> Result<(VerdictFile, Observed), JudgeError> {
-        self.mind_the_end(run);
-        let lineup = &mut self.lineup;
-        if !self.cut && lineup.asks_store() {
-            read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
-        }
+    fn finish(mut self, run: &RunFile) -> (VerdictFile, Observed) {
         let lacks = self.log_lacks();
         let (_, not_applied) = applied(&self.lineup.fold().faults, run.faults_planned);
         let around = Circumstances {
@@ -390,7 +413,7 @@ impl Judging {
             tried: self.tried.finish(),
         };
         let log = self.log;
-        Ok((verdict, Observed { fold, log }))
+        (verdict, Observed { fold, log })
     }
 }
 

@@ -6,14 +6,15 @@ mod steps;
 mod tables;
 
 use super::{Bounds, Found, run};
+use crate::brute;
+use crate::generate::locks::{self, Habits, LockClients};
+use crate::generate::registers::{self, Mix, RegClients, Shows};
+use crate::generate::{self, Rng, Shape};
 use crate::model::Model;
 use crate::models::lock_ops::LockOp;
 use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFenced};
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
-use crate::testkit::locks::{self, Habits, LockClients};
-use crate::testkit::registers::{self, Mix, RegClients, Shows};
-use crate::testkit::{self, Rng, Shape, brute};
 
 fn cases() -> u64 {
     std::env::var("FENCEPOST_CASES")
@@ -53,7 +54,7 @@ fn lock<M: Model<Op = LockOp>>(make: impl Fn() -> M, habits: Habits) {
             unknown: 10 * rng.below(4),
             lag: 30 + rng.below(40),
         };
-        let mut ops = testkit::history(
+        let mut ops = generate::history(
             &mut LockClients::new(make(), habits, clients),
             shape,
             &mut rng,
@@ -81,7 +82,7 @@ where
             unknown: 10 * rng.below(4),
             lag: 30 + rng.below(50),
         };
-        let mut ops = testkit::history(&mut RegClients::new(make(), mix), shape, &mut rng);
+        let mut ops = generate::history(&mut RegClients::new(make(), mix), shape, &mut rng);
         for _ in 0..rng.below(4) {
             registers::perturb(&mut ops, &mix, &mut rng);
         }
@@ -221,7 +222,7 @@ fn registers_agree() {
 /// Good histories with stamps swapped, answers exchanged, operations dropped.
 fn objects<W, F>(make: F)
 where
-    W: testkit::Workload,
+    W: generate::Workload,
     F: Fn() -> W,
 {
     let mut bad = 0;
@@ -233,14 +234,14 @@ where
             unknown: 10 * rng.below(3),
             lag: 30 + rng.below(50),
         };
-        let mut ops = testkit::history(&mut make(), shape, &mut rng);
+        let mut ops = generate::history(&mut make(), shape, &mut rng);
         for _ in 0..rng.below(4) {
             let (i, j) = (
                 rng.below(ops.len() as u64) as usize,
                 rng.below(ops.len() as u64) as usize,
             );
             match rng.below(3) {
-                0 => testkit::swap_stamps(&mut ops, &mut rng),
+                0 => generate::swap_stamps(&mut ops, &mut rng),
                 1 if !ops[i].is_optional() && !ops[j].is_optional() => {
                     let other = ops[j].op.clone();
                     ops[j].op = std::mem::replace(&mut ops[i].op, other);
@@ -256,7 +257,7 @@ where
 
 #[test]
 fn objects_agree() {
-    use crate::testkit::objects::{KvClients, QueueClients, SetClients};
+    use crate::generate::objects::{KvClients, QueueClients, SetClients};
     objects(|| KvClients::new(1, 15));
     objects(|| KvClients::new(1, 50));
     objects(|| KvClients::new(3, 20));

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use askama::Template;
-use fencepost_checker::{Outcome, Report};
+use fencepost_checker::{Outcome, Report, exit};
 use fencepost_history::printable;
 
 use crate::ReportError;
@@ -26,6 +26,27 @@ pub struct Subject<'a> {
     /// Outcome in one word, and exit code.
     pub word: &'a str,
     pub exit_code: u8,
+}
+
+/// A self-contained HTML page with the result of a check, and the picture of a violation if the
+/// report has one. A report from [`fencepost_checker::check_model`] does.
+///
+/// # Errors
+/// As [`page`].
+pub fn html(title: &str, report: &Report) -> Result<String, ReportError> {
+    let (word, exit_code) = match report.outcome {
+        Outcome::Violated(_) => ("violated", exit::VIOLATED),
+        Outcome::Linearizable if !report.is_vacuous() => ("linearizable", exit::OK),
+        _ => ("unknown", exit::UNKNOWN),
+    };
+    page(&Subject {
+        name: title,
+        report,
+        names: &[],
+        warnings: &[],
+        word,
+        exit_code,
+    })
 }
 
 /// The page.

@@ -1,9 +1,8 @@
 //! Clients of a register: read, write, compare-and-set, with fences or without.
 
-use fencepost_checker::Model;
-use fencepost_checker::models::register::{RegCall, RegOp, Took};
-
 use super::{Rng, Workload};
+use crate::Model;
+use crate::models::register::{RegCall, RegOp, Took};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mix {
@@ -124,7 +123,7 @@ where
 }
 
 /// Changes one answer, fence or outcome: most often a fault.
-pub fn perturb(ops: &mut Vec<fencepost_checker::Timed<RegOp>>, mix: &Mix, rng: &mut Rng) {
+pub fn perturb(ops: &mut Vec<crate::Timed<RegOp>>, mix: &Mix, rng: &mut Rng) {
     if ops.is_empty() {
         return;
     }

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
-use fencepost_checker::{Model, Timed};
+use crate::{Model, Timed};
 
 /// When an operation ran; `ret` is `None` where nobody learned the outcome.
 #[derive(Clone, Copy, Debug)]

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use fencepost_checker::Model;
-use fencepost_checker::models::collections::{Queue, QueueOp, Set, SetOp};
-use fencepost_checker::models::kv::{Kv, KvCall, KvOp};
-
 use super::{Rng, Workload};
+use crate::Model;
+use crate::models::collections::{Queue, QueueOp, Set, SetOp};
+use crate::models::kv::{Kv, KvCall, KvOp};
 
 /// Get, put and append; texts of puts and appends are distinct.
 pub struct KvClients {

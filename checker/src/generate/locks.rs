@@ -1,10 +1,9 @@
 //! Clients of a lock: acquire, work, release; now and then a try, a question,
 //! a release of what is not held, or a revocation of somebody else's hold.
 
-use fencepost_checker::Model;
-use fencepost_checker::models::lock_ops::{Answer, LockCall, LockOp};
-
 use super::{Rng, Workload};
+use crate::Model;
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
 
 /// What lock clients do.
 #[derive(Clone, Copy, Debug, Default)]
@@ -167,7 +166,7 @@ impl<M: Model<Op = LockOp>> Workload for LockClients<M> {
 }
 
 /// Changes one answer, owner, fence or outcome: most often a fault.
-pub fn perturb(ops: &mut Vec<fencepost_checker::Timed<LockOp>>, habits: &Habits, rng: &mut Rng) {
+pub fn perturb(ops: &mut Vec<crate::Timed<LockOp>>, habits: &Habits, rng: &mut Rng) {
     if ops.is_empty() {
         return;
     }
@@ -195,7 +194,7 @@ pub fn perturb(ops: &mut Vec<fencepost_checker::Timed<LockOp>>, habits: &Habits,
         3 => {
             let held = o.op.call == LockCall::Held
                 || o.op.answer == Answer::No && o.op.call == LockCall::Acquire;
-            (o.ret, o.op.answer) = (fencepost_checker::NEVER, Answer::Unknown);
+            (o.ret, o.op.answer) = (crate::NEVER, Answer::Unknown);
             if o.op.call == LockCall::Acquire {
                 o.op.fence = None;
             }

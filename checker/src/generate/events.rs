@@ -1,9 +1,10 @@
 //! Generated operations as the events of a history.
 
-use fencepost_checker::models::lock_ops::{Answer, LockCall, LockOp};
-use fencepost_checker::models::register::{RegCall, RegOp, Took};
-use fencepost_checker::{NEVER, Timed};
 use fencepost_history::{Event, EventType, Process, Value};
+
+use crate::models::lock_ops::{Answer, LockCall, LockOp};
+use crate::models::register::{RegCall, RegOp, Took};
+use crate::{NEVER, Timed};
 
 /// Events of one lock, in order; times are the stamps.
 pub fn of_lock(ops: &[Timed<LockOp>]) -> impl Iterator<Item = Event> + '_ {
