@@ -32,10 +32,21 @@ fn write(to: &mut dyn Write, text: &str) -> std::io::Result<()> {
             Some(line) => (line, "\n"),
             None => (line, ""),
         };
-        to.write_all(printable(line).as_bytes())?;
+        to.write_all(without_commands(&printable(line)).as_bytes())?;
         to.write_all(end.as_bytes())?;
     }
     to.flush()
+}
+
+/// Escapes what GitHub Actions would obey: `::name::` at the start of a line, and `##[name]`
+/// anywhere. Names and messages from users can end up at the start of a wrapped line.
+fn without_commands(line: &str) -> String {
+    let line = line.replace("##[", "##\\[");
+    let rest = line.trim_start().strip_prefix("::");
+    if rest.is_some_and(|rest| rest.contains("::")) {
+        return line.replacen("::", "\\::", 1);
+    }
+    line
 }
 
 macro_rules! println {

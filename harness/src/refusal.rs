@@ -1,7 +1,14 @@
 //! Files that people write, in TOML: what is wrong is told with its line and column, and with the
 //! word that was meant.
 
+use std::io::{self, Read};
+use std::path::Path;
+
+use bytesize::ByteSize;
 use serde::de::DeserializeOwned;
+
+/// The parser needs many times a file's size in memory.
+const MAX_SIZE: ByteSize = ByteSize::mib(4);
 
 /// `path:line:column: what`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +38,41 @@ impl Refusal {
     }
 }
 
+/// Whether a word on the command line names a file rather than something built in.
+pub(crate) fn is_path(word: &str) -> bool {
+    word.contains('/') || word.to_ascii_lowercase().ends_with(".toml")
+}
+
+/// The text of a TOML file, which is UTF-8, or UTF-16 with a byte order mark as PowerShell writes
+/// it.
+///
+/// # Errors
+/// If the file cannot be read, is too large, or has another encoding.
+pub(crate) fn load(path: impl AsRef<Path>) -> io::Result<String> {
+    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path)?;
+    file.take(MAX_SIZE.0 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_SIZE.0 {
+        let what = format!("it is larger than {MAX_SIZE}, the limit for a TOML file");
+        return Err(invalid(what));
+    }
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks::<2>();
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
+        text.ok_or_else(|| invalid("it is not valid UTF-16; save it as UTF-8".into()))
+    };
+    match &bytes[..] {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        all => std::str::from_utf8(all).map(str::to_owned).map_err(|e| {
+            let line = all[..e.valid_up_to()].split(|b| *b == b'\n').count();
+            invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))
+        }),
+    }
+}
+
 /// Reads a whole file's text; `path` is for messages only.
 ///
 /// # Errors
@@ -39,7 +81,12 @@ pub(crate) fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Ref
     toml::from_str(text).map_err(|e: toml::de::Error| {
         let message = e.message().lines().next().unwrap_or("not TOML");
         let offset = e.span().map_or(0, |s| s.start);
-        Refusal::at(path, text, offset, with_suggestion(message))
+        let mut refusal = Refusal::at(path, text, offset, with_suggestion(message));
+        let line = text.lines().nth(refusal.line - 1).unwrap_or_default();
+        if line.contains(['\u{a0}', '“', '”', '‘', '’']) {
+            refusal.what += "; note that this line has a non-breaking space or a curly quote";
+        }
+        refusal
     })
 }
 

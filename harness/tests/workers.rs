@@ -69,6 +69,35 @@ fn a_worker_that_dies() {
     misbehaves("dies", "worker:0 died: exit status: 7; it had printed ");
 }
 
+#[test]
+fn blank_lines_and_byte_order_marks_are_skipped() {
+    misbehaves("untidy", "worker:0 died: exit status: 7");
+}
+
+#[test]
+fn a_flood_of_events_ends_the_run_without_a_pass() {
+    let patient = SHORT.replace("300ms", "60s");
+    misbehaves_in(&patient, "floods", &["worker:0 printed far more"]);
+}
+
+#[test]
+fn a_huge_standard_error_is_shortened_with_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("short.toml"), SHORT.replace("300ms", "60s")).unwrap();
+    let script = repo("harness/tests/workers/odd.sh");
+    let mut run = command(dir.path(), "run short.toml --out run --worker");
+    let out = run.arg(format!("sh {} noisy", script.display()));
+    let out = out.output().unwrap();
+    assert!(
+        told(&out).contains("worker-0.log exceeded"),
+        "{}",
+        told(&out)
+    );
+    let log = std::fs::read_to_string(dir.path().join("run/logs/worker-0.log")).unwrap();
+    assert!(log.len() <= 16 << 20, "{}", log.len());
+    assert!(log.contains("[fencepost: worker-0.log exceeded"));
+}
+
 /// What a dozen waited for is no answer of the service.
 #[test]
 fn a_worker_that_dies_while_clients_wait() {

@@ -19,6 +19,8 @@ pub mod read;
 pub mod run;
 pub mod stamp;
 mod strange;
+#[doc(hidden)]
+pub mod units;
 pub mod value;
 mod words;
 pub mod write;

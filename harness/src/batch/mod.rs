@@ -19,6 +19,5 @@ pub use fencepost_reports::row::{Planned, Row, exit_code};
 pub(crate) use self::execute::output_of;
 pub(crate) use self::plan::fits;
 pub use self::plan::{named, planned};
-pub(crate) use self::pool::interrupted;
 pub use self::pool::{Pool, carry_out};
 pub use self::results::{Results, clear};

@@ -6,6 +6,7 @@ use fencepost_reports::limits::{Limit, Metric};
 use fencepost_reports::row::Planned;
 
 use crate::images::fnv;
+use crate::outputs::file_name;
 use crate::scenario::{Scenario, Workload, longest};
 
 /// One run of a scenario that was found by this word, on its own service with its own load.
@@ -75,7 +76,7 @@ pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
         } else {
             &run.fault
         };
-        let mut name = format!("{}-{}", plain(&run.system), plain(what));
+        let mut name = format!("{}-{}", file_name(&run.system), file_name(what));
         if workers.len() > 1 {
             let n = workers
                 .iter()
@@ -94,20 +95,6 @@ pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
         taken.insert(run.run.clone());
     }
     runs
-}
-
-/// A name that is a file's on every system; of a path its last part.
-fn plain(name: &str) -> String {
-    let name = name.rsplit('/').next().unwrap_or(name);
-    let name = name.trim_end_matches(".toml");
-    let keep = |c: char| {
-        if c.is_alphanumeric() || "-_.".contains(c) {
-            c
-        } else {
-            '-'
-        }
-    };
-    name.trim_start_matches('.').chars().map(keep).collect()
 }
 
 #[cfg(test)]

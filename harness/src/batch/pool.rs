@@ -6,11 +6,11 @@ use fencepost_checker::verdict::Outcome;
 use fencepost_reports::row::{Came, Planned, Row};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::execute;
 use super::results::{Results, put_aside};
+use crate::run::signals::interrupted;
 
 /// A run that takes so much longer than its load hangs.
 const SLACK: Duration = Duration::from_secs(600);
@@ -37,6 +37,7 @@ pub async fn carry_out(
     pool: Pool,
     mut told: impl FnMut(&Row),
 ) -> Result<bool, String> {
+    results.check_run_folders()?;
     let (stop, stopped) = watch::channel(false);
     let interrupted = interrupted();
     tokio::pin!(interrupted);
@@ -93,17 +94,5 @@ async fn tried(
             return row;
         }
         failed.push(row.reason);
-    }
-}
-
-/// The first SIGINT or SIGTERM.
-pub(crate) async fn interrupted() {
-    let streams = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [Ok(mut int), Ok(mut term)] = streams else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = int.recv() => {}
-        _ = term.recv() => {}
     }
 }

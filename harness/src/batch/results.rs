@@ -1,7 +1,7 @@
 //! The folder of many runs: one JSON file that is always whole, and what is told from it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, TryLockError};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::noise::{self, Compared};
 use super::{execute, junit, summary};
+use crate::outputs::{self, Claim};
 
 /// `ci.json` or `matrix.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -36,7 +37,7 @@ pub struct Results {
     title: String,
     file: File,
     /// Of the folder: two programs in it would take each other's runs for leftovers.
-    _lock: fs::File,
+    _lock: Claim,
 }
 
 /// Moves the results of earlier times out of a folder that nobody has named, beside it.
@@ -69,16 +70,15 @@ pub fn clear(dir: &Path, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn locked(dir: &Path) -> Result<fs::File, String> {
-    let shown = dir.display();
-    let folder = fs::File::open(dir).map_err(|e| format!("{shown}: {e}"))?;
-    match folder.try_lock() {
-        Err(TryLockError::WouldBlock) => Err(format!(
-            "{shown} is in use by another fencepost; name another --out"
-        )),
-        // A file system without locks has none to respect.
-        _ => Ok(folder),
-    }
+fn locked(dir: &Path) -> Result<Claim, String> {
+    outputs::claim(dir).map_err(|e| e.to_string())
+}
+
+/// Checks the reports that are written beside the JSON file `name`.
+fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
+    let mut reports = vec!["junit.xml", "summary.md"];
+    reports.extend((name == MATRIX).then_some("matrix.html"));
+    outputs::check_files(dir, &reports).map_err(|e| e.to_string())
 }
 
 impl Results {
@@ -93,12 +93,13 @@ impl Results {
         planned: Vec<Planned>,
     ) -> Result<Self, String> {
         let shown = dir.display();
+        let _lock = locked(dir)?;
         if dir.join(name).exists() {
             return Err(format!("{shown} already holds {name}; name another --out"));
         }
-        fs::create_dir_all(dir).map_err(|e| format!("{shown}: {e}"))?;
+        check_reports(dir, name)?;
         let results = Results {
-            _lock: locked(dir)?,
+            _lock,
             dir: dir.canonicalize().map_err(|e| format!("{shown}: {e}"))?,
             name,
             title: title.into(),
@@ -108,6 +109,7 @@ impl Results {
                 ..File::default()
             },
         };
+        results.check_run_folders()?;
         // Whoever is killed during the first run can go on as well.
         results.write()?;
         Ok(results)
@@ -139,6 +141,7 @@ impl Results {
                 path.display()
             ));
         }
+        check_reports(dir, name)?;
         let mut results = Results {
             _lock,
             dir: dir
@@ -174,11 +177,27 @@ impl Results {
             match execute::left_behind(&planned, &run) {
                 Some(row) => self.file.rows.push(row),
                 None => {
+                    let marks = [
+                        "run.json",
+                        "logs/witness.log",
+                        "logs/node-0.log",
+                        ".run.json",
+                    ];
+                    outputs::check_disposable(&run, &marks).map_err(|e| e.to_string())?;
                     fs::remove_dir_all(&run).map_err(|e| format!("{}: {e}", run.display()))?;
                 }
             }
         }
         self.write()
+    }
+
+    /// Checks that nothing is where the runs that are left will create their folders.
+    pub(super) fn check_run_folders(&self) -> Result<(), String> {
+        let check = |run: &Planned| outputs::check_absent(&self.dir.join(&run.run));
+        self.left()
+            .iter()
+            .try_for_each(check)
+            .map_err(|e| e.to_string())
     }
 
     pub fn dir(&self) -> &Path {

@@ -37,8 +37,8 @@ pub(crate) fn planned(
         Some(words) if words.is_empty() => Err("a worker is empty; give its command line".into()),
         Some(words) => Ok(words),
     };
-    let lease = humantime::parse_duration(ttl.unwrap_or("1s"))
-        .map_err(|e| format!("`ttl` must be a duration such as \"2s\": {e}"))?;
+    let lease = fencepost_history::units::duration(ttl.unwrap_or("1s"))
+        .map_err(|e| format!("`ttl` must be a duration: {e}"))?;
     let thorough = name == THOROUGH;
     let leases = if thorough { LEASES_THOROUGH } else { LEASES };
     Ok(Planned {

@@ -79,7 +79,7 @@ pub(crate) fn instead(
         undemand(&mut varied, &system.facts());
     }
     let path = dir.join(format!("{}.toml", planned.run));
-    std::fs::write(&path, to_toml(&varied)?).map_err(|e| format!("{}: {e}", path.display()))?;
+    crate::outputs::write_new(&path, &to_toml(&varied)?).map_err(|e| e.to_string())?;
     let found_by = path.display().to_string();
     let Planned {
         lasts, fingerprint, ..

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
-use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::risk::at_most;
 use fencepost_reports::terminal::Digest;
@@ -18,7 +17,7 @@ use crate::batch::{
     self, Planned, Pool, Results, Row, carry_out, clear, folder, named, summary, table,
 };
 use crate::hunt::vary;
-use crate::scenario::{self, Scenario, longest};
+use crate::scenario::{self, Scenario, absolute_time};
 
 /// Repeat a scenario with varied faults until a check is violated
 ///
@@ -45,8 +44,8 @@ pub(crate) struct Args {
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
     /// Start no run after this time
-    #[arg(long, value_name = "TIME", default_value = "10m")]
-    budget: Span,
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = absolute_time)]
+    budget: Duration,
     /// After the first run, aim faults at the lock states that have been hit least often, and
     /// report which states were hit
     #[arg(long)]
@@ -106,7 +105,7 @@ fn plan(args: &Args, s: &Scenario, found_by: &str, seed: u64) -> Planned {
 
 /// Whether the user ended it.
 async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, String> {
-    let end = Instant::now() + longest(&args.budget, Duration::from_secs(1));
+    let end = Instant::now() + args.budget;
     let pool = Pool {
         jobs: args.jobs.get(),
         until: Some(end),

@@ -25,6 +25,7 @@ pages! {
     "reference" / "outcomes",
     "reference" / "lock-clients",
     "reference" / "history-format",
+    "reference" / "limits",
 }
 
 /// The width of the text if the output is not a terminal.

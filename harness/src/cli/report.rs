@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_checker::judge::history_of;
 use fencepost_reports::suite::{self, RESULTS_FILE, Results};
 use fencepost_reports::terminal::Digest;
 use fencepost_reports::{Pass, ReportError};
 
 use super::process::fail;
 use super::show;
+use crate::outputs;
 
 /// Regenerate the reports of a run or a test
 ///
@@ -22,6 +24,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
+    if let Err(e) = outputs::check_files(&args.folder, &outputs::REPORTS) {
+        return fail(exit::USAGE, e);
+    }
     match write(&args.folder) {
         Ok(()) => {
             println!("{}", show::near(&args.folder.join("report.html")));
@@ -38,6 +43,15 @@ fn write(folder: &Path) -> Result<(), ReportError> {
         suite::write_reports(folder, &results)?;
         println!("{}", suite::text(folder, &results));
     } else {
+        // The folder of a gate has reports too, which those of an empty run must not replace.
+        let files = [
+            history_of(folder),
+            folder.join("run.json"),
+            folder.join("verdict.json"),
+        ];
+        if !files.iter().any(|file| file.exists()) {
+            return Err(ReportError::NotAFolder(folder.into()));
+        }
         println!(
             "{}\n",
             Digest::render(folder, Pass::default())?.explanation()

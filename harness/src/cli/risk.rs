@@ -9,14 +9,14 @@ use fencepost_checker::exit;
 use fencepost_checker::judge::history_of;
 use fencepost_history::Reader;
 use fencepost_history::body::{Action, Body, FaultStatus};
-use fencepost_nemesis::schedule::Span;
 use fencepost_reports::riskmap::{Cell, Map};
 
 use super::process::{block_on, fail};
 use super::{run, show};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named};
 use crate::hunt::{Place, to_toml};
-use crate::scenario::longest;
+use crate::outputs;
+use crate::scenario::absolute_time;
 
 /// Measure how often a paused holder overwrites newer data
 ///
@@ -34,18 +34,20 @@ pub(crate) struct Args {
     #[arg(
         long,
         value_name = "TIMES",
+        value_parser = absolute_time,
         value_delimiter = ',',
         default_value = "1s,2s,4s"
     )]
-    ttl: Vec<Span>,
+    ttl: Vec<Duration>,
     /// How long the holder is paused, separated by commas
     #[arg(
         long,
         value_name = "TIMES",
+        value_parser = absolute_time,
         value_delimiter = ',',
         default_value = "500ms,1500ms,3s,5s"
     )]
-    pause: Vec<Span>,
+    pause: Vec<Duration>,
     /// Lock requests per second from each of two clients, separated by commas
     #[arg(
         long,
@@ -75,12 +77,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let made =
-        Results::create(&args.out, "runs.json", "risk", Vec::new()).and_then(|mut results| {
-            results.plan_more(planned(args, results.dir())?);
-            Ok(results)
-        });
-    let mut results = match made {
+    let mut results = match open(args) {
         Ok(results) => results,
         Err(e) => return fail(exit::USAGE, e),
     };
@@ -108,9 +105,15 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
 }
 
+fn open(args: &Args) -> Result<Results, String> {
+    outputs::check_files(&args.out, &["risk.json", "risk.html"]).map_err(|e| e.to_string())?;
+    let mut results = Results::create(&args.out, "runs.json", "risk", Vec::new())?;
+    results.plan_more(planned(args, results.dir())?);
+    Ok(results)
+}
+
 /// All places, those of one rate and lease beside each other.
 fn places(args: &Args) -> Result<Vec<Place>, String> {
-    let time = |span: &Span| longest(span, Duration::from_secs(1));
     let mut all = Vec::new();
     for rate in &args.rate {
         if !(0.01..=1_000.0).contains(rate) {
@@ -119,9 +122,9 @@ fn places(args: &Args) -> Result<Vec<Place>, String> {
             ));
         }
         for ttl in &args.ttl {
-            let place = |pause| Place {
-                ttl: time(ttl),
-                pause: time(pause),
+            let place = |pause: &Duration| Place {
+                ttl: *ttl,
+                pause: *pause,
                 rate: *rate,
             };
             all.extend(args.pause.iter().map(place));
@@ -135,7 +138,7 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
     for place in places(args)? {
         let s = place.scenario(args.times).map_err(|e| e.to_string())?;
         let path = dir.join(format!("{}.toml", place.name()));
-        std::fs::write(&path, to_toml(&s)?).map_err(|e| format!("{}: {e}", path.display()))?;
+        outputs::write_new(&path, &to_toml(&s)?).map_err(|e| e.to_string())?;
         let planned = Planned {
             system: args.system.clone(),
             fault: place.name(),

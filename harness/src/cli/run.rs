@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_workloads::{locks, stores};
+use serde_json::{Number, Value};
 
 use super::process::{block_on, fail};
 use super::{progress, show};
@@ -105,11 +106,15 @@ pub(crate) fn main(args: Args) -> ExitCode {
     };
     if plan {
         return match run::outline(&options) {
-            Ok(text) => {
-                print!("{text}");
+            Ok(outline) => {
+                if json {
+                    raw(serde_json::json!(outline));
+                } else {
+                    println!("{outline}");
+                }
                 ExitCode::SUCCESS
             }
-            Err(e) => fail(e.exit_code(), e),
+            Err(e) => refuse(&e, json),
         };
     }
     let s = &options.scenario;
@@ -134,12 +139,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
     });
     match result {
         Err(code) => code,
-        Ok(Err(e)) => {
-            if json && e.is_unfit() {
-                raw(serde_json::json!({ "not_applicable": e.to_string() }));
-            }
-            fail(e.exit_code(), e)
-        }
+        Ok(Err(e)) => refuse(&e, json),
         Ok(Ok(report)) => {
             if json {
                 show::json(&report)
@@ -149,6 +149,13 @@ pub(crate) fn main(args: Args) -> ExitCode {
             ExitCode::from(report.verdict.exit_code)
         }
     }
+}
+
+fn refuse(e: &run::RunError, json: bool) -> ExitCode {
+    if json && e.is_unfit() {
+        raw(serde_json::json!({ "not_applicable": e.to_string() }));
+    }
+    fail(e.exit_code(), e)
 }
 
 /// The scenario with everything that the command line changes, and the command that repeats it.
@@ -299,13 +306,22 @@ fn valid(s: &Scenario) -> Result<(), String> {
     scenario::validate(s).map_err(|what| format!("{}: {what}", s.name))
 }
 
-/// Parameters as the command line has them. A value is JSON where it is JSON, else a string.
+/// Parameters that are text even if they look like a number.
+const TEXT_PARAMETERS: [&str; 2] = ["release", "password"];
+
+/// Parses `--param`. A value is JSON if it parses as JSON, and otherwise text. A number that would
+/// lose its spelling, such as `1.10` or `1e5`, is text too.
 pub(super) fn parameters(said: &[String]) -> Result<system::Params, String> {
     let one = |param: &String| {
         let (name, value) = param
             .split_once('=')
             .ok_or_else(|| format!("--param {param}: write it as name=value"))?;
-        let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
+        let is_text = |n: &Number| n.to_string() != value || TEXT_PARAMETERS.contains(&name);
+        let value = match serde_json::from_str(value) {
+            Ok(Value::Number(number)) if is_text(&number) => value.into(),
+            Ok(json) => json,
+            Err(_) => value.into(),
+        };
         Ok((name.to_owned(), value))
     };
     said.iter().map(one).collect()

@@ -11,8 +11,8 @@ use super::process::{block_on, fail};
 use super::{show, test};
 use crate::batch::{Pool, Results, carry_out, summary, table as runs_table};
 use crate::out::raw;
-use crate::record;
 use crate::selftest::{self, Machine, Plan, Row, Wish, table};
+use crate::{outputs, record};
 
 /// Seeds of `--full`.
 const FULL: u64 = 5;
@@ -151,6 +151,14 @@ fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Results), String> {
             args.out.display()
         ));
     }
+    let names = [
+        "selftest.json",
+        "selftest.md",
+        "selftest.html",
+        "summary.md",
+        "junit.xml",
+    ];
+    outputs::check_files(&args.out, &names).map_err(|e| e.to_string())?;
     let files = absolute(&args.out)?.join("controls");
     selftest::write_files(&files, &controls)?;
     let wish = Wish {

@@ -44,6 +44,15 @@ pub(crate) fn man(args: &Man, program: Command) -> ExitCode {
             Err(e) => fail(exit::HARNESS, e),
         };
     };
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let names: Vec<String> = entries
+        .filter_map(|e| e.file_name().into_string().ok())
+        .collect();
+    let is_page = |name: &&str| name.starts_with("fencepost") && name.ends_with(".1");
+    let pages: Vec<&str> = names.iter().map(String::as_str).filter(is_page).collect();
+    if let Err(e) = crate::outputs::check_files(dir, &pages) {
+        return fail(exit::USAGE, e);
+    }
     let made = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(program, dir));
     match made {
         Ok(()) => ExitCode::SUCCESS,

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
-use fencepost_nemesis::schedule::Span;
 
 use super::process::{block_on, fail};
 use super::show;
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, folder, summary};
 use crate::hunt::{Size, Smaller, smaller, to_toml};
-use crate::scenario::{Scenario, longest};
+use crate::outputs::{self, Claim, Occupied};
+use crate::scenario::{Scenario, absolute_time};
 
 /// Reduce a failing run to a smaller scenario that still fails
 ///
@@ -29,8 +29,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     repeats: u64,
     /// Start no step after this time
-    #[arg(long, value_name = "TIME", default_value = "20m")]
-    budget: Span,
+    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = absolute_time)]
+    budget: Duration,
     /// How many runs execute at once
     #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
     jobs: NonZeroUsize,
@@ -61,6 +61,7 @@ impl From<String> for Stop {
 struct Search<'a> {
     args: &'a Args,
     out: PathBuf,
+    _claim: Claim,
     check: String,
     /// What the run was told beside its scenario.
     like: Planned,
@@ -136,7 +137,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
         ..Planned::default()
     };
     // A service's own file stays where it is: its commands are told from there.
-    if let Some(path) = said("--system").filter(|word| word.ends_with(".toml")) {
+    if let Some(path) = said("--system").filter(|word| crate::refusal::is_path(word)) {
         let params = std::mem::take(&mut scenario.params);
         like.params = params
             .iter()
@@ -158,6 +159,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     }
     let search = Search {
         args,
+        _claim: claim(&out).map_err(|e| e.to_string())?,
         out,
         check: check.into(),
         like,
@@ -166,10 +168,18 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     Ok((search, scenario))
 }
 
+/// Claims the folder, unless the search would replace or delete a user's files in it.
+fn claim(out: &Path) -> Result<Claim, Occupied> {
+    let claim = outputs::claim(out)?;
+    outputs::check_files(out, &[SHRUNK, "shown"])?;
+    outputs::check_disposable(&out.join("tries"), &["tries.json"])?;
+    Ok(claim)
+}
+
 impl Search<'_> {
     /// Tells the smallest scenario that was found, and how often it shows the violation.
     async fn shrink(&self, from: &Scenario) -> Result<(), Stop> {
-        let end = Instant::now() + longest(&self.args.budget, Duration::from_secs(1));
+        let end = Instant::now() + self.args.budget;
         let first = self.shows(from, None).await?;
         eprintln!(
             "Original scenario: violated in {} of {} runs",

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use fencepost_checker::exit;
+use fencepost_history::units;
 use fencepost_reports::row::Planned;
 use fencepost_reports::suite::{self as pages, Results};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -18,6 +19,7 @@ use super::run::{On, parameters, reach_servers};
 use super::show;
 use crate::host::{self, HostKind};
 use crate::out::raw;
+use crate::outputs;
 use crate::suite::{self, NO_SYSTEM, Options};
 use crate::system::{System, Which};
 
@@ -46,7 +48,7 @@ pub(crate) struct Args {
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
     /// The lease to request [default: 1s, or the shortest that the service grants]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::duration)]
     ttl: Option<Duration>,
     /// Run only this case, such as release/2/delay-past-lease
     #[arg(long, value_name = "NAME")]
@@ -61,7 +63,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value = "24")]
     jobs: NonZeroUsize,
     /// How long the worker may take to respond to `init`
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = units::duration)]
     start_timeout: Duration,
     /// An empty folder for the results [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
@@ -116,6 +118,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 
 /// `fencepost check` on the folder of a test.
 pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
+    if let Err(e) = outputs::check_files(dir, &outputs::REPORTS) {
+        return fail(exit::USAGE, e);
+    }
     match suite::check_again(dir).and_then(|results| thorough::with_server_cases(dir, results)) {
         Ok(results) => conclude(dir, &results, json),
         Err(e) => fail(exit::MALFORMED, e),

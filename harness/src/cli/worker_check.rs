@@ -19,7 +19,7 @@ use super::run::{On, parameters};
 use super::show;
 use crate::host::{self, Host, HostKind, HostOptions, Process, ProcessSpec, Running, UnitId};
 use crate::out::raw;
-use crate::record::RunFolder;
+use crate::record::{LogLimiter, RunFolder};
 use crate::scenario::longest;
 use crate::system::{System, Which};
 use crate::worker::Link;
@@ -106,8 +106,12 @@ async fn examine(args: &Args, system: Box<dyn System>) -> Result<usize, String> 
     };
     let host = host::open(args.on.host(&*system), options).await;
     let host = host.map_err(|e| e.to_string())?;
+    let logs = LogLimiter::start(folder.file("logs"));
     let wrong = with_service(args, &*system, &host, &folder).await;
     let stopped = host.stop().await.map_err(|e| e.to_string());
+    for warning in logs.stop().await {
+        eprintln!("warning: {warning}");
+    }
     wrong.and_then(|wrong| stopped.map(|()| wrong))
 }
 

@@ -1,9 +1,22 @@
 //! The folder of one run.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 use thiserror::Error;
+
+use super::logs::logs_in;
+use crate::outputs::{self, Claim, Occupied};
+
+/// The files of a run besides `run.json`, its history, its logs and its reports.
+const FILES: [&str; 5] = [
+    "store.jsonl",
+    "schedule.jsonl",
+    "latency.json",
+    "verdict.json",
+    ".reserve",
+];
 
 #[derive(Debug, Error)]
 pub(crate) enum FolderError {
@@ -13,32 +26,43 @@ pub(crate) enum FolderError {
     NotEmpty { path: String },
     #[error("cannot create the run folder {path}: {cause}")]
     Create { path: String, cause: io::Error },
+    #[error(transparent)]
+    Occupied(#[from] Occupied),
 }
 
 /// Paths of a run's files (docs/reference/history-format.md).
 #[derive(Clone, Debug)]
 pub(crate) struct RunFolder {
     pub dir: PathBuf,
+    _claim: Arc<Claim>,
 }
 
 impl RunFolder {
-    /// Creates the folder that `--out` names.
+    /// Creates and claims the folder that `--out` names.
     ///
     /// # Errors
-    /// When it already holds a run, or cannot be created.
+    /// If it is in use, already holds a run, has a file that a run would replace, or cannot be
+    /// created.
     pub(crate) fn at(dir: &Path) -> Result<Self, FolderError> {
         let path = dir.display().to_string();
+        let failed = |cause| FolderError::Create {
+            path: path.clone(),
+            cause,
+        };
+        fs::create_dir_all(dir).map_err(failed)?;
+        let claim = outputs::claim(dir);
         if dir.join("run.json").exists() || dir.join("history.jsonl").exists() {
             return Err(FolderError::Taken { path });
         }
-        fs::create_dir_all(dir.join("logs")).map_err(|cause| FolderError::Create {
-            path: path.clone(),
-            cause,
-        })?;
-        let dir = dir
-            .canonicalize()
-            .map_err(|cause| FolderError::Create { path, cause })?;
-        Ok(RunFolder { dir })
+        let claim = claim?;
+        outputs::check_files(dir, &outputs::REPORTS)?;
+        outputs::check_files(dir, &FILES)?;
+        logs_in(&dir.join("logs")).try_for_each(|log| outputs::check_absent(&log))?;
+        fs::create_dir_all(dir.join("logs")).map_err(failed)?;
+        Ok(RunFolder {
+            dir: dir.canonicalize().map_err(failed)?,
+            _claim: Arc::new(claim),
+        })
     }
 
     /// Creates a new folder below `runs` and points the link `latest` at it.
@@ -46,11 +70,13 @@ impl RunFolder {
     /// # Errors
     /// As [`at`](Self::at). A link that cannot be made is no error.
     pub(crate) fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
-        let leaf = format!("{name}-{run_id}");
+        let leaf = format!("{}-{run_id}", outputs::file_name(name));
         let folder = Self::at(&runs.join(&leaf))?;
         let staged = runs.join(format!(".latest-{run_id}"));
-        if std::os::unix::fs::symlink(&leaf, &staged).is_ok()
-            && fs::rename(&staged, runs.join("latest")).is_err()
+        let latest = runs.join("latest");
+        if (latest.is_symlink() || !latest.exists())
+            && std::os::unix::fs::symlink(&leaf, &staged).is_ok()
+            && fs::rename(&staged, latest).is_err()
         {
             let _ = fs::remove_file(&staged);
         }

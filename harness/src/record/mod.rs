@@ -1,9 +1,10 @@
 //! The one writer of `history.jsonl`: it gives index and stamp together.
 
 mod folder;
+mod logs;
 mod runfile;
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -13,6 +14,7 @@ pub(crate) use fencepost_history::Stamp;
 use thiserror::Error;
 
 pub(crate) use self::folder::{FolderError, RunFolder};
+pub(crate) use self::logs::{LogLimiter, trim_log};
 pub(crate) use self::runfile::{describe, now, write};
 
 /// Kept aside so that the end of a run can still be written when the disk is full.
@@ -49,15 +51,11 @@ impl Recorder<File> {
     pub(crate) fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
         let path = dir.join("history.jsonl");
         let open = |path: &Path| {
-            OpenOptions::new()
-                .create(true)
-                .truncate(true)
-                .write(true)
-                .open(path)
-                .map_err(|cause| RecordError::Open {
-                    path: path.display().to_string(),
-                    cause,
-                })
+            // Even on a file system without locks, two runs never write one history.
+            File::create_new(path).map_err(|cause| RecordError::Open {
+                path: path.display().to_string(),
+                cause,
+            })
         };
         let out = open(&path)?;
         let reserve = dir.join(".reserve");

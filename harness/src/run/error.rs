@@ -61,7 +61,11 @@ impl RunError {
             || matches!(
                 self,
                 RunError::Wrong(_)
-                    | RunError::Folder(FolderError::Taken { .. } | FolderError::NotEmpty { .. })
+                    | RunError::Folder(
+                        FolderError::Taken { .. }
+                            | FolderError::NotEmpty { .. }
+                            | FolderError::Occupied(_)
+                    )
                     | RunError::System(SystemError::Unknown { .. })
             )
     }

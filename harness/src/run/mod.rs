@@ -36,6 +36,7 @@ pub(crate) use self::options::{Options, Report};
 pub(crate) use self::outline::outline;
 use self::testbed::Testbed;
 pub(crate) use self::testbed::clean_up;
+use crate::record::LogLimiter;
 
 /// Carries a scenario out and judges it.
 ///
@@ -45,6 +46,7 @@ pub(crate) use self::testbed::clean_up;
 pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
     let mut testbed = Testbed::open(&options).await?;
     let mut signals = signals::listen();
+    let logs = LogLimiter::start(testbed.folder.file("logs"));
     let started = tokio::select! {
         started = testbed.start(&options, progress.clone()) => started,
         Some(()) = signals.recv() => Err(RunError::Interrupted),
@@ -54,10 +56,17 @@ pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Rep
         Err(e) => Err(e),
     };
     match result {
-        Ok(ending) => finish::finish(testbed, ending, &options).await,
+        Ok(ending) => {
+            let mut report = finish::finish(testbed, ending, &options).await?;
+            report.warnings.extend(logs.stop().await);
+            Ok(report)
+        }
         Err(e) => {
             testbed.file.failure = Some(e.to_string());
             testbed.close(Status::Failed).await;
+            for warning in logs.stop().await {
+                eprintln!("warning: {warning}");
+            }
             Err(e)
         }
     }

@@ -1,12 +1,13 @@
 //! What a run would start, attach to, break and heal (`--plan`). Nothing is touched.
 
-use std::fmt::Write;
+use std::fmt;
 
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_nemesis::{Target, Targets};
 use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::{self};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::{Options, RunError, fits};
@@ -15,11 +16,50 @@ use crate::images;
 use crate::scenario::{HostKind, Scenario};
 use crate::system::{System, Which};
 
-/// The text.
+/// The plan of a run. Its fields are the output of `--plan --json`.
+#[derive(Serialize)]
+pub(crate) struct Outline {
+    scenario: String,
+    system: String,
+    host: &'static str,
+    seed: u64,
+    steps: Vec<Step>,
+}
+
+#[derive(Serialize)]
+struct Step {
+    action: &'static str,
+    description: String,
+}
+
+impl Outline {
+    fn add(&mut self, action: &'static str, description: &str) {
+        self.steps.push(Step {
+            action,
+            description: description.into(),
+        });
+    }
+}
+
+impl fmt::Display for Outline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} on {}, host {}, seed {}: this is only a plan, and nothing was started",
+            self.scenario, self.system, self.host, self.seed
+        )?;
+        for step in &self.steps {
+            write!(f, "\n  {:<7} {}", step.action, step.description)?;
+        }
+        Ok(())
+    }
+}
+
+/// Plans a run.
 ///
 /// # Errors
 /// What a run would refuse before it starts anything.
-pub(crate) fn outline(options: &Options) -> Result<String, RunError> {
+pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
     let s = &options.scenario;
     let system = s.system.open(s.params.clone())?;
     // What a worker of somebody's own promises is known once it runs.
@@ -27,14 +67,14 @@ pub(crate) fn outline(options: &Options) -> Result<String, RunError> {
         fits::fits(s, &s.promises.over(system.facts()))?;
     }
     fits::may_touch(s, system.running().as_ref())?;
-    let mut text = format!(
-        "{} on {}, host {}, seed {}: this is only a plan, and nothing was started\n",
-        s.name,
-        s.system,
-        s.host.name(),
-        options.seed
-    );
-    servers(&mut text, options, system.as_ref());
+    let mut outline = Outline {
+        scenario: s.name.clone(),
+        system: s.system.to_string(),
+        host: s.host.name(),
+        seed: options.seed,
+        steps: Vec::new(),
+    };
+    servers(&mut outline, options, system.as_ref());
     let worker = match (&options.worker, &s.system) {
         (Some(own), _) => own.clone(),
         (None, Which::Described(d)) if !d.worker.is_empty() => d.worker.clone(),
@@ -43,34 +83,25 @@ pub(crate) fn outline(options: &Options) -> Result<String, RunError> {
             system.client(&site(s)).name
         ),
     };
-    line(
-        &mut text,
-        "start",
-        &format!("{} workers: {worker}", s.workers),
-    );
+    outline.add("start", &format!("{} workers: {worker}", s.workers));
     if stores::find(&s.store.kind).is_ok_and(|store| store.home == Home::Witness) {
-        line(&mut text, "start", "the store: fencepost witness");
+        outline.add("start", "the store: fencepost witness");
     }
     for command in commands(&s.system) {
-        line(&mut text, "run", &command);
+        outline.add("run", &command);
     }
     for plan in &s.faults {
-        faults(&mut text, plan);
+        faults(&mut outline, plan);
     }
-    line(&mut text, "remove", end(system.running().as_ref(), s.host));
-    Ok(text)
+    outline.add("remove", end(system.running().as_ref(), s.host));
+    Ok(outline)
 }
 
 fn site(s: &Scenario) -> Site {
     Site::planned(s.host)
 }
 
-fn line(text: &mut String, what: &str, of: &str) {
-    // Writing to a string does not fail.
-    let _ = writeln!(text, "  {what:<7} {of}");
-}
-
-fn servers(text: &mut String, options: &Options, system: &dyn System) {
+fn servers(outline: &mut Outline, options: &Options, system: &dyn System) {
     let s = &options.scenario;
     let nodes = system.nodes(&site(s));
     match system.running() {
@@ -83,11 +114,7 @@ fn servers(text: &mut String, options: &Options, system: &dyn System) {
                     HostKind::Local => String::new(),
                     HostKind::Docker | HostKind::Swarm => format!(" from {}", image(options, node)),
                 };
-                line(
-                    text,
-                    "start",
-                    &format!("node:{i} {}{from}: {command}", node.name),
-                );
+                outline.add("start", &format!("node:{i} {}{from}: {command}", node.name));
             }
         }
         Some(Running::Containers(c)) => {
@@ -95,16 +122,12 @@ fn servers(text: &mut String, options: &Options, system: &dyn System) {
                 .compose
                 .map_or_else(String::new, |p| format!(" of compose project {p}"));
             for (i, name) in c.names.iter().enumerate() {
-                line(text, "attach", &format!("node:{i}: container {name}{of}"));
+                outline.add("attach", &format!("node:{i}: container {name}{of}"));
             }
         }
         Some(Running::Endpoints(all)) => {
             for (i, to) in all.iter().enumerate() {
-                line(
-                    text,
-                    "reach",
-                    &format!("node:{i}: {to}, which is not touched"),
-                );
+                outline.add("reach", &format!("node:{i}: {to}, which is not touched"));
             }
         }
     }
@@ -137,7 +160,7 @@ fn commands(system: &Which) -> Vec<String> {
         .collect()
 }
 
-fn faults(text: &mut String, plan: &Plan) {
+fn faults(outline: &mut Outline, plan: &Plan) {
     let own = plan.fault.iter().map(|f| (f.as_str(), &plan.target));
     let with = plan.with.iter().map(|p| (p.fault.as_str(), &p.target));
     let mix = plan.mix.iter().map(|c| (c.fault.as_str(), &c.target));
@@ -147,8 +170,7 @@ fn faults(text: &mut String, plan: &Plan) {
             .iter()
             .find(|f| f.name == fault)
             .map_or("", |f| f.about);
-        line(
-            text,
+        outline.add(
             "break",
             &format!("{fault} of {}, {when} ({about})", words(target)),
         );

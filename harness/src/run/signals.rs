@@ -1,22 +1,44 @@
-//! Ctrl-C and SIGTERM end a run in order; a second one ends it at once.
+//! Ctrl-C, SIGTERM and SIGHUP end a run in order, with a verdict.
 
+use futures_util::StreamExt;
+use futures_util::stream::{self, Stream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::core::{Command, CoreHandle};
 
-/// Every SIGINT and SIGTERM from now on.
+/// Every signal that interrupts a command, from now on.
+fn interrupts() -> impl Stream<Item = ()> + Unpin + Send {
+    let hangup = (!ignores_hangup()).then(SignalKind::hangup);
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
+    // Where a handler cannot be installed, the signal kills: `fencepost heal` cleans up.
+    let signals = (kinds.into_iter().chain(hangup)).filter_map(|kind| signal(kind).ok());
+    stream::select_all(signals.map(|mut one| stream::poll_fn(move |cx| one.poll_recv(cx))))
+}
+
+/// Whether the process runs under `nohup`, which a handler would undo.
+fn ignores_hangup() -> bool {
+    // SAFETY: all zeros is a valid `sigaction`, and without a new action the call only fills it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Every interruption from now on.
 pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
     let (tx, rx) = mpsc::unbounded_channel();
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        // Where a handler cannot be installed, the signal kills: `fencepost heal` cleans up.
-        let Ok(mut stream) = signal(kind) else {
-            continue;
-        };
-        let tx = tx.clone();
-        tokio::spawn(async move { while stream.recv().await.is_some() && tx.send(()).is_ok() {} });
-    }
+    let mut signals = interrupts();
+    tokio::spawn(async move { while signals.next().await.is_some() && tx.send(()).is_ok() {} });
     rx
+}
+
+/// Completes at the next interruption.
+pub(crate) async fn interrupted() {
+    if interrupts().next().await.is_none() {
+        std::future::pending::<()>().await;
+    }
 }
 
 /// Hands interruptions to the core.

@@ -8,6 +8,7 @@ mod parse;
 mod purpose;
 #[cfg(test)]
 mod table_tests;
+mod times;
 mod types;
 
 pub(crate) use fencepost_history::{HostKind, Mode, Workload};
@@ -15,4 +16,5 @@ pub(crate) use fencepost_history::{HostKind, Mode, Workload};
 pub(crate) use self::builtin::{builtin, builtins};
 pub(crate) use self::parse::{ScenarioError, find, parse, validate};
 pub(crate) use self::purpose::Purpose;
+pub(crate) use self::times::absolute_time;
 pub(crate) use self::types::{Kind, Scenario, longest, shortest};

@@ -4,9 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use fencepost_checker::checks::result_names;
+use fencepost_nemesis::schedule::Plan;
 
 use super::types::{Scenario, longest};
-use super::{Mode, builtin, builtins, mix};
+use super::{Mode, builtin, builtins, mix, times};
+use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
 use crate::system::FileError;
 
@@ -30,8 +32,7 @@ pub(crate) enum ScenarioError {
 /// # Errors
 /// Not found (with the nearest name), unreadable, or refused at its line.
 pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
-    let looks_like_path = word.contains('/') || word.ends_with(".toml");
-    if !looks_like_path {
+    if !refusal::is_path(word) {
         return match builtin(word) {
             Some(text) => parse(&format!("scenarios/{word}.toml"), text),
             None => Err(ScenarioError::NotFound {
@@ -40,10 +41,13 @@ pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
             }),
         };
     }
-    let text = std::fs::read_to_string(word).map_err(|cause| ScenarioError::Unreadable {
+    let text = refusal::load(word).map_err(|cause| ScenarioError::Unreadable {
         path: word.into(),
         cause,
     })?;
+    if text.trim().is_empty() {
+        eprintln!("warning: {word} is empty, so every setting has its default");
+    }
     parse(word, &text)
 }
 
@@ -67,6 +71,7 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
             .map(|n| n.to_string_lossy().into_owned())
             .unwrap_or_default();
     }
+    s.faults.iter_mut().for_each(convert_quantities);
     validate(&s).map_err(|what| ScenarioError::Value {
         path: path.into(),
         what,
@@ -74,11 +79,29 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     Ok(s)
 }
 
+/// Turns durations and sizes in the parameters of faults into numbers, which `run.json` records.
+fn convert_quantities(plan: &mut Plan) {
+    let mix = plan.mix.iter_mut().map(|choice| &mut choice.params);
+    let with = plan.with.iter_mut().map(|piece| &mut piece.params);
+    for params in mix.chain(with).chain([&mut plan.params]) {
+        quantities::convert(params);
+        let tables = params.values_mut().filter_map(|v| v.as_object_mut());
+        tables.for_each(quantities::convert);
+    }
+}
+
 /// Ranges that types do not hold.
 ///
 /// # Errors
 /// One line that names the key.
 pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
+    if s.name.contains(char::is_control) {
+        return Err(format!(
+            "`name` is {:?}; it must be one line without control characters",
+            s.name
+        ));
+    }
+    times::validate(s)?;
     let ttl = s.ttl();
     let at_most = |what: &str, n: u64, most: u64| {
         if n == 0 || n > most {

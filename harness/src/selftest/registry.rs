@@ -128,8 +128,8 @@ pub(crate) fn write_files(dir: &Path, controls: &[Control]) -> Result<(), String
     let write = |name: &str, text: &str| {
         let path = dir.join(name);
         let made = fs::create_dir_all(path.parent().unwrap_or(dir));
-        let written = made.and_then(|()| fs::write(&path, text));
-        written.map_err(|e| format!("{}: {e}", path.display()))
+        made.map_err(|e| format!("{}: {e}", path.display()))?;
+        crate::outputs::write_new(&path, text).map_err(|e| e.to_string())
     };
     for (name, text) in FILES {
         write(name, text)?;

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::{Duration, Instant};
 
 use fencepost_history::{Stamp, names};
@@ -19,10 +19,15 @@ use tokio::sync::watch;
 use super::history::{Actor, History};
 use crate::host::log::last_lines;
 use crate::proxy::Proxy;
+use crate::record::trim_log;
 use crate::worker::{Asked, Heard, Link, Reading, Session};
 
 /// How often a worker is asked for its claims.
 const PING: Duration = Duration::from_millis(100);
+
+/// The size limit of a worker's log. It is lower than in a run, because every case has its own
+/// logs.
+const LOG_LIMIT: u64 = 2 << 20;
 
 #[derive(Clone, Debug)]
 enum Status {
@@ -210,6 +215,14 @@ impl Worker {
             .is_ok()
     }
 
+    fn trim_log(&self) {
+        static WARNED: Once = Once::new();
+        if let Some(warning) = trim_log(&self.log, LOG_LIMIT) {
+            WARNED
+                .call_once(|| eprintln!("warning: {warning}; this applies to every worker's log"));
+        }
+    }
+
     fn ping(&self) {
         let mut state = self.state.lock();
         if self.is_running() && !std::mem::replace(&mut state.ping_open, true) {
@@ -297,6 +310,7 @@ impl Drop for Worker {
         if !matches!(*self.status.borrow(), Status::Gone(_)) {
             let _ = killpg(self.group, Signal::SIGKILL);
         }
+        self.trim_log();
     }
 }
 
@@ -350,6 +364,7 @@ async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
         }
         if ping {
             worker.ping();
+            worker.trim_log();
         }
     }
 }

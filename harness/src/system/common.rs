@@ -51,7 +51,9 @@ impl Common {
     /// Takes its keys out of `params`.
     pub(crate) fn take(system: &str, params: &mut Params) -> Result<Self, SystemError> {
         let own = NAMES.iter().filter_map(|name| params.remove_entry(*name));
-        let made: Self = super::params(system, own.collect())?;
+        let mut own: Params = own.collect();
+        crate::quantities::convert(&mut own);
+        let made: Self = super::params(system, own)?;
         Ok(Self {
             system: system.into(),
             ..made

@@ -36,7 +36,7 @@ pub(super) fn write_workers(dir: &Path) -> io::Result<()> {
     workers.try_for_each(|(file, text)| {
         let path = dir.join(file);
         std::fs::create_dir_all(path.parent().unwrap_or(dir))?;
-        std::fs::write(path, text)
+        crate::outputs::write_new(&path, text).map_err(io::Error::other)
     })
 }
 

@@ -1,6 +1,7 @@
 //! Every lock service by name.
 
 use super::{Params, System, SystemEntry, SystemError, common, described, files};
+use crate::quantities;
 
 /// The lock services that take code; the others are files of `scenarios/systems/`.
 pub const SYSTEMS: &[SystemEntry] = &[
@@ -40,8 +41,9 @@ pub fn all() -> Vec<(String, String)> {
 ///
 /// # Errors
 /// An unknown name, or a parameter that the system does not know.
-pub fn open(name: &str, params: Params) -> Result<Box<dyn System>, SystemError> {
+pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemError> {
     if let Some(entry) = SYSTEMS.iter().find(|s| s.name == name) {
+        quantities::convert(&mut params);
         return configured(name, params, entry.make);
     }
     match files::find(name) {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::described::{self, check};
 use super::registry::{configured, open};
 use super::{Definition, Params, System, SystemError};
-use crate::refusal::Refusal;
+use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Which {
@@ -40,11 +40,11 @@ impl Which {
     /// # Errors
     /// When the file cannot be read or is refused.
     pub fn find(word: &str, dir: &Path) -> Result<Self, FileError> {
-        if !word.contains('/') && !word.ends_with(".toml") {
+        if !refusal::is_path(word) {
             return Ok(Self::Named(word.into()));
         }
         let path = dir.join(word).display().to_string();
-        let text = std::fs::read_to_string(&path).map_err(|cause| FileError::Unreadable {
+        let text = refusal::load(&path).map_err(|cause| FileError::Unreadable {
             path: path.clone(),
             cause,
         })?;

@@ -43,6 +43,14 @@ pub(crate) enum WorkerError {
         op: &'static str,
         ms: u64,
     },
+    #[error(
+        "worker:{worker} printed far more than its requests explain, and was stopped at line {line}: `{text}`; see `fencepost explain limits`"
+    )]
+    Flood {
+        worker: usize,
+        line: u64,
+        text: String,
+    },
     #[error("worker:{worker} died: {how}; it had printed {line} lines")]
     Died {
         worker: usize,

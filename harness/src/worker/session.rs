@@ -16,6 +16,17 @@ use super::link::{Link, Reading};
 /// which only shortens what a grant is certain to hold.
 const STAMPS: usize = 1 << 16;
 
+/// The most lines that a worker may print in a burst. Each request allows it some more, so its part
+/// of the history is bounded by the load. Dropping lines instead could hide a violation.
+const BURST: usize = 100_000;
+const LINES_PER_REQUEST: usize = 16;
+/// Added for each client of the worker, because each may renew its grants between two pings.
+const LINES_PER_CLIENT: usize = 4;
+/// A line counts once more for each this many bytes.
+const LINE_BYTES: usize = 256;
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// A request without its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
@@ -56,6 +67,9 @@ pub(crate) struct Session {
     abandoned: HashSet<u64>,
     stamps: VecDeque<Stamp>,
     lines: u64,
+    /// How many more lines the worker may print, and how many each request adds.
+    allowance: usize,
+    refill: usize,
     closed: bool,
     output_empty: Option<Stamp>,
 }
@@ -76,6 +90,8 @@ impl Session {
             abandoned: HashSet::new(),
             stamps: VecDeque::new(),
             lines: 0,
+            allowance: BURST,
+            refill: LINES_PER_REQUEST,
             closed: false,
             output_empty: None,
         }
@@ -107,6 +123,10 @@ impl Session {
         let id = self.next_id;
         self.next_id += 1;
         self.pending.insert(id, asked);
+        if let Op::Init(init) = &op {
+            self.refill = LINES_PER_REQUEST + LINES_PER_CLIENT * init.clients as usize;
+        }
+        self.allowance = BURST.min(self.allowance + self.refill);
         if self.stamps.len() == STAMPS {
             self.stamps.pop_front();
         }
@@ -199,6 +219,18 @@ impl Session {
         };
         while let Some(line) = self.link.next_line() {
             self.lines += 1;
+            let Some(left) = self.allowance.checked_sub(1 + line.len() / LINE_BYTES) else {
+                return Err(WorkerError::Flood {
+                    worker: self.worker,
+                    line: self.lines,
+                    text: shown(line),
+                });
+            };
+            self.allowance = left;
+            let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+            if line.trim_ascii().is_empty() {
+                continue;
+            }
             let op_of = |id| self.pending.get(&id).map(|asked| asked.op);
             match FromWorker::parse(line, op_of) {
                 Ok(said) => each(self.take(said)?),

@@ -5,6 +5,8 @@ while read -r line; do
   id=${line#*\"id\":}
   id=${id%%[,\}]*}
   ok="{\"id\":$id,\"type\":\"ok\""
+  # Some runtimes print a byte order mark, and some programs end their lines twice.
+  [ "$1" = untidy ] && printf '\r\n \n\357\273\277'
   case $line in
   *'"op":"init"'*)
     [ "$1" = sleeps ] && { echo 'not yet awake' >&2; continue; }
@@ -19,8 +21,10 @@ while read -r line; do
       rubbish) echo 'what?' ;;
       twice) echo "{\"id\":$id,\"type\":\"fail\",\"error\":\"busy\"}"; echo "{\"id\":$id,\"type\":\"fail\",\"error\":\"busy\"}" ;;
       unasked) echo '{"id":999999,"type":"ok","value":null}' ;;
-      dies) echo 'no such luck' >&2; exit 7 ;;
+      dies | untidy) echo 'no such luck' >&2; exit 7 ;;
       hangs) ;;
+      floods) yes "{\"event\":\"queued\",\"id\":$id}" ;;
+      noisy) head -c 40000000 /dev/zero >&2; echo 'no such luck' >&2; exit 7 ;;
       dies-late) [ "$n" -lt 14 ] || { echo 'no such luck' >&2; exit 7; } ;;
       rubbish-late) [ "$n" -lt 14 ] || { echo 'no such luck' >&2; echo 'what?'; } ;;
       esac

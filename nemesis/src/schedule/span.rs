@@ -4,12 +4,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use fencepost_history::units::{self, DurationText};
 use rand::{Rng, RngExt};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A length of time, perhaps relative to the run's lease, perhaps drawn from a range.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(into = "String")]
 pub enum Span {
     Fixed(Duration),
     /// Multiples of the run's TTL.
@@ -20,7 +21,9 @@ pub enum Span {
 
 /// Why a text is no length of time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a duration: write \"3s\", \"250ms\", \"2m\", \"0.2 ttl\" or \"2s..5s\"")]
+#[error(
+    "{0:?} is not a duration of at most 7 days: write \"250ms\", \"1m30s\", \"0.2 ttl\" or \"2s..5s\""
+)]
 pub struct SpanError(String);
 
 /// Nothing in a run is longer than this: a week.
@@ -41,24 +44,25 @@ impl FromStr for Span {
                 Ok(Span::Between(low.into(), high.into()))
             };
         }
-        let text = text.trim();
-        let unit_at = text
-            .find(|c: char| !(c.is_ascii_digit() || c == '.'))
-            .ok_or_else(wrong)?;
-        let (number, unit) = text.split_at(unit_at);
-        let number: f64 = number.parse().map_err(|_| wrong())?;
-        let seconds = match unit.trim() {
-            "ttl" if number <= 1e6 => return Ok(Span::Ttl(number)),
-            "us" => number / 1e6,
-            "ms" => number / 1e3,
-            "s" => number,
-            "m" => number * 60.0,
-            _ => return Err(wrong()),
-        };
-        if seconds > LONGEST {
-            return Err(wrong());
+        if let Some(number) = text.trim().to_ascii_lowercase().strip_suffix("ttl") {
+            let number = number.trim_end();
+            let is_decimal = number.chars().all(|c| c.is_ascii_digit() || c == '.');
+            let factor = number
+                .parse::<f64>()
+                .ok()
+                .filter(|n| is_decimal && *n <= 1e6);
+            return factor.map(Span::Ttl).ok_or_else(wrong);
         }
-        Ok(Span::Fixed(Duration::from_secs_f64(seconds)))
+        let length = units::duration(text).ok();
+        let length = length.filter(|length| length.as_secs_f64() <= LONGEST);
+        length.map(Span::Fixed).ok_or_else(wrong)
+    }
+}
+
+impl<'de> Deserialize<'de> for Span {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let DurationText(text) = DurationText::deserialize(deserializer)?;
+        text.parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -145,7 +149,7 @@ mod tests {
             "3",
             "s",
             "-1s",
-            "1h",
+            "8d",
             "1e9s",
             "1..2",
             "1s..2s..3s",

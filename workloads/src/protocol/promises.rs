@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use fencepost_history::run::Facts;
+use fencepost_history::units::optional_duration;
+use humantime_serde::serialize;
 use serde::{Deserialize, Serialize};
 
 /// Each may be left out: then it is as the facts had it that these are laid over.
@@ -28,19 +30,23 @@ pub struct Promises {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reentrant: Option<bool>,
     /// How much too early the service's clock may end a lease.
-    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub granularity: Option<Duration>,
     /// The shortest lease that it grants.
-    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub min_ttl: Option<Duration>,
     /// How long a lock whose holder vanished stays taken beyond its lease.
-    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub lock_delay: Option<Duration>,
     /// A hold ends with the connection that took it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ends_with_connection: Option<bool>,
     /// The server ends a session that says nothing for so long.
-    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_limit: Option<Duration>,
     /// What was acknowledged outlives the death of a server.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -76,7 +76,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         tokio::select! {
             measured = measure(args, systems, logs.path()) => Some(measured),
             // Hosts that are dropped kill what they started.
-            _ = tokio::signal::ctrl_c() => None,
+            () = crate::run::signals::interrupted() => None,
         }
     });
     match measured {

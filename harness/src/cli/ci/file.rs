@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use fencepost_history::units::DurationText;
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::limits::Limit;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::batch::{self, Planned, named, test};
@@ -16,7 +17,8 @@ use crate::scenario::{self, HostKind, longest};
 #[serde(deny_unknown_fields)]
 pub(crate) struct Gate {
     /// No run begins after this.
-    budget: Option<Span>,
+    #[serde(default, deserialize_with = "budget")]
+    pub budget: Option<Duration>,
     /// Runs at once.
     #[serde(default = "one")]
     pub jobs: NonZeroUsize,
@@ -52,6 +54,12 @@ pub(crate) struct Runs {
     ttl: Option<String>,
 }
 
+fn budget<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    let DurationText(text) = DurationText::deserialize(deserializer)?;
+    let budget = scenario::absolute_time(&text);
+    budget.map(Some).map_err(de::Error::custom)
+}
+
 fn one() -> NonZeroUsize {
     NonZeroUsize::MIN
 }
@@ -80,12 +88,6 @@ impl Gate {
                 ..Runs::default()
             }],
         }
-    }
-
-    pub(crate) fn budget(&self) -> Option<Duration> {
-        self.budget
-            .as_ref()
-            .map(|span| longest(span, Duration::from_secs(1)))
     }
 
     /// Every run, each with a name of its own. `workers` takes the place of those in the file.

@@ -3,9 +3,11 @@
 use std::io::Write;
 
 use fencepost_checker::exit;
+use fencepost_history::printable;
 use fencepost_reports::words::clip;
 
 use crate::batch::{Results, Row, summary, table, test};
+use crate::out::raw;
 
 /// A step shows ten errors, and drops the others without a word.
 const SHOWN: usize = 10;
@@ -33,7 +35,7 @@ pub(crate) fn annotate(results: &Results) {
         ));
     }
     for line in all {
-        println!("{line}");
+        raw(printable(&line));
     }
     if let Some(path) = std::env::var_os("GITHUB_STEP_SUMMARY") {
         let append = || {

@@ -10,14 +10,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
-use fencepost_nemesis::schedule::Span;
 
 use self::file::Gate;
 use super::process::{block_on, fail};
 use super::{packages, show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
 use crate::out::raw;
-use crate::scenario::longest;
+use crate::scenario::absolute_time;
 
 /// Run a gate file of tests and scenarios, with one result for CI
 ///
@@ -57,8 +56,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "K/N", value_parser = shard)]
     shard: Option<(usize, usize)>,
     /// Start no run after this time, such as 10m, instead of the file's `budget`
-    #[arg(long, value_name = "TIME")]
-    budget: Option<Span>,
+    #[arg(long, value_name = "TIME", value_parser = absolute_time)]
+    budget: Option<Duration>,
     /// Fail if latency, recovery, throughput or loss is significantly worse than in this ci.json,
     /// and by more than 10%; if repeated, it must be worse than in every file
     #[arg(long = "baseline", value_name = "FILE")]
@@ -109,14 +108,11 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     }
     let before = baselines(&args.baselines, &planned).map_err(usage)?;
     let mut results = open(args, planned).map_err(usage)?;
-    let budget = args
-        .budget
-        .as_ref()
-        .map(|span| longest(span, Duration::from_secs(1)));
     let pool = Pool {
         jobs: args.jobs.unwrap_or(gate.jobs).get(),
-        until: budget
-            .or(gate.budget())
+        until: args
+            .budget
+            .or(gate.budget)
             .map(|budget| Instant::now() + budget),
         retries: gate.retries,
     };
@@ -170,8 +166,13 @@ fn print(results: &Results) {
 fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
     let (path, gate) = if args.systems.is_empty() {
         let path = args.file.display().to_string();
-        let text = std::fs::read_to_string(&args.file).map_err(|e| {
-            format!("cannot read {path}: {e}; pass --system to run without a gate file, or start from `fencepost init` or `fencepost ci --example`")
+        let text = crate::refusal::load(&args.file).map_err(|e| {
+            let hint = if e.kind() == std::io::ErrorKind::NotFound {
+                "; pass --system to run without a gate file, or start from `fencepost init` or `fencepost ci --example`"
+            } else {
+                ""
+            };
+            format!("cannot read {path}: {e}{hint}")
         })?;
         let gate: Gate = crate::refusal::read(&path, &text).map_err(|e| e.to_string())?;
         (path, gate)

@@ -2,8 +2,9 @@
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use fencepost_nemesis::schedule::Span;
+use crate::scenario::absolute_time;
 
 /// Run several services under several faults, and print a table
 ///
@@ -37,8 +38,8 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
     /// Repeat the matrix with new seeds until this time has passed, such as 10m
-    #[arg(long = "for", value_name = "TIME")]
-    pub go_on: Option<Span>,
+    #[arg(long = "for", value_name = "TIME", value_parser = absolute_time)]
+    pub go_on: Option<Duration>,
     /// After the first round, aim faults at the lock states that have been hit least often, and
     /// report which states were hit
     #[arg(long, requires = "go_on")]

@@ -5,7 +5,7 @@ mod plan;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fencepost_checker::exit;
 
@@ -15,7 +15,6 @@ use super::process::{block_on, fail};
 use super::show;
 use crate::batch::{Planned, Pool, Results, Row, carry_out, clear};
 use crate::out::raw;
-use crate::scenario::longest;
 
 pub(crate) fn main(args: &Args) -> ExitCode {
     let made = plan::round(args, 0).and_then(|planned| open(args, planned));
@@ -59,11 +58,7 @@ async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> 
         until: None,
         retries: 0,
     };
-    let time = args
-        .go_on
-        .as_ref()
-        .map(|span| longest(span, Duration::from_secs(1)));
-    let end = time.map(|time| Instant::now() + time);
+    let end = args.go_on.map(|time| Instant::now() + time);
     let mut explored = Explored::default();
     for planned in results.left().iter().filter(|_| args.explore) {
         explored.of(planned)?;

@@ -132,7 +132,7 @@ fn lock_services() -> Vec<String> {
 fn chosen_systems(args: &Args) -> Result<Vec<String>, String> {
     let names: Vec<String> = system::all().into_iter().map(|(name, _)| name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let by_name = args.systems.iter().filter(|s| !s.ends_with(".toml"));
+    let by_name = args.systems.iter().filter(|s| !crate::refusal::is_path(s));
     known("system", &names, &by_name.cloned().collect::<Vec<_>>())?;
     Ok(args.systems.clone())
 }

@@ -24,6 +24,7 @@ use crate::batch::{self, Planned, Pool, Row, summary};
 use crate::cli::process::{block_on, fail};
 use crate::host::{HostKind, Site};
 use crate::out::raw;
+use crate::run::signals;
 use crate::scenario::{self, Scenario};
 use crate::suite::Options;
 use crate::system::System;
@@ -79,7 +80,7 @@ async fn first_stage() -> Result<(PathBuf, Results), ExitCode> {
     let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
     let worker = args.iter().position(|arg| arg == "--");
     args.insert(worker.unwrap_or(args.len()), "--first-stage".into());
-    let output = batch::output_of(&args, Stdio::inherit(), batch::interrupted()).await;
+    let output = batch::output_of(&args, Stdio::inherit(), signals::interrupted()).await;
     let output = output.map_err(|e| fail(exit::HARNESS, e))?;
     if let Ok((dir, results)) = serde_json::from_slice(&output.stdout) {
         return Ok((OsString::from_vec(dir).into(), results));

@@ -50,7 +50,10 @@ struct Table {
     #[serde(default)]
     on: Place,
     says: Option<String>,
-    #[serde(default, with = "humantime_serde")]
+    #[serde(
+        default,
+        deserialize_with = "fencepost_history::units::optional_duration"
+    )]
     within: Option<Duration>,
 }
 

@@ -186,13 +186,23 @@ impl Default for Nodes {
     }
 }
 
+/// The file's name in the characters that containers and images allow: `My Shop.toml` is `my-shop`.
+fn default_name(path: &Path) -> String {
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let name = stem.to_ascii_lowercase().replace(|c| !is_allowed(c), "-");
+    match name.trim_start_matches(['-', '_', '.']) {
+        "" => "system".into(),
+        name => name.into(),
+    }
+}
+
 impl Definition {
     /// Notes the file that it stands in.
     pub(crate) fn placed(&mut self, path: &str) {
         let path = Path::new(path);
         if self.name.is_empty() {
-            let stem = path.file_stem().map(|n| n.to_string_lossy().into_owned());
-            self.name = stem.unwrap_or_default();
+            self.name = default_name(path);
         }
         let folder = Path::new(".").join(path.parent().unwrap_or(Path::new("")));
         let here: PathBuf = folder.join(&self.here).components().collect();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_workloads::locks;
+use serde_json::Value;
 
 use super::command::Runner;
 use super::definition::{Definition, Nodes, User};
@@ -59,11 +60,20 @@ pub(crate) fn open(
             .into_iter()
             .chain(given.clone())
             .collect();
+        for (name, value) in &mut made.client {
+            // `--param` keeps 0.50 as text, but the default shows that the worker expects a number.
+            if d.params.get(name).is_some_and(Value::is_number)
+                && let Some(number) = value.as_str().and_then(|text| text.parse().ok())
+            {
+                *value = Value::Number(number);
+            }
+        }
         given = Params::new();
     }
     given.retain(|name, _| !d.params.contains_key(name) || of_client(&d.client, name));
     if !d.client.is_empty() {
         made.client = client_params(&mut given, &d.client);
+        crate::quantities::convert(&mut made.client);
     }
     if !d.like.is_empty() {
         made.take_after(std::mem::take(&mut given), by_name)?;
@@ -245,9 +255,7 @@ impl System for Described {
             here = std::path::absolute(dir)?;
             files::write_workers(&here)?;
         }
-        Ok(Some(
-            d.worker.replace("{here}", &here.display().to_string()),
-        ))
+        Ok(Some(with_here(&d.worker, &here.display().to_string())))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
@@ -269,6 +277,17 @@ impl System for Described {
         hooks::add(&self.known, host, &mut service);
         Ok(service)
     }
+}
+
+/// Fills in `{here}` word by word, so that spaces and quotes in the path stay part of their word. A
+/// line with an unclosed quote is returned as it is, and refused when the worker starts.
+fn with_here(line: &str, here: &str) -> String {
+    let words = shlex::split(line).filter(|_| line.contains("{here}"));
+    let filled = words.and_then(|words| {
+        let words: Vec<String> = words.iter().map(|w| w.replace("{here}", here)).collect();
+        shlex::try_join(words.iter().map(String::as_str)).ok()
+    });
+    filled.unwrap_or_else(|| line.into())
 }
 
 /// The first number with a dot in it.

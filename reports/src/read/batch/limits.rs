@@ -188,15 +188,17 @@ impl fmt::Display for Metric {
 
 /// A number with a unit, in the metric's own.
 fn bound(text: &str, metric: &Metric) -> Option<f64> {
+    if metric.unit() == "ms" {
+        let time = fencepost_history::units::duration(text).ok()?;
+        return Some(time.as_nanos() as f64 / 1e6);
+    }
     let end = text
         .find(|c: char| !(c.is_ascii_digit() || c == '.'))
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let number: f64 = number.parse().ok()?;
     let factor = match (metric.unit(), unit.trim()) {
-        ("ms", "us") => 1e-3,
-        ("ms", "ms") | ("/s", "/s" | "") => 1.0,
-        ("ms", "s") => 1e3,
+        ("/s", "/s" | "") => 1.0,
         ("%", "%") => 1e-2,
         _ => return None,
     };

@@ -1,0 +1,185 @@
+//! Keeps commands from replacing files that Fencepost did not write.
+//!
+//! A command checks every path that it will write before it starts any work. Reports are recognised
+//! by their contents, so the signatures here must match the output of every release.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// The reports in the folder of a run or a test.
+pub(crate) const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
+
+/// How many bytes of a file are searched for a signature.
+const HEAD: u64 = 1 << 20;
+
+/// Why a command must not write to a path.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Occupied {
+    #[error("{} was not written by Fencepost, and would be replaced; move it, or write somewhere else", .0.display())]
+    Foreign(PathBuf),
+    #[error("{} already exists; move it, or name another --out", .0.display())]
+    Exists(PathBuf),
+    #[error("{} is in use by another fencepost; name another --out", .0.display())]
+    InUse(PathBuf),
+    #[error("cannot use {}: {cause}", .path.display())]
+    Io { path: PathBuf, cause: io::Error },
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> Occupied {
+    move |cause| Occupied::Io {
+        path: path.into(),
+        cause,
+    }
+}
+
+/// The exclusive use of a folder. It ends when this value is dropped or the process dies.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    _lock: File,
+}
+
+/// Creates and claims a folder. Check its contents afterwards, because another command may write to
+/// it until then.
+///
+/// # Errors
+/// If another command has claimed it, or it cannot be created.
+pub(crate) fn claim(dir: &Path) -> Result<Claim, Occupied> {
+    fs::create_dir_all(dir).map_err(failed(dir))?;
+    let folder = File::open(dir).map_err(failed(dir))?;
+    match folder.try_lock() {
+        Err(TryLockError::WouldBlock) => Err(Occupied::InUse(dir.into())),
+        // A file system without locks has none to respect.
+        _ => Ok(Claim { _lock: folder }),
+    }
+}
+
+/// Checks a path to which an HTML page will be written.
+///
+/// # Errors
+/// If it holds anything but one of our pages.
+pub(crate) fn check_file(path: &Path) -> Result<(), Occupied> {
+    check(path, is_page)
+}
+
+/// Checks the files in `dir` that a command will write. Only reports and verdicts may be replaced,
+/// because they can be generated again.
+///
+/// # Errors
+/// The first file that must not be replaced.
+pub(crate) fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
+    names.iter().try_for_each(|name| {
+        let path = dir.join(name);
+        match *name {
+            "summary.md" => check(&path, is_summary),
+            "junit.xml" => check(&path, is_junit),
+            "verdict.json" => check(&path, is_verdict),
+            _ if name.ends_with(".html") => check_file(&path),
+            _ if name.ends_with(".1") => check(&path, is_man_page),
+            _ => check_absent(&path),
+        }
+    })
+}
+
+/// Checks a path at which a command will create a file or a folder.
+///
+/// # Errors
+/// If anything is there.
+pub(crate) fn check_absent(path: &Path) -> Result<(), Occupied> {
+    if path.symlink_metadata().is_ok() {
+        return Err(Occupied::Exists(path.into()));
+    }
+    Ok(())
+}
+
+/// Checks a folder that a command will delete. `marks` are files that only our folder would have.
+///
+/// # Errors
+/// If the folder has files, but none of the marks.
+pub(crate) fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupied> {
+    let mut entries = walkdir::WalkDir::new(dir).into_iter().flatten();
+    let has_files = entries.any(|entry| !entry.file_type().is_dir());
+    if has_files && !marks.iter().any(|mark| dir.join(mark).exists()) {
+        return Err(Occupied::Foreign(dir.into()));
+    }
+    Ok(())
+}
+
+/// Writes a file that is new or already has this text.
+///
+/// # Errors
+/// If the file has other contents, or cannot be written.
+pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
+    check(path, |existing| existing == text)?;
+    fs::write(path, text).map_err(failed(path))
+}
+
+/// Empty files, pipes and devices such as `/dev/stdout` hold nothing that could be lost.
+fn check(path: &Path, is_ours: impl Fn(&str) -> bool) -> Result<(), Occupied> {
+    let Ok(metadata) = fs::metadata(path) else {
+        return Ok(());
+    };
+    if metadata.is_dir() {
+        return Err(Occupied::Foreign(path.into()));
+    }
+    if !metadata.is_file() || metadata.len() == 0 {
+        return Ok(());
+    }
+    let mut head = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(HEAD).read_to_end(&mut head));
+    read.map_err(failed(path))?;
+    // Git on Windows may have converted the line endings.
+    if !is_ours(&String::from_utf8_lossy(&head).replace("\r\n", "\n")) {
+        return Err(Occupied::Foreign(path.into()));
+    }
+    Ok(())
+}
+
+fn is_page(text: &str) -> bool {
+    text.trim_start().starts_with("<!doctype html>")
+        && text.contains("content=\"default-src 'none'; style-src 'unsafe-inline';")
+        && text.contains(" · Fencepost</title>")
+}
+
+fn is_summary(text: &str) -> bool {
+    let is_status = |line: &str| {
+        let mut marks = ["✓ **", "✗ **", "? **", "● **"].iter();
+        marks.any(|mark| line.starts_with(mark)) && line.contains("** · ")
+    };
+    let of_run = text.starts_with("## ")
+        && (text.lines().any(is_status)
+            || text.contains("| Expected | Reason | Evidence (event indexes) |\n")
+            || text.contains("\n### Repeat this run\n\n    fencepost "));
+    let of_batch = (text.starts_with("# ✅ ") || text.starts_with("# ❌ "))
+        && text.contains("\n| scenario | service | seeds | outcome |");
+    of_run || of_batch
+}
+
+fn is_junit(text: &str) -> bool {
+    // The report of a batch has the batch's name, and no suites until its first run ends.
+    let is_empty = text.contains(" tests=\"0\" ") && !text.contains("<testsuite ");
+    text.starts_with("<?xml")
+        && (text.contains("<testsuites name=\"fencepost\" ")
+            || text.contains(" classname=\"fencepost.")
+            || (text.contains("<testsuites name=") && is_empty))
+}
+
+fn is_verdict(text: &str) -> bool {
+    let fields = ["\"format\"", "\"outcome\"", "\"exit_code\""];
+    text.starts_with('{') && fields.iter().all(|field| text.contains(field))
+}
+
+fn is_man_page(text: &str) -> bool {
+    text.starts_with(".ie \\n(.g .ds Aq") && text.contains("\n.SH NAME\nfencepost")
+}
+
+/// Makes a name safe as one component of a path. Of a path, only the last component is used.
+pub(crate) fn file_name(name: &str) -> String {
+    let name = name.rsplit('/').next().unwrap_or(name);
+    let name = name.trim_end_matches(".toml").trim_start_matches('.');
+    let is_safe = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+    let mut safe = name.replace(|c| !is_safe(c), "-");
+    // Two such names and a seed must fit the 255 bytes that file systems allow.
+    safe.truncate(safe.floor_char_boundary(100));
+    safe
+}
