@@ -65,7 +65,8 @@ pub struct Unjudged {
 /// Reads events as an [`Intake`] says.
 pub(crate) struct Words<'a> {
     intake: &'a Intake,
-    left_out: RefCell<BTreeMap<String, u64>>,
+    /// For each ignored operation, how often it was invoked and how often it failed.
+    left_out: RefCell<BTreeMap<String, (u64, u64)>>,
 }
 
 impl<'a> Words<'a> {
@@ -83,9 +84,14 @@ impl<'a> Words<'a> {
         }
         let i = self.intake;
         if i.ignore.iter().any(|f| **f == *event.f) {
-            if event.kind == EventType::Invoke {
+            if matches!(event.kind, EventType::Invoke | EventType::Fail) {
                 let mut left_out = self.left_out.borrow_mut();
-                *left_out.entry(event.f.to_string()).or_default() += 1;
+                let (invoked, failed) = left_out.entry(event.f.to_string()).or_default();
+                *(if event.kind == EventType::Fail {
+                    failed
+                } else {
+                    invoked
+                }) += 1;
             }
             return Ok(None);
         }
@@ -99,9 +105,19 @@ impl<'a> Words<'a> {
         Ok(Some(event))
     }
 
+    /// An ignored operation that may have changed the object.
+    pub(crate) fn ignored_write(&self, writes: impl Fn(&str) -> bool) -> Option<String> {
+        let left_out = self.left_out.borrow();
+        let mut took_effect = left_out
+            .iter()
+            .filter(|(_, (invoked, failed))| invoked > failed);
+        let (f, _) = took_effect.find(|(f, _)| writes(f))?;
+        Some(fencepost_history::printable(f).into_owned())
+    }
+
     pub(crate) fn left_out(&self) -> Vec<Unjudged> {
         let left_out = self.left_out.borrow();
-        let told = |(f, n): (&String, &u64)| Unjudged {
+        let told = |(f, (n, _)): (&String, &(u64, u64))| Unjudged {
             what: format!("operations `{f}`, as asked"),
             count: *n,
         };
@@ -126,10 +142,14 @@ fn split(event: &mut Cow<Event>) -> Result<(), CheckError> {
             "an event with a key of its own has no independent key: leave --independent out",
         );
     }
-    let Some((key, value)) = pair(&event.value) else {
-        return bad("an independent value is [key, value]");
+    let (key, value) = match (pair(&event.value), event.value.items()) {
+        (Some((key, value)), _) => (key, value.clone()),
+        (_, Some([key, change @ ..])) if change.len() == 2 && &*event.f == "cas" => {
+            (key, Value::List(change.to_vec()))
+        }
+        _ => return bad("an independent value is [key, value], or [key, expected, new] for cas"),
     };
-    let (key, value) = (key.clone().into_name(), value.clone());
+    let key = key.clone().into_name();
     let e = event.to_mut();
     (e.key, e.value) = (Some(key), value);
     Ok(())

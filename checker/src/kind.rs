@@ -44,6 +44,84 @@ pub enum ModelKind {
     Set,
 }
 
+/// The first words of operations that change nothing.
+const READS: &[&str] = &[
+    "read",
+    "get",
+    "load",
+    "range",
+    "scan",
+    "list",
+    "query",
+    "select",
+    "watch",
+    "peek",
+    "contains",
+    "exists",
+    "has",
+    "is",
+    "count",
+    "size",
+    "held",
+    "status",
+    "stats",
+    "info",
+    "ping",
+    "health",
+    "log",
+    "sleep",
+    "final",
+    "compact",
+    "defragment",
+];
+/// Words that make a read a write, as in `get-and-set`.
+const WRITES: &[&str] = &[
+    "write", "add", "put", "set", "cas", "append", "delete", "incr",
+];
+
+impl ModelKind {
+    /// Whether it is the model of a lock or semaphore.
+    pub fn is_lock(self) -> bool {
+        use ModelKind::{CasRegister, FencedRegister, Kv, MultiRegister, Queue, Register, Set};
+        !matches!(
+            self,
+            Register | CasRegister | FencedRegister { .. } | Kv | MultiRegister | Queue | Set
+        )
+    }
+
+    fn is_register(self) -> bool {
+        use ModelKind::{CasRegister, FencedRegister, Register};
+        matches!(self, Register | CasRegister | FencedRegister { .. })
+    }
+
+    /// Whether it reads fencing tokens.
+    pub fn has_tokens(self) -> bool {
+        use ModelKind::{FencedMutex, FencedMutexLeased, FencedRegister, ReentrantFenced};
+        matches!(
+            self,
+            FencedMutex | FencedMutexLeased | ReentrantFenced { .. } | FencedRegister { .. }
+        )
+    }
+
+    /// Whether an operation may change the object. An unknown one is assumed to.
+    pub(crate) fn may_be_changed_by(self, f: &str) -> bool {
+        let f = f.to_lowercase();
+        let words: Vec<&str> = f.split(|c: char| !c.is_alphanumeric()).collect();
+        let writes = |word: &&str| WRITES.contains(word) || matches!(*word, "and" | "lock");
+        match words[..] {
+            // A run records a lock, a register and a set under one key.
+            ["acquire" | "release"] => self.is_lock(),
+            ["renew" | "refresh" | "extend" | "keepalive" | "heartbeat"] => {
+                self == ModelKind::FencedMutexLeased
+            }
+            ["write"] => !self.is_lock() && self != ModelKind::Set,
+            ["add"] => !self.is_lock() && !self.is_register(),
+            [first, ..] => !READS.contains(&first) || words.iter().any(writes),
+            [] => true,
+        }
+    }
+}
+
 impl std::str::FromStr for ModelKind {
     type Err = CheckError;
 

@@ -29,6 +29,7 @@ pub mod generate;
 mod intake;
 pub mod judge;
 pub mod kind;
+mod leases;
 mod memory;
 mod model;
 pub mod models;
@@ -50,6 +51,7 @@ pub use self::engine::{check, check_events, check_history, check_model, check_re
 pub use self::error::CheckError;
 pub use self::intake::{Intake, OwnerBy, Unjudged};
 pub use self::kind::ModelKind;
+pub use self::leases::{Leases, check_leases};
 pub use self::model::Model;
 pub use self::models::values::clip;
 pub use self::nondeterministic::{NondeterministicModel, PowerSet};

@@ -34,7 +34,7 @@ pub struct Report {
     pub outcome: Outcome,
     /// Model as named by the caller.
     pub model: String,
-    /// Engine that decided: `fast`, `search`, `both` or `none`.
+    /// Engine that decided: `fast`, `search`, `both`, `leases` or `none`.
     pub decided_by: &'static str,
     pub operations: u64,
     /// Operations whose outcome is unknown.
@@ -67,6 +67,32 @@ impl Report {
     /// Whether there was nothing to check: linearizable, but no reason to pass anything.
     pub fn is_vacuous(&self) -> bool {
         self.answered == 0
+    }
+
+    /// Replaces a violation that does not stand.
+    pub(crate) fn withdraw_violations(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Linearizable => self.held += self.violated,
+            _ => self.undecided += self.violated,
+        }
+        (self.outcome, self.violated, self.picture) = (outcome, 0, None);
+        self.violations.clear();
+        self.holding.clear();
+    }
+
+    /// Makes a violation unknown if an ignored operation may have changed the object.
+    pub(crate) fn allow_for_ignored(&mut self, write: Option<String>) {
+        if let (Some(f), Outcome::Violated(why)) = (write, &self.outcome) {
+            let spent = Spent {
+                reason: format!(
+                    "the ignored operation `{f}` may write, which could explain this: {}",
+                    why.summary
+                ),
+                key: why.key.clone(),
+                ..Spent::default()
+            };
+            self.withdraw_violations(Outcome::Unknown(spent));
+        }
     }
 }
 

@@ -118,6 +118,9 @@ impl<T: AsRef<str>> Edn<T> {
         loop {
             match self.peek() {
                 Some(b' ' | b'\t' | b'\r' | b'\n' | b',') => self.step(),
+                Some(0xef) if self.bytes()[self.at..].starts_with("\u{feff}".as_bytes()) => {
+                    self.at += 3
+                }
                 Some(b';') => {
                     while self.peek().is_some_and(|b| b != b'\n') {
                         self.step();
@@ -231,7 +234,8 @@ impl<T: AsRef<str>> Edn<T> {
             },
             Some(b'(') => self.sequence(b')', interner, depth),
             Some(b'"') => Ok(Value::Str(interner.get(&self.string()?))),
-            Some(b'#') => {
+            // `##NaN`, and Clojure's `#'namespace/var`.
+            Some(b'#' | b'\'') => {
                 self.step();
                 let word = self.word();
                 Ok(Value::Str(interner.get(word)))
@@ -400,6 +404,7 @@ mod tests {
             ("[1 #_ 2 3]", "[1,3]"),
             ("^{:m 1} [x/y]", "[\"x/y\"]"),
             (r#""a\n\u0041\"""#, r#""a\nA\"""#),
+            ("{:v #'a/b}", r#"{"v":"a/b"}"#),
             (r"\c", "\"c\""),
             ("18446744073709551615", "18446744073709551615"),
         ] {

@@ -62,7 +62,7 @@ pub(crate) const OVERLAPPING: &str = "clients whose calls overlap are taken for 
 pub(crate) const NO_EVENTS: &str = "no event, as logs have other lines too";
 pub const NAMED: &str =
     "clients named by text are numbered from 1000000000, in the order in which they come";
-pub(crate) const BY_TIME: &str = "the file is not in the order of its times, but each process's events are: they were sorted by time, as one clock has it";
+pub(crate) const BY_TIME: &str = "the file is not in the order of its times, but each process's events are: they were sorted by time, as one clock has it; --clock-skew allows for clocks that differ";
 
 /// Warnings, one entry a kind, so that a long file cannot fill memory with them.
 #[derive(Clone, Debug, Default)]

@@ -30,7 +30,9 @@ pub use self::error::{ReadError, Warning};
 pub use self::event::{Event, EventType, Process, Refusal};
 pub use self::fault::{FaultKind, Serves, UnknownKind};
 pub use self::printable::{hostile, printable};
-pub use self::read::{History, Reader, Reading, Record, Shape, read_bytes, read_file, read_path};
+pub use self::read::{
+    History, Reader, Reading, Record, Shape, import, read_bytes, read_file, read_path,
+};
 pub use self::run::{Expected, HostKind, Mode, RunFile, Status, Workload, salvage};
 pub use self::stamp::Stamp;
 pub use self::strange::Strange;

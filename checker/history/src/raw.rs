@@ -133,7 +133,7 @@ pub(crate) fn type_of(word: &str) -> Option<EventType> {
 
 /// Why a member is none.
 pub(crate) const INDEX: &str = "index must be a whole number from 0";
-pub(crate) const TIME: &str = "time must be whole nanoseconds; where the index or the file has the order, --fields time=- leaves it out";
+pub(crate) const TIME: &str = "time must be whole nanoseconds";
 
 /// A string as it is, anything else as its JSON text: errors and keys of other
 /// tools are structured at times.

@@ -32,7 +32,13 @@ impl Lineup {
         Lineup::of(run, |check| check.live)
     }
 
-    fn of(run: &RunFile, begin: fn(&Entry) -> Option<New>) -> Lineup {
+    /// The checks that give the results with these names.
+    pub(crate) fn only(run: &RunFile, results: &[&str]) -> Lineup {
+        let wanted = |check: &Entry| results.iter().any(|name| name.starts_with(check.name));
+        Lineup::of(run, |check| wanted(check).then_some(check.new))
+    }
+
+    fn of(run: &RunFile, begin: impl Fn(&Entry) -> Option<New>) -> Lineup {
         let checks = CHECKS.iter().filter_map(|c| Some((c.name, begin(c)?(run))));
         let checks: Vec<_> = checks.collect();
         Lineup {

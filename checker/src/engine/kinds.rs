@@ -22,6 +22,7 @@ use crate::models::locks::{
 };
 use crate::models::multi::MultiFamily;
 use crate::models::register::{FencedRegister, RegFamily, RegOp, RegView, Register};
+use crate::models::renewals::use_first_tokens;
 use crate::models::values::show;
 use crate::ops::Timed;
 use crate::pair::{Family, Keyed, Pairing};
@@ -154,6 +155,9 @@ impl Job<'_> {
         let view = view(kind, self.options.busy_counts);
         let family = LockFamily::new(view, &self.options.intake);
         let mut p = self.pair(family, feed, self.options.partition)?;
+        for part in p.parts.iter_mut().filter(|_| view.leased) {
+            use_first_tokens(&mut part.ops);
+        }
         holders
             .begin(&mut p.family, &mut p.parts)
             .map_err(|()| self.bad_initial(initial))?;
@@ -308,7 +312,7 @@ impl Job<'_> {
 }
 
 /// What the model of a lock looks at.
-fn view(kind: ModelKind, busy_counts: bool) -> LockView {
+pub(crate) fn view(kind: ModelKind, busy_counts: bool) -> LockView {
     let leased = kind == ModelKind::FencedMutexLeased;
     let modes = matches!(kind, ModelKind::Shared | ModelKind::ReentrantShared);
     let named_releases = leased || kind == ModelKind::FencedMutex;

@@ -16,7 +16,9 @@ use fencepost_history::{Event, History, Record, Value};
 
 pub use self::custom::{check, check_model};
 use self::judging::Job;
-use self::stream::{Feed, Indexes, Sink, Stamps};
+pub(crate) use self::kinds::view;
+use self::stream::{Feed, Sink};
+pub(crate) use self::stream::{Indexes, Stamps};
 use crate::error::CheckError;
 use crate::intake::Words;
 use crate::kind::ModelKind;
@@ -193,6 +195,7 @@ fn run(
                     there, a value or who held the lock";
         report.notes.push(what.to_owned());
     }
+    report.allow_for_ignored(words.ignored_write(|f| kind.may_be_changed_by(f)));
     report.unjudged.extend(words.left_out());
     report.millis = started.elapsed().as_secs_f64() * 1e3;
     Ok(report)

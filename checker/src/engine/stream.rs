@@ -14,7 +14,7 @@ pub(super) type Feed<'a> = Box<dyn FnOnce(&mut Sink) -> Result<(), CheckError> +
 
 /// Gives each event a stamp of its own: in order of rank. Events of one rank are concurrent, so all
 /// invocations come before all completions; but one process's own calls keep their order.
-pub(super) struct Stamps<E> {
+pub(crate) struct Stamps<E> {
     next: u64,
     rank: Option<u64>,
     /// Events of this rank, with their lines.
@@ -111,7 +111,7 @@ fn layers<E: Borrow<Event>>(group: &[(E, u64)]) -> (Vec<usize>, bool) {
 
 /// Which event has a stamp.
 #[derive(Default)]
-pub(super) struct Indexes {
+pub(crate) struct Indexes {
     /// Stamps up to here are the events' own indexes.
     same: u64,
     others: Vec<u64>,

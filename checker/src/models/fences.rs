@@ -38,6 +38,10 @@ impl Fences {
         match self.said(value) {
             None => Ok(None),
             Some(f) if self.none.is_some() && number(f) == self.none => Ok(None),
+            // Tools that keep every number as a float write 1200.0.
+            Some(Value::Float(x)) if x.fract() == 0.0 && (0.0..9e15).contains(x) => {
+                Ok(Some(*x as u64))
+            }
             Some(f) => f.as_u64().map(Some).ok_or_else(|| no_fence(f)),
         }
     }

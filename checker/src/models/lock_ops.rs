@@ -44,6 +44,10 @@ pub struct LockOp {
     pub answer: Answer,
 }
 
+/// The weight of a renewal whose `fence` is the token that it returned, until
+/// [`use_first_tokens`](super::renewals::use_first_tokens) has seen it.
+pub(crate) const RETURNED_TOKEN: u32 = 1;
+
 /// What a lock model looks at.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LockView {
@@ -67,7 +71,7 @@ pub(crate) struct LockView {
 /// Members of a lock's values.
 const MEMBERS: &[&str] = &[
     "owner", "fence", "mode", "weight", "held", "released", "locked", "ttl_ms", "after", "worker",
-    "wait_ms", "permits", "due", "acquired", "granted", "ok",
+    "wait_ms", "permits", "due", "acquired", "granted", "ok", "ttl",
 ];
 
 #[derive(PartialEq, Eq, Hash)]
@@ -328,13 +332,20 @@ fn is_shared(mode: &Value) -> bool {
 /// Whether an acquire that was answered was not granted, as `tryLock` says it.
 fn refused(answer: &Value) -> bool {
     let no = |(name, v): &(Arc<str>, Value)| {
-        *v == Value::Bool(false)
-            && matches!(&**name, "acquired" | "granted" | "held" | "locked" | "ok")
+        matches!(&**name, "acquired" | "granted" | "held" | "locked" | "ok")
+            && (is_false(v) || number(v) == Some(0))
     };
     match answer {
         Value::Map(members) => members.iter().any(no),
-        other => *other == Value::Bool(false),
+        other => is_false(other),
     }
+}
+
+fn is_false(value: &Value) -> bool {
+    *value == Value::Bool(false)
+        || value
+            .as_str()
+            .is_some_and(|text| text.eq_ignore_ascii_case("false"))
 }
 
 fn answer(yes: bool) -> Answer {
@@ -417,6 +428,12 @@ impl Family for LockFamily {
             (EventType::Ok, LockCall::Renew) => {
                 let ok = flag(&event.value, &["ok", "renewed", "held"])?;
                 op.answer = answer(ok.flatten().unwrap_or(true));
+                if self.view.fences && op.answer == Answer::Yes {
+                    let token = self.fence(&event.value)?;
+                    if token.is_some() && token != op.fence {
+                        (op.fence, op.weight) = (token, RETURNED_TOKEN);
+                    }
+                }
             }
             (_, LockCall::Renew) => {
                 op.answer = Answer::No;

@@ -7,6 +7,7 @@ pub mod lock_ops;
 pub mod locks;
 pub mod multi;
 pub mod register;
+pub(crate) mod renewals;
 pub(crate) mod values;
 
 /// The former name of [`lock_ops`].

@@ -244,7 +244,7 @@ impl Family for RegFamily {
                     return Err("cas needs a list of two values: [expected, new]".into());
                 };
                 let [old, new] = l.as_slice() else {
-                    return Err("cas needs a list of two values: [expected, new]".into());
+                    return Err("cas needs a list of two values: [expected, new]; --independent reads [key, expected, new]".into());
                 };
                 op.call = RegCall::Cas;
                 self.null_written |= *new == Value::Null;

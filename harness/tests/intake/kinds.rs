@@ -60,11 +60,11 @@ pub fn order() -> Vec<Case> {
             &["read 1"],
         ),
         case(
-            "times as dates",
-            events(STALE).replace("\"time\":", "\"time\":\"2024-01-01\",\"t\":"),
+            "dates without a time of day",
+            events(STALE).replace("\"time\":", "\"time\":\"2024-01-01\",\"n\":"),
             REGISTER,
             6,
-            &["line 1", "--fields time=-"],
+            &["line 1", "`2024-01-01` in the field `time` is not a time"],
         ),
         case(
             "an answer whose call came before the file",
@@ -257,10 +257,13 @@ pub fn names() -> Vec<Case> {
         ),
         case(
             "UTF-16 without a mark",
-            events(STALE).replace("", "\0"),
+            events(STALE)
+                .chars()
+                .flat_map(|c| [c, '\0'])
+                .collect::<String>(),
             REGISTER,
-            6,
-            &["UTF-16"],
+            1,
+            &["read 1"],
         ),
         case(
             "lines of old Macs",
@@ -317,15 +320,15 @@ pub fn passed_over() -> Vec<Case> {
         ),
         case(
             "a fence by another name",
-            events(granted),
+            events(&granted.replace("token", "term")),
             &["--model", "fenced-mutex"],
             6,
             &["--fence names the member"],
         ),
         case(
             "a fence by its name",
-            events(granted),
-            &["--model", "fenced-mutex", "--fence", "token"],
+            events(&granted.replace("token", "term")),
+            &["--model", "fenced-mutex", "--fence", "term"],
             1,
             &["fence 4"],
         ),
@@ -338,10 +341,17 @@ pub fn passed_over() -> Vec<Case> {
         ),
         case(
             "writes whose fence nobody reads",
-            events(fenced),
+            events(&fenced.replace("token", "term")),
             &["--model", "fenced-register"],
             0,
-            &["2 fences of writes that name none", "2 members `token`"],
+            &["2 fences of writes that name none", "2 members `term`"],
+        ),
+        case(
+            "writes whose fence has a usual name",
+            events(fenced),
+            &["--model", "fenced-register"],
+            1,
+            &["fence=value.token"],
         ),
         case(
             "and with its name",

@@ -7,7 +7,10 @@
 mod cases;
 #[path = "../common/mod.rs"]
 mod common;
+mod generated;
 mod kinds;
+mod leases;
+mod logs;
 
 use std::io::Write;
 use std::path::Path;
@@ -62,6 +65,24 @@ fn case(
         exit,
         says,
     }
+}
+
+/// Checks a text with options that are written as in a shell, and requires an exit code and words.
+#[track_caller]
+fn expect(text: impl AsRef<[u8]>, options: &str, exit: i32, says: &str) -> String {
+    let options = shlex::split(options).unwrap();
+    let options: Vec<&str> = options.iter().map(String::as_str).collect();
+    let (code, said) = through_pipe(text.as_ref(), &options);
+    assert!(code == exit && said.contains(says), "exit {code}: {said}");
+    assert!(!said.contains("time=-"), "{said}");
+    said
+}
+
+/// Requires that a text is refused with a suggestion, and that the suggestion gives an exit code.
+#[track_caller]
+fn resolved_by(text: &str, options: &str, suggestion: &str, exit: i32) {
+    expect(text, options, 6, suggestion);
+    expect(text, &format!("{options} {suggestion}"), exit, "");
 }
 
 #[test]

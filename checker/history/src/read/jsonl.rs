@@ -2,7 +2,7 @@
 
 use super::format::{Events, Format, Next};
 use super::lines::Lines;
-use super::source::{Stop, Syntax, syntax_of};
+use super::source::{MARK, Stop, Syntax, syntax_of};
 use crate::error::{ReadError, TORN, Warnings};
 use crate::json::EventParser;
 
@@ -26,11 +26,15 @@ impl Events for Jsonl {
     fn next(&mut self, warnings: &mut Warnings) -> Next {
         loop {
             let at = self.lines.number + 1;
-            let (raw, terminated) = match self.lines.next().map_err(|e| Stop::of(e, at))? {
-                None => return Ok(None),
-                Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
-                Some(l) => (self.parser.parse(l.bytes), l.terminated),
+            let Some(l) = self.lines.next().map_err(|e| Stop::of(e, at))? else {
+                return Ok(None);
             };
+            // Each of several concatenated files may begin with a byte order mark.
+            let bytes = l.bytes.strip_prefix(MARK).unwrap_or(l.bytes);
+            if bytes.iter().all(u8::is_ascii_whitespace) {
+                continue;
+            }
+            let (raw, terminated) = (self.parser.parse(bytes), l.terminated);
             let line = self.lines.number;
             match raw {
                 Ok(raw) => return Ok(Some((raw, line))),

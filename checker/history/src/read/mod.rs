@@ -3,6 +3,7 @@
 mod edn;
 mod format;
 mod history;
+pub mod import;
 mod jsonl;
 mod lines;
 mod operations;
@@ -12,6 +13,7 @@ mod source;
 mod store;
 mod stream;
 mod text;
+mod utf16;
 
 pub use self::format::Reading;
 pub use self::history::{History, read_bytes, read_file, read_path};

@@ -34,6 +34,8 @@ pub(crate) struct Orderer {
     pub strange: Strange,
     /// Nothing but the time says an order, and it stepped back.
     pub back: bool,
+    /// Whether there was an invocation without a key, and one with a key.
+    pub keyed: [bool; 2],
 }
 
 impl Default for Orderer {
@@ -47,6 +49,7 @@ impl Default for Orderer {
             names: Names::default(),
             strange: Strange::new(MEMBERS),
             back: false,
+            keyed: [false; 2],
         }
     }
 }
@@ -57,7 +60,7 @@ pub(crate) struct Names(HashMap<Arc<str>, u64>);
 
 impl Names {
     /// Other tools number their processes from 0.
-    const FIRST: u64 = 1_000_000_000;
+    pub(crate) const FIRST: u64 = 1_000_000_000;
 
     /// Only processes that never invoke are named processes.
     pub(crate) fn number(&mut self, process: &mut Process, kind: EventType) {
@@ -103,9 +106,8 @@ impl Orderer {
         warnings: &mut Warnings,
     ) -> Result<Record, ReadError> {
         raw.own();
-        let mut process = match raw.process {
-            RawProcess::Is(p) => p,
-            RawProcess::Absent => return Err(missing("process", line, &raw.strange)),
+        let RawProcess::Is(mut process) = raw.process else {
+            return Err(missing("process", line, &raw.strange));
         };
         let Some(kind) = raw.kind else {
             return Err(missing("type", line, &raw.strange));
@@ -117,6 +119,7 @@ impl Orderer {
             }
         }
         if matches!(process, Process::Client(_)) {
+            self.keyed[usize::from(raw.key.is_some())] |= kind == EventType::Invoke;
             let known = u32::from(raw.members) & ((1 << MEMBERS.len()) - 1);
             self.strange
                 .note(kind as u8, line, known, raw.strange.iter());

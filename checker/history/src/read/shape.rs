@@ -10,8 +10,9 @@ use crate::raw::Members;
 pub struct Shape(pub Vec<(String, String)>);
 
 /// What an event or an operation can have.
-const MEMBERS: [&str; 11] = [
+const MEMBERS: [&str; 16] = [
     "index", "time", "process", "type", "f", "key", "value", "error", "call", "return", "output",
+    "owner", "fence", "ttl", "outcome", "held",
 ];
 const TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
 /// In place of a name: what the events call so is not read.
@@ -69,13 +70,7 @@ impl Shape {
             }
             let there = theirs.split('.').try_fold(&whole, |v, name| v.get(name));
             *found |= there.is_some();
-            let mut v = there.cloned().unwrap_or_default();
-            if ours == "type"
-                && let Some(word) = v.as_str().and_then(|w| self.kind(w))
-            {
-                v = Value::Str(word);
-            }
-            out.push((ours.as_str().into(), v));
+            out.push((ours.as_str().into(), there.cloned().unwrap_or_default()));
         }
         let Value::Map(members) = whole else {
             return out;
@@ -87,6 +82,11 @@ impl Shape {
             if !self.0.iter().any(taken) && !out.iter().any(|(n, _)| *n == name) {
                 out.push((name, v));
             }
+        }
+        if let Some((_, kind)) = out.iter_mut().find(|(name, _)| &**name == "type")
+            && let Some(word) = kind.as_str().and_then(|w| self.kind(w))
+        {
+            *kind = Value::Str(word);
         }
         out
     }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 use std::path::Path;
 
+use super::utf16::Utf16;
 use crate::ReadError;
 use crate::fressian::Seekable;
 
@@ -17,6 +18,8 @@ const PACKED: [(&[u8], &str); 5] = [
     (b"7z\xbc\xaf", "7z"),
     (&[0x04, 0x22, 0x4d, 0x18], "lz4"),
 ];
+/// The byte order mark, in UTF-8.
+pub(super) const MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 /// Of Jepsen's store file.
 pub(super) const STORE: &[u8] = b"JEPSEN";
 
@@ -159,21 +162,23 @@ impl<R: Read> Read for Unpacked<R> {
     }
 }
 
-/// A byte order mark says how the text is encoded.
-pub(crate) fn without_mark(head: Vec<u8>, source: Source) -> io::Result<(Vec<u8>, Source)> {
-    const MARK: &[u8] = &[0xef, 0xbb, 0xbf];
-    // Without a mark it has a zero beside each plain letter.
-    let zeros = |from: usize| head.len() > 4 && [from, from + 2].iter().all(|i| head[*i] == 0);
-    if head.starts_with(&[0xff, 0xfe]) || head.starts_with(&[0xfe, 0xff]) || zeros(0) || zeros(1) {
-        let what = "it is UTF-16; save it as UTF-8";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+/// The text as UTF-8 without a byte order mark, and its first `n` bytes.
+pub(crate) fn text(source: Source, n: usize) -> io::Result<(Vec<u8>, Source)> {
+    let (head, mut source) = peek(source, 5)?;
+    if head.starts_with(MARK) {
+        source.read_exact(&mut [0; MARK.len()])?;
     }
-    let Some(rest) = head.strip_prefix(MARK) else {
-        return Ok((head, source));
+    let big_endian = match head[..] {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            let what = "it is UTF-32; save it as UTF-8";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        }
+        // Without a mark, each ASCII character has a zero byte next to it.
+        [0xfe, 0xff, ..] | [0, _, 0, _, _] => true,
+        [0xff, 0xfe, ..] | [_, 0, _, 0, _] => false,
+        _ => return peek(source, n),
     };
-    let mut source = source;
-    source.read_exact(&mut [0; MARK.len()])?;
-    Ok((rest.to_vec(), source))
+    peek(Box::new(Utf16::new(source, big_endian)), n)
 }
 
 /// The first `n` bytes (fewer at the end of input), and a source that has them still.

@@ -108,6 +108,11 @@ impl Reader {
         self.order.indexed()
     }
 
+    /// Whether some invocations so far had a key and others had none.
+    pub fn has_partial_keys(&self) -> bool {
+        self.order.keyed == [true; 2]
+    }
+
     /// Whether nothing but the time says an order, and it stepped back.
     pub(super) fn back(&self) -> bool {
         self.order.back
@@ -201,9 +206,7 @@ fn events(opened: Opened, reading: &Reading, warnings: &mut Warnings) -> Begun {
             return Ok(Box::new(store));
         }
     };
-    let (head, source) = source::peek(source, HEAD)
-        .and_then(|(head, s)| source::without_mark(head, s))
-        .map_err(|e| Stop::of(e, 1))?;
+    let (head, source) = source::text(source, HEAD).map_err(|e| Stop::of(e, 1))?;
     match FORMATS.iter().find(|f| (f.begins)(&head, shape)) {
         Some(format) => (format.open)(source, reading, warnings),
         None => Ok(Box::new(EdnEvents::new(source, longest, shape.clone()))),

@@ -47,7 +47,9 @@ impl Events for TextLog {
                 Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
                 Some(l) => (self.parser.parse(l.bytes), l.terminated),
                 None if first && skipped => {
-                    let what = "no event here; expected JSON lines, EDN or a Jepsen log";
+                    let what = "no event here; expected JSON lines, EDN, a Jepsen log, logfmt or CSV; \
+                                if a CSV header has unusual names, give them as in \
+                                --fields time=NAME,process=NAME,f=NAME";
                     return Err(Stop::Read(ReadError::malformed(1, what)));
                 }
                 None => return Ok(None),
@@ -105,7 +107,7 @@ impl TextParser {
         let Ok(line) = std::str::from_utf8(line) else {
             return Seen::Bad("not UTF-8");
         };
-        let line = line.trim_end();
+        let line = line.trim_start_matches('\u{feff}').trim_end();
         for (before, kind, rest) in types(line) {
             let word = before.split_whitespace().next_back().unwrap_or_default();
             let Some(process) = self.process(word) else {

@@ -70,17 +70,32 @@ impl Answer {
 
     /// Clients that have names are told by them.
     fn name_clients(&mut self) {
-        let Outcome::Violated(e) = &mut self.report.outcome else {
-            return;
-        };
-        let texts = e.story.iter_mut().map(|s| &mut s.text);
-        for text in texts.chain(&mut e.cannot_follow) {
-            let named = self.names.iter().find_map(|(number, name)| {
-                let rest = text.strip_prefix(&format!("process {number}: "))?;
-                Some(format!("{name}: {rest}"))
-            });
-            if let Some(named) = named {
-                *text = named;
+        let Report {
+            outcome,
+            violations,
+            ..
+        } = &mut self.report;
+        let mut texts: Vec<&mut String> = violations.iter_mut().map(|v| &mut v.summary).collect();
+        match outcome {
+            Outcome::Violated(e) => {
+                texts.extend(e.story.iter_mut().map(|step| &mut step.text));
+                texts.extend(&mut e.cannot_follow);
+                texts.push(&mut e.summary);
+            }
+            Outcome::Unknown(spent) => texts.push(&mut spent.reason),
+            Outcome::Linearizable => {}
+        }
+        for text in texts {
+            *text = named(text, &self.names);
+        }
+    }
+
+    /// Adds to each step of a violation the line of the logs that it came from.
+    pub(crate) fn add_places(&mut self, place: impl Fn(u64) -> Option<String>) {
+        if let Outcome::Violated(e) = &mut self.report.outcome {
+            for step in &mut e.story {
+                step.text
+                    .extend(place(step.index).map(|place| format!(" ({place})")));
             }
         }
     }
@@ -179,6 +194,21 @@ impl Answer {
             line(&format!("note: {note}"));
         }
     }
+}
+
+/// Replaces `process N` by the client's name. The names are sorted by number.
+pub(super) fn named(text: &str, names: &[(u64, Arc<str>)]) -> String {
+    let mut parts = text.split("process ");
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
+        let number = part[..part.len() - rest.len()].parse::<u64>().ok();
+        match number.and_then(|n| names.binary_search_by_key(&n, |name| name.0).ok()) {
+            Some(at) => out.extend([&*names[at].1, rest]),
+            None => out.extend(["process ", part]),
+        }
+    }
+    out
 }
 
 fn key_words(key: Option<&str>) -> String {

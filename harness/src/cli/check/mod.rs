@@ -1,6 +1,7 @@
 //! `fencepost check`: a run folder by its checks, or a history file by a model.
 
 mod answer;
+mod job;
 mod origin;
 mod propose;
 
@@ -8,20 +9,19 @@ use std::fs::File;
 use std::io::{BufWriter, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_checker::judge::{JudgeError, judge};
 use fencepost_checker::{
-    CheckError, Engine, Intake, MODELS, ModelEntry, Options, OwnerBy, Report, Unjudged,
-    check_history, check_records, exit,
+    CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, OwnerBy, exit,
 };
-use fencepost_history::{F, History, ReadError, Reading, Shape, Value, Writer};
+use fencepost_history::import::{Settings, Unit, Zone};
+use fencepost_history::{F, ReadError, Reading, Shape, Value, Writer};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
 
-use self::answer::Answer;
+use self::job::{Job, Trouble};
 use self::origin::Origin;
 use super::process::fail;
 use super::show;
@@ -33,13 +33,14 @@ use crate::scenario::longest;
 /// For a run folder, this repeats all checks and writes verdict.json.
 ///
 /// A history file or Jepsen store folder is checked for linearizability against --model. The file
-/// may be JSON lines, a JSON array, Jepsen's EDN or text format, or test.jepsen, and may be
-/// compressed with gzip or zstd.
+/// may be JSON lines, a JSON array, CSV, logfmt, Jepsen's EDN or text format, or test.jepsen, and
+/// may be compressed with gzip or zstd. Several files, such as the logs of several hosts, are
+/// merged by time.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A run folder, a history file, or - for standard input
-    #[arg(default_value = "runs/latest")]
-    path: PathBuf,
+    /// A run folder, one or more history or log files, or - for standard input
+    #[arg(default_value = "runs/latest", value_name = "PATH")]
+    paths: Vec<PathBuf>,
     /// The model to check a file against, such as owner-mutex, fenced-mutex or register (see
     /// `fencepost list models`)
     #[arg(long)]
@@ -85,6 +86,22 @@ pub(crate) struct Args {
     /// as ok=success.
     #[arg(long, value_name = "OURS=THEIRS,…")]
     fields: Option<Shape>,
+    /// The most by which the clocks of any two hosts differ, such as 100ms; every operation is
+    /// made this much longer
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    clock_skew: Option<Duration>,
+    /// The unit of times that are plain numbers: s, ms, us or ns
+    #[arg(long, value_name = "UNIT")]
+    time_unit: Option<Unit>,
+    /// The zone of timestamps that have none, such as UTC or +02:00
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    time_zone: Option<Zone>,
+    /// The lease of grants that do not give their own, such as 30s
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    ttl: Option<Duration>,
+    /// The unit of a lease field whose name has none: s, ms, us or ns
+    #[arg(long, value_name = "UNIT")]
+    ttl_unit: Option<Unit>,
     /// Write an HTML page with a diagram of the violation to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -97,14 +114,21 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let path = &args.path;
-    if !path.exists() && path != Path::new("-") {
+    let absent = |path: &&PathBuf| !path.exists() && *path != Path::new("-");
+    if let Some(path) = args.paths.iter().find(absent) {
         let what = format!("{}: no such run folder or history file", path.display());
         return fail(exit::USAGE, what);
     }
-    if !path.is_dir() {
-        return file(path, args, false);
-    }
+    let path = match &args.paths[..] {
+        [path] if path.is_dir() => path,
+        paths => match paths.iter().find(|path| path.is_dir()) {
+            Some(dir) => {
+                let what = format!("{}: a folder can only be checked alone", dir.display());
+                return fail(exit::USAGE, what);
+            }
+            None => return files(paths, args, false),
+        },
+    };
     if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
         return super::test::check_again(path, args.json);
     }
@@ -112,11 +136,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if ours.exists() || path.join("run.json").exists() {
         return match &args.model {
             None => folder(path, args.json, args.verbose),
-            Some(_) => file(&ours, args, true),
+            Some(_) => files(&[ours], args, true),
         };
     }
     match origin::in_store(path) {
-        Ok(history) => file(&history, args, false),
+        Ok(history) => files(&[history], args, false),
         Err(what) => fail(exit::USAGE, what),
     }
 }
@@ -146,51 +170,24 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     ExitCode::from(verdict.exit_code)
 }
 
-fn file(path: &Path, args: &Args, ours: bool) -> ExitCode {
-    let reading = Reading {
-        longest: (args.memory / 32).clamp(1 << 20, 64 << 20) as usize,
-        shape: args.fields.clone().unwrap_or_default(),
-    };
-    let origin = match Origin::open(path, reading) {
+/// `ours` is true for the history of a run folder.
+fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
+    let settings = args.settings();
+    let origin = match Origin::open(paths, settings.reading.clone()) {
         Ok(origin) => origin,
         Err(e) => return fail(exit::USAGE, e),
     };
     let Some(model) = &args.model else {
-        return match propose::model(&origin) {
+        return match propose::model(&origin, settings) {
             Ok(what) => fail(exit::USAGE, what),
-            Err(e) => refused(&Trouble::Read(e), &origin),
+            Err(trouble) => refused(&trouble, &origin),
         };
     };
-    let initial = match args.initial.as_deref().map(initial).transpose() {
-        Ok(v) => v,
+    let job = match args.job(model, settings, ours) {
+        Ok(job) => job,
         Err(e) => return fail(exit::USAGE, e),
     };
-    let mut ignore = args.ignore.clone();
-    if ours {
-        // A run's history has a lock and a store in it; each model knows one of them.
-        ignore.extend(others(model));
-    }
-    let options = Options {
-        engine: args.engine,
-        limit: args
-            .limit
-            .as_ref()
-            .map(|s| longest(s, Duration::from_secs(1))),
-        memory: args.memory,
-        bound_process: true,
-        intake: Intake {
-            ignore,
-            map: args.map.clone(),
-            independent: args.independent,
-            owner: args.owner.clone().unwrap_or_default(),
-            fence: args.fence.clone(),
-            no_fence: args.no_fence,
-        },
-        prefix: true,
-        picture: args.html.is_some(),
-        ..Options::default()
-    };
-    match checked(&origin, model, initial.as_ref(), &options) {
+    match job.run(&origin) {
         Ok(answer) => {
             if let Some(to) = &args.html
                 && let Err(e) = answer.page(&origin.name, to)
@@ -200,6 +197,84 @@ fn file(path: &Path, args: &Args, ours: bool) -> ExitCode {
             answer.tell(args.json)
         }
         Err(trouble) => refused(&trouble, &origin),
+    }
+}
+
+impl Args {
+    /// How the files are read, as far as that does not depend on the model.
+    fn settings(&self) -> Settings {
+        let mut settings = Settings::default();
+        settings.reading = Reading {
+            longest: (self.memory / 32).clamp(1 << 20, 64 << 20) as usize,
+            shape: self.fields.clone().unwrap_or_default(),
+        };
+        settings.map.clone_from(&self.map);
+        settings.ignore.clone_from(&self.ignore);
+        settings.has_initial = self.initial.is_some();
+        settings.independent = self.independent;
+        settings.owner = match &self.owner {
+            Some(OwnerBy::Process) => Some("process".to_owned()),
+            Some(OwnerBy::Member(field)) => Some(field.clone()),
+            _ => None,
+        };
+        settings.fence.clone_from(&self.fence);
+        settings.time_unit = self.time_unit;
+        settings.time_zone = self.time_zone;
+        settings.clock_skew = self.clock_skew.unwrap_or_default();
+        settings.memory = Some(self.memory);
+        settings
+    }
+
+    fn job<'a>(
+        &self,
+        model: &'a str,
+        mut settings: Settings,
+        ours: bool,
+    ) -> Result<Job<'a>, String> {
+        let initial = self.initial.as_deref().map(initial).transpose()?;
+        let kind = model.parse::<ModelKind>().map_err(|e| e.to_string())?;
+        settings.locks = kind.is_lock();
+        settings.tokens = kind.has_tokens();
+        settings.leases = Leases::apply_to(kind);
+        settings.single_holder = settings.leases || kind == ModelKind::FencedMutex;
+        if self.ttl.is_some() && !settings.leases {
+            return Err("--ttl needs the model fenced-mutex-leased, owner-mutex or mutex".into());
+        }
+        if ours {
+            // A run's history has a lock and a store in it; each model knows one of them.
+            settings.ignore.extend(others(model));
+        }
+        let mut leases = Leases::default();
+        (leases.ttl, leases.ttl_unit) = (self.ttl, self.ttl_unit);
+        leases.unit_is_certain = self.time_unit.is_some();
+        let options = Options {
+            engine: self.engine,
+            limit: self
+                .limit
+                .as_ref()
+                .map(|s| longest(s, Duration::from_secs(1))),
+            memory: self.memory,
+            bound_process: true,
+            intake: Intake {
+                ignore: settings.ignore.clone(),
+                map: self.map.clone(),
+                independent: self.independent,
+                owner: self.owner.clone().unwrap_or_default(),
+                fence: self.fence.clone(),
+                no_fence: self.no_fence,
+            },
+            prefix: true,
+            picture: self.html.is_some(),
+            ..Options::default()
+        };
+        Ok(Job {
+            model,
+            kind,
+            initial,
+            options,
+            settings,
+            leases,
+        })
     }
 }
 
@@ -226,6 +301,10 @@ fn refusal(trouble: &Trouble, origin: &Origin, here: &Path) -> (u8, String) {
     match trouble {
         Trouble::Read(e @ ReadError::Io { .. }) => (exit::USAGE, e.to_string()),
         Trouble::Read(e) => (exit::MALFORMED, named(e)),
+        Trouble::Import(e) => match &e.error {
+            io @ ReadError::Io { .. } => (exit::USAGE, io.to_string()),
+            _ => (exit::MALFORMED, e.to_string()),
+        },
         Trouble::Check(e @ CheckError::Malformed { .. }) => (exit::MALFORMED, named(e)),
         Trouble::Check(e @ CheckError::Disagreement { .. }) => {
             let kept = match keep(origin, here) {
@@ -256,91 +335,6 @@ fn keep(origin: &Origin, here: &Path) -> Result<PathBuf, Box<dyn std::error::Err
     out.write_all(&history.events)?;
     out.flush()?;
     Ok(kept)
-}
-
-enum Trouble {
-    Read(ReadError),
-    Check(CheckError),
-    /// Malformed from some line on, and what came before it.
-    Cut(ReadError, String),
-}
-
-/// Streams the file through the check; one that is not in order is read whole and sorted.
-fn checked(
-    origin: &Origin,
-    model: &str,
-    initial: Option<&Value>,
-    options: &Options,
-) -> Result<Answer, Trouble> {
-    let mut reader = origin.reader().map_err(Trouble::Read)?;
-    let mut broken = None;
-    let records = std::iter::from_fn(|| match reader.next()? {
-        Ok(record) => Some(record),
-        Err(e) => {
-            broken = Some(e);
-            None
-        }
-    });
-    let mut report = check_records(records, model, initial, options);
-    if let Err(CheckError::Malformed { what, .. }) = &mut report {
-        if let Some(damage) = reader.damage() {
-            *what = format!("{damage}; here: {what}");
-        }
-        *what = named(what, &reader.names());
-    }
-    match broken {
-        None => Ok(Answer::new(
-            with_unread(report.map_err(Trouble::Check)?, reader.unread()),
-            reader.warnings().iter().map(ToString::to_string).collect(),
-            reader.names(),
-        )),
-        Some(ReadError::OutOfOrder { .. }) => {
-            let history = origin.whole().map_err(Trouble::Read)?;
-            sorted(&history, model, initial, options)
-        }
-        Some(e @ ReadError::Malformed { .. }) => Err(match report {
-            Ok(before) if before.answered > 0 => Trouble::Cut(e, prefix(&before)),
-            _ => Trouble::Read(e),
-        }),
-        Some(e) => Err(Trouble::Read(e)),
-    }
-}
-
-fn sorted(
-    history: &History,
-    model: &str,
-    initial: Option<&Value>,
-    options: &Options,
-) -> Result<Answer, Trouble> {
-    let report = check_history(history, model, initial, options).map_err(Trouble::Check)?;
-    Ok(Answer::new(
-        with_unread(report, history.unread.clone()),
-        history.warnings.iter().map(ToString::to_string).collect(),
-        history.names.clone(),
-    ))
-}
-
-/// Clients that have names are told by them.
-fn named(text: &str, names: &[(u64, Arc<str>)]) -> String {
-    let name = |text: String, (number, name): &(u64, Arc<str>)| {
-        text.replace(&format!("process {number} "), &format!("{name} "))
-    };
-    names.iter().take(1000).fold(text.to_owned(), name)
-}
-
-fn with_unread(mut report: Report, unread: Vec<(String, u64)>) -> Report {
-    let told = unread.into_iter().map(|(name, count)| Unjudged {
-        what: format!("members `{name}` of events"),
-        count,
-    });
-    report.unjudged.extend(told);
-    report
-}
-
-/// The verdict on what came before a damage.
-fn prefix(before: &Report) -> String {
-    let word = answer::outcome(before).0;
-    format!("the {} operations before it: {word}", before.operations)
 }
 
 fn mapped(text: &str) -> Result<(String, String), String> {
@@ -384,7 +378,7 @@ mod tests {
         let events = "{\"index\":3,\"time\":1,\"process\":0,\"type\":\"invoke\",\"f\":\"acquire\",\"value\":null}\n";
         let file = dir.path().join("mine.jsonl");
         std::fs::write(&file, events).unwrap();
-        let origin = Origin::open(&file, Reading::default()).unwrap();
+        let origin = Origin::open(&[file], Reading::default()).unwrap();
         let wrong = Trouble::Check(CheckError::Disagreement {
             key: "k".into(),
             fast: "linearizable".into(),

@@ -1,68 +1,75 @@
 //! Where a history comes from: a file, or a stream that can be read once only.
 
+use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, Seek, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use fencepost_history::import::Input;
 use fencepost_history::{History, ReadError, Reader, Reading, read_file};
 
-/// A history that can be read again.
+/// The files of a history, which can be read again.
 pub(super) struct Origin {
     pub name: String,
-    file: File,
+    /// There is at least one.
+    pub inputs: Vec<Input>,
     reading: Reading,
 }
 
 impl Origin {
-    /// What cannot be read twice is copied to a file of its own first, as it comes.
-    pub(crate) fn open(path: &Path, reading: Reading) -> Result<Origin, String> {
-        let stdin = path == Path::new("-");
-        let name = match stdin {
-            true => "standard input".to_owned(),
-            false => path.display().to_string(),
-        };
-        let opened = || -> io::Result<File> {
-            if stdin {
-                return spooled(&mut io::stdin().lock());
-            }
-            if path.is_dir() {
-                return together(&clients(path)?);
-            }
-            let mut file = File::open(path)?;
-            match file.metadata()?.is_file() {
-                true => Ok(file),
-                false => spooled(&mut file),
-            }
-        };
-        match opened() {
-            Ok(file) => Ok(Origin {
-                name,
-                file,
-                reading,
-            }),
-            Err(e) => Err(format!("cannot read {name}: {e}")),
+    pub(crate) fn open(paths: &[PathBuf], reading: Reading) -> Result<Origin, String> {
+        let mut seen = HashSet::new();
+        let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
+        if let Some(path) = paths.iter().find(|path| !seen.insert(real(path))) {
+            return Err(format!("{}: this file is given twice", path.display()));
         }
-    }
-
-    pub(crate) fn reader(&self) -> Result<Reader, ReadError> {
-        Reader::of_file(self.again()?, &self.name, &self.reading)
-    }
-
-    /// All of it, sorted.
-    pub(crate) fn whole(&self) -> Result<History, ReadError> {
-        read_file(self.again()?, &self.name, &self.reading)
-    }
-
-    fn again(&self) -> Result<File, ReadError> {
-        let from_start = || {
-            let mut file = self.file.try_clone()?;
-            file.rewind()?;
-            Ok(file)
-        };
-        from_start().map_err(|source| ReadError::Io {
-            path: self.name.clone(),
-            source,
+        let inputs: Vec<Input> = paths
+            .iter()
+            .map(|path| input(path))
+            .collect::<Result<_, _>>()?;
+        let names: Vec<&str> = inputs.iter().map(|input| input.name.as_str()).collect();
+        let name = names.join(", ");
+        Ok(Origin {
+            name,
+            inputs,
+            reading,
         })
+    }
+
+    /// Streams the first file.
+    pub(crate) fn reader(&self) -> Result<Reader, ReadError> {
+        Reader::of_file(self.inputs[0].rewound()?, &self.name, &self.reading)
+    }
+
+    /// All of the first file, sorted.
+    pub(crate) fn whole(&self) -> Result<History, ReadError> {
+        read_file(self.inputs[0].rewound()?, &self.name, &self.reading)
+    }
+}
+
+/// What cannot be read twice is copied to a file of its own first, as it comes.
+fn input(path: &Path) -> Result<Input, String> {
+    let stdin = path == Path::new("-");
+    let name = match stdin {
+        true => "standard input".to_owned(),
+        false => path.display().to_string(),
+    };
+    let opened = || -> io::Result<File> {
+        if stdin {
+            return spooled(&mut io::stdin().lock());
+        }
+        if path.is_dir() {
+            return together(&clients(path)?);
+        }
+        let mut file = File::open(path)?;
+        match file.metadata()?.is_file() {
+            true => Ok(file),
+            false => spooled(&mut file),
+        }
+    };
+    match opened() {
+        Ok(file) => Ok(Input::new(name, file)),
+        Err(e) => Err(format!("cannot read {name}: {e}")),
     }
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use fencepost_checker::MODELS;
-use fencepost_history::{EventType, Process, ReadError, Value};
+use fencepost_history::import::{Settings, import, survey};
+use fencepost_history::{EventType, Process, ReadError, Record, Value};
 
+use super::job::{FIRST_ROWS, Trouble};
 use super::origin::Origin;
 
 /// What a history has, of what tells models apart.
@@ -20,7 +22,25 @@ struct Seen {
 }
 
 /// The error for a history without a model: what it holds, and the model for that.
-pub(super) fn model(origin: &Origin) -> Result<String, ReadError> {
+pub(super) fn model(origin: &Origin, mut settings: Settings) -> Result<String, Trouble> {
+    (settings.locks, settings.tokens, settings.leases) = (true, true, true);
+    if let [input] = &origin.inputs[..]
+        && !survey(input, &settings, FIRST_ROWS).needs_import
+    {
+        return streamed(origin).map_err(Trouble::Read);
+    }
+    let logs = import(&origin.inputs, &settings).or_else(|as_locks| {
+        settings.locks = false;
+        import(&origin.inputs, &settings).map_err(|_| Trouble::Import(as_locks))
+    })?;
+    let mut seen = Seen::default();
+    for Record { event, .. } in logs.records() {
+        seen.see(&event.f, event.kind, &event.value);
+    }
+    Ok(seen.words())
+}
+
+fn streamed(origin: &Origin) -> Result<String, ReadError> {
     let mut seen = Seen::default();
     for record in origin.reader()? {
         let e = match record {
@@ -57,7 +77,7 @@ impl Seen {
         self.fenced_write |= has("fence") && write;
         self.shared |= value.get("mode").and_then(Value::as_str) == Some("shared");
         self.weight |= has("weight");
-        self.lease |= has("ttl_ms");
+        self.lease |= has("ttl_ms") || has("ttl");
         self.owner |= ["owner", "client", "client_id"].into_iter().any(has);
     }
 

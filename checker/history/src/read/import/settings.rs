@@ -1,0 +1,108 @@
+//! What the caller knows about a log that the log does not say.
+
+use std::fs::File;
+use std::io::{self, Seek};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::time::{Unit, Zone};
+use crate::error::ReadError;
+use crate::read::format::Reading;
+
+/// How application logs are interpreted. Whatever is not set is recognised from the logs.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    pub reading: Reading,
+    /// The logs are about a lock, so a line such as "lock acquired" is an operation.
+    pub locks: bool,
+    /// An owner cannot hold the lock twice, so a repeated line is a copy.
+    pub single_holder: bool,
+    /// The model reads fencing tokens.
+    pub tokens: bool,
+    /// The model reads lease durations.
+    pub leases: bool,
+    /// The check is told who holds the lock when the logs begin.
+    pub has_initial: bool,
+    /// Operations or messages, and the operations that they stand for.
+    pub map: Vec<(String, String)>,
+    /// Operations or messages that the check leaves out.
+    pub ignore: Vec<String>,
+    /// The value of a lock operation is `[key, value]`.
+    pub independent: bool,
+    /// The field that names a lock's owner, or `process`.
+    pub owner: Option<String>,
+    /// The field that holds the fencing token.
+    pub fence: Option<String>,
+    /// The unit of times that are plain numbers.
+    pub time_unit: Option<Unit>,
+    /// The zone of timestamps that have none.
+    pub time_zone: Option<Zone>,
+    /// The most by which any two clocks differ. Every operation is made this much longer.
+    pub clock_skew: Duration,
+    /// The most bytes that the events may take.
+    pub memory: Option<u64>,
+}
+
+/// A file that can be read more than once.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Input {
+    pub name: String,
+    file: File,
+}
+
+impl Input {
+    pub fn new(name: String, file: File) -> Input {
+        Input { name, file }
+    }
+
+    /// The file, at its start. All handles share one position, so use one at a time.
+    ///
+    /// # Errors
+    /// If the file cannot be rewound.
+    pub fn rewound(&self) -> Result<File, ReadError> {
+        let rewind = || -> io::Result<File> {
+            let mut file = self.file.try_clone()?;
+            file.rewind()?;
+            Ok(file)
+        };
+        rewind().map_err(|source| ReadError::Io {
+            path: self.name.clone(),
+            source,
+        })
+    }
+}
+
+/// A line of one of the inputs.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Place {
+    pub input: Arc<str>,
+    pub line: u64,
+}
+
+impl Place {
+    /// An error about this line.
+    pub fn error(&self, what: impl Into<String>) -> ImportError {
+        ImportError {
+            input: self.input.to_string(),
+            error: ReadError::malformed(self.line, what),
+        }
+    }
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.input, self.line)
+    }
+}
+
+/// Why logs could not be read, and which input is at fault.
+#[derive(Debug, thiserror::Error)]
+#[error("{input}: {error}")]
+#[non_exhaustive]
+pub struct ImportError {
+    pub input: String,
+    pub error: ReadError,
+}

@@ -1,0 +1,238 @@
+//! Timestamps and durations as logs write them.
+
+use chrono::{DateTime, NaiveDateTime};
+
+use crate::Value;
+
+pub(super) const SECOND: i64 = 1_000_000_000;
+const BILLION: i128 = 1_000_000_000;
+/// The seconds since 1970 from 2010 to 2100. A number in this range, in any unit, may be a date.
+const EPOCH_SECONDS: std::ops::Range<i128> = 1_262_304_000..4_102_444_800;
+
+/// The unit of a time or duration that is written as a plain number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Unit {
+    Seconds,
+    Milliseconds,
+    Microseconds,
+    Nanoseconds,
+}
+
+/// How the units are spelled. A spelling comes before any other that it ends with.
+const SPELLINGS: &[(&str, Unit)] = &[
+    ("milliseconds", Unit::Milliseconds),
+    ("microseconds", Unit::Microseconds),
+    ("nanoseconds", Unit::Nanoseconds),
+    ("seconds", Unit::Seconds),
+    ("millis", Unit::Milliseconds),
+    ("micros", Unit::Microseconds),
+    ("nanos", Unit::Nanoseconds),
+    ("nano", Unit::Nanoseconds),
+    ("secs", Unit::Seconds),
+    ("msec", Unit::Milliseconds),
+    ("usec", Unit::Microseconds),
+    ("sec", Unit::Seconds),
+    ("ms", Unit::Milliseconds),
+    ("us", Unit::Microseconds),
+    ("µs", Unit::Microseconds),
+    ("ns", Unit::Nanoseconds),
+    ("s", Unit::Seconds),
+];
+
+impl Unit {
+    /// The number of nanoseconds in one unit.
+    pub fn nanos(self) -> i64 {
+        match self {
+            Unit::Seconds => SECOND,
+            Unit::Milliseconds => 1_000_000,
+            Unit::Microseconds => 1_000,
+            Unit::Nanoseconds => 1,
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        let spelling = SPELLINGS.iter().find(|(_, unit)| *unit == self);
+        spelling.map_or("", |(name, _)| name)
+    }
+
+    /// Every way to read a text as a stem and a unit, such as `ttl` and `ms` for `ttlms`.
+    pub(super) fn suffixes(text: &str) -> impl Iterator<Item = (&str, Unit)> {
+        let split = move |(name, unit): &(&str, Unit)| Some((text.strip_suffix(name)?, *unit));
+        SPELLINGS.iter().filter_map(split)
+    }
+}
+
+/// A unit or zone that is not valid. It holds the forms that are.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("write it as {0}")]
+pub struct NotationError(&'static str);
+
+impl std::str::FromStr for Unit {
+    type Err = NotationError;
+
+    fn from_str(text: &str) -> Result<Unit, NotationError> {
+        let spelling = SPELLINGS.iter().find(|(name, _)| *name == text);
+        let unit = spelling.map(|(_, unit)| *unit);
+        unit.ok_or(NotationError("s, ms, us or ns"))
+    }
+}
+
+/// An offset from UTC, such as `Z`, `UTC`, `+02`, `+0200` or `-05:30`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Zone {
+    nanos: i64,
+}
+
+impl Zone {
+    pub(super) fn to_utc(self, local: i64) -> i64 {
+        local.saturating_sub(self.nanos)
+    }
+
+    fn parse(text: &str) -> Option<Zone> {
+        let named = ["UTC", "GMT", "Z", "z"].into_iter();
+        let offset = named.filter_map(|n| text.strip_prefix(n)).next();
+        if offset == Some("") {
+            return Some(Zone { nanos: 0 });
+        }
+        let (sign, digits) = offset.unwrap_or(text).split_at_checked(1)?;
+        let sign = match sign {
+            "+" => 1,
+            "-" => -1,
+            _ => return None,
+        };
+        let (hours, minutes) = match digits.split_once(':') {
+            Some(both) => both,
+            None if digits.len() <= 2 => (digits, "0"),
+            None => digits.split_at_checked(2)?,
+        };
+        let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
+        let nanos = sign * (i64::from(hours) * 60 + i64::from(minutes)) * 60 * SECOND;
+        (hours < 24 && minutes < 60).then_some(Zone { nanos })
+    }
+}
+
+impl std::str::FromStr for Zone {
+    type Err = NotationError;
+
+    fn from_str(text: &str) -> Result<Zone, NotationError> {
+        Zone::parse(text).ok_or(NotationError("UTC, +02:00 or -05:00"))
+    }
+}
+
+/// A time as it was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Time {
+    /// Nanoseconds since 1970, in UTC.
+    Zoned(i64),
+    /// Nanoseconds since 1970, in an unknown zone.
+    Local(i64),
+    /// A number in billionths, so that fractions stay exact, and the unit in its field's name.
+    Number(i128, Option<Unit>),
+}
+
+impl Time {
+    pub(super) fn parse(value: &Value, unit: Option<Unit>) -> Option<Time> {
+        let number = |billionths| Time::Number(billionths, unit);
+        match value {
+            Value::Int(n) => n.checked_mul(BILLION).map(number),
+            // The shortest text that gives this float is the one that the log had.
+            Value::Float(x) => billionths(&x.to_string()).map(number),
+            Value::Str(text) => {
+                let text = text.trim();
+                // Go writes 1.772366400123e+09. A spreadsheet's 1.77E+12 has lost its digits.
+                let float = || billionths(&text.replace('E', "?").parse::<f64>().ok()?.to_string());
+                billionths(text)
+                    .map(number)
+                    .or_else(|| date(text))
+                    .or_else(|| float().map(number))
+            }
+            _ => None,
+        }
+    }
+
+    /// Nanoseconds since 1970, if this is a date or a number of the size of one.
+    pub(super) fn since_epoch(self) -> Option<i64> {
+        match self {
+            Time::Zoned(nanos) | Time::Local(nanos) => Some(nanos),
+            Time::Number(n, unit) => in_nanos(n, unit.or_else(|| epoch_unit(n))?).filter(is_date),
+        }
+    }
+}
+
+fn is_date(nanos: &i64) -> bool {
+    EPOCH_SECONDS.contains(&i128::from(nanos / SECOND))
+}
+
+/// The unit in which a number is a date of our time. At most one unit fits.
+pub(super) fn epoch_unit(billionths: i128) -> Option<Unit> {
+    use Unit::{Microseconds, Milliseconds, Nanoseconds, Seconds};
+    let fits = |unit: &Unit| in_nanos(billionths, *unit).filter(is_date).is_some();
+    [Seconds, Milliseconds, Microseconds, Nanoseconds]
+        .into_iter()
+        .find(fits)
+}
+
+pub(super) fn in_nanos(billionths: i128, unit: Unit) -> Option<i64> {
+    i64::try_from(billionths / i128::from(SECOND / unit.nanos())).ok()
+}
+
+/// A decimal number in billionths. A comma is a decimal mark only where it cannot separate
+/// thousands.
+fn billionths(text: &str) -> Option<i128> {
+    let comma = || text.split_once(',').filter(|(whole, _)| whole.len() > 4);
+    let (whole, fraction) = text.split_once('.').or_else(comma).unwrap_or((text, ""));
+    if !fraction.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
+    let fraction = digits.fold(0, |n, digit| n * 10 + i128::from(digit - b'0'));
+    let sign = if whole.starts_with('-') { -1 } else { 1 };
+    let whole = whole.parse::<i128>().ok()?.checked_mul(BILLION)?;
+    whole.checked_add(sign * fraction)
+}
+
+/// An RFC 3339, RFC 2822 or SQL timestamp.
+pub(super) fn date(text: &str) -> Option<Time> {
+    let standard = DateTime::parse_from_rfc3339(text);
+    if let Ok(date) = standard.or_else(|_| DateTime::parse_from_rfc2822(text)) {
+        return date.timestamp_nanos_opt().map(Time::Zoned);
+    }
+    let (day, clock) = text.split_once(['T', ' '])?;
+    let plain = format!("{} {}", day.replace('/', "-"), clock.replace(',', "."));
+    let (local, rest) = NaiveDateTime::parse_and_remainder(&plain, "%Y-%m-%d %H:%M:%S%.f").ok()?;
+    let local = local.and_utc().timestamp_nanos_opt()?;
+    // Go writes `-0500 EST`, and Java `+01:00[Europe/Paris]`.
+    let mut words = rest.split([' ', '[']).filter(|word| !word.is_empty());
+    match words.next() {
+        None => Some(Time::Local(local)),
+        Some(zone) => Some(Time::Zoned(Zone::parse(zone)?.to_utc(local))),
+    }
+}
+
+/// A duration: its number, and its unit if the text has one, as in `30s`, `1m30s` or `PT30S`.
+pub(super) fn duration(value: &Value) -> Option<(f64, Option<Unit>)> {
+    let Some(text) = value.as_str() else {
+        return Some((value.as_f64()?, None));
+    };
+    if let Some(n) = billionths(text) {
+        return Some((n as f64 / 1e9, None));
+    }
+    let text = text.trim_start_matches("PT").to_lowercase();
+    let (mut rest, mut nanos) = (text.trim(), None);
+    while !rest.is_empty() {
+        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let (unit, tail) = tail.split_at(
+            tail.find(|c: char| !c.is_alphabetic())
+                .unwrap_or(tail.len()),
+        );
+        let unit = match unit {
+            "h" => 3600 * SECOND,
+            "m" | "min" => 60 * SECOND,
+            other => other.parse::<Unit>().ok()?.nanos(),
+        };
+        *nanos.get_or_insert(0.0) += number.trim().parse::<f64>().ok()? * unit as f64;
+        rest = tail;
+    }
+    Some((nanos?, Some(Unit::Nanoseconds)))
+}

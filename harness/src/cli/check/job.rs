@@ -1,0 +1,192 @@
+//! Checks a history file: as a stream if the reader knows all its fields, or else as logs.
+
+use fencepost_checker::{
+    CheckError, Leases, ModelKind, Options, OwnerBy, Report, Unjudged, check_history, check_leases,
+    check_records,
+};
+use fencepost_history::import::{self, ImportError, Imported, Settings};
+use fencepost_history::{EventType, Process, ReadError, Value};
+
+use super::answer::{Answer, named, outcome};
+use super::origin::Origin;
+
+/// The number of rows that are surveyed before a file is streamed.
+pub(super) const FIRST_ROWS: usize = 256;
+
+pub(super) enum Trouble {
+    Read(ReadError),
+    Import(ImportError),
+    Check(CheckError),
+    /// Malformed from some line on, and what came before it.
+    Cut(ReadError, String),
+}
+
+pub(super) struct Job<'a> {
+    pub model: &'a str,
+    pub kind: ModelKind,
+    pub initial: Option<Value>,
+    pub options: Options,
+    pub settings: Settings,
+    pub leases: Leases,
+}
+
+impl Job<'_> {
+    pub(super) fn run(&self, origin: &Origin) -> Result<Answer, Trouble> {
+        let settings = &self.settings;
+        let retimed = !settings.clock_skew.is_zero() || settings.time_unit.is_some();
+        let ([input], false) = (&origin.inputs[..], retimed) else {
+            return self.imported(origin);
+        };
+        let first = import::survey(input, settings, FIRST_ROWS);
+        if first.needs_import {
+            return self.imported(origin);
+        }
+        let Some(streamed) = self
+            .streamed(origin, first.is_ordered_by_wall_clock)
+            .transpose()
+        else {
+            return self.imported(origin);
+        };
+        // A field that matters may first appear after the surveyed rows.
+        let doubtful = match &streamed {
+            Ok(answer) => answer.report.unjudged.iter().any(may_matter),
+            Err(Trouble::Check(e)) => matches!(e, CheckError::Malformed { .. }),
+            Err(_) => true,
+        };
+        if doubtful && import::survey(input, settings, usize::MAX).needs_import {
+            return self.imported(origin);
+        }
+        streamed.map(|mut answer| {
+            let clocks = first
+                .is_ordered_by_wall_clock
+                .then(|| import::CLOCKS.to_owned());
+            answer.report.notes.extend(clocks);
+            answer
+        })
+    }
+
+    /// Streams the file through the check, or reads it whole if it is not in order. Returns `None`
+    /// if it turns out to need importing.
+    fn streamed(&self, origin: &Origin, wall_clock: bool) -> Result<Option<Answer>, Trouble> {
+        let mut reader = origin.reader().map_err(Trouble::Read)?;
+        let mut broken = None;
+        let mut unleased = self.kind == ModelKind::FencedMutexLeased && self.leases.ttl.is_none();
+        let records = std::iter::from_fn(|| match reader.next()? {
+            Ok(record) => {
+                unleased = unleased && !Leases::are_in(&record.event);
+                Some(record)
+            }
+            Err(e) => {
+                broken = Some(e);
+                None
+            }
+        });
+        let mut report = check_records(records, self.model, self.initial.as_ref(), &self.options);
+        if let Err(CheckError::Malformed { what, .. }) = &mut report {
+            if let Some(damage) = reader.damage() {
+                *what = format!("{damage}; here: {what}");
+            }
+            *what = named(what, &reader.names());
+        }
+        let mut report = match (broken, report) {
+            (None, Ok(_)) if reader.has_partial_keys() => return Ok(None),
+            (None, report) => report.map_err(Trouble::Check)?,
+            (Some(ReadError::OutOfOrder { .. }), _) if wall_clock => return Ok(None),
+            (Some(ReadError::OutOfOrder { .. }), _) => return self.sorted(origin),
+            (Some(e @ ReadError::Malformed { .. }), Ok(before)) if before.answered > 0 => {
+                let (count, word) = (before.operations, outcome(&before).0);
+                return Err(Trouble::Cut(
+                    e,
+                    format!("the {count} operations before it: {word}"),
+                ));
+            }
+            (Some(e), _) => return Err(Trouble::Read(e)),
+        };
+        if !unleased && Leases::may_change(&report) {
+            let mut failed = None;
+            let again = origin.reader().map_err(Trouble::Read)?;
+            let records = again.map_while(|record| record.map_err(|e| failed = Some(e)).ok());
+            report = check_leases(records, report, &self.leases, &self.options)
+                .map_err(Trouble::Check)?;
+            failed.map_or(Ok(()), |e| Err(Trouble::Read(e)))?;
+        }
+        let warnings = reader.warnings().iter().map(ToString::to_string).collect();
+        Ok(Some(Answer::new(
+            with_unread(report, &reader.unread()),
+            warnings,
+            reader.names(),
+        )))
+    }
+
+    fn sorted(&self, origin: &Origin) -> Result<Option<Answer>, Trouble> {
+        let history = origin.whole().map_err(Trouble::Read)?;
+        let report = check_history(&history, self.model, self.initial.as_ref(), &self.options);
+        let report = report.map_err(Trouble::Check)?;
+        let events = history.events.iter();
+        let mut calls = events
+            .filter(|e| e.kind == EventType::Invoke && matches!(e.process, Process::Client(_)));
+        let keyed = calls.next().is_some_and(|e| e.key.is_some());
+        if calls.any(|e| e.key.is_some() != keyed) {
+            return Ok(None);
+        }
+        let report = check_leases(history.records(), report, &self.leases, &self.options);
+        Ok(Some(Answer::new(
+            with_unread(report.map_err(Trouble::Check)?, &history.unread),
+            history.warnings.iter().map(ToString::to_string).collect(),
+            history.names,
+        )))
+    }
+
+    fn imported(&self, origin: &Origin) -> Result<Answer, Trouble> {
+        let logs = import::import(&origin.inputs, &self.settings).map_err(Trouble::Import)?;
+        // The import has applied these options.
+        let mut options = self.options.clone();
+        let intake = &mut options.intake;
+        (intake.map, intake.owner, intake.fence) = (Vec::new(), OwnerBy::Found, None);
+        intake.independent &= !self.settings.locks;
+        let mut leases = self.leases.clone();
+        leases.resolution = logs.resolution;
+        let report = check_records(logs.records(), self.model, self.initial.as_ref(), &options);
+        let report =
+            report.and_then(|report| check_leases(logs.records(), report, &leases, &options));
+        let mut report = with_unread(report.map_err(|e| placed(e, &logs))?, &logs.unread);
+        report.notes.extend_from_slice(&logs.notes);
+        report
+            .unjudged
+            .extend(logs.skipped.iter().map(|(what, count)| Unjudged {
+                what: what.clone(),
+                count: *count,
+            }));
+        let mut answer = Answer::new(report, Vec::new(), logs.names().to_vec());
+        answer.add_places(|index| logs.place(index).map(ToString::to_string));
+        Ok(answer)
+    }
+}
+
+/// Whether something that was not checked may be a field or a result that an import would read.
+fn may_matter(unjudged: &Unjudged) -> bool {
+    let what = &unjudged.what;
+    let field = what
+        .strip_prefix("members `")
+        .and_then(|rest| rest.split('`').next());
+    field.is_some_and(import::recognises) || what.starts_with("values that are no maps")
+}
+
+/// Gives an error about an event the file and line that the event came from.
+fn placed(error: CheckError, logs: &Imported) -> Trouble {
+    if let CheckError::Malformed { index, what, .. } = &error
+        && let Some(place) = logs.place(*index)
+    {
+        return Trouble::Import(place.error(named(what, logs.names())));
+    }
+    Trouble::Check(error)
+}
+
+fn with_unread(mut report: Report, unread: &[(String, u64)]) -> Report {
+    let told = unread.iter().map(|(name, count)| Unjudged {
+        what: format!("members `{name}` of events"),
+        count: *count,
+    });
+    report.unjudged.extend(told);
+    report
+}
