@@ -324,6 +324,21 @@ fn several_files_are_merged_by_time_and_may_stand_for_their_hosts() {
 }
 
 #[test]
+fn the_page_replaces_only_an_earlier_page() {
+    let dir = tempfile::tempdir().unwrap();
+    let [log, notes, page] = ["a.log", "notes.html", "page.html"].map(|name| dir.path().join(name));
+    std::fs::write(&log, OVERLAP).unwrap();
+    std::fs::write(&notes, "mine").unwrap();
+    for (to, exit) in [(&log, 2), (&notes, 2), (&page, 1), (&page, 1)] {
+        let args = ["--model", "fenced-mutex", "--html", to.to_str().unwrap()];
+        let (code, said) = of_file(&log, &args);
+        assert_eq!(code, exit, "{said}");
+    }
+    assert_eq!(std::fs::read_to_string(log).unwrap(), OVERLAP);
+    assert_eq!(std::fs::read_to_string(notes).unwrap(), "mine");
+}
+
+#[test]
 fn ignoring_a_write_never_gives_a_violation() {
     let history = |f: &str, end: &str| {
         events(&format!(

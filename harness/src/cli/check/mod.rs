@@ -16,7 +16,7 @@ use fencepost_checker::{
     CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, OwnerBy, exit,
 };
 use fencepost_history::import::{Settings, Unit, Zone};
-use fencepost_history::{F, ReadError, Reading, Shape, Value, Writer};
+use fencepost_history::{F, ReadError, Reading, Shape, Value, Writer, units};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
@@ -26,6 +26,7 @@ use self::origin::Origin;
 use super::process::fail;
 use super::show;
 use crate::out::raw;
+use crate::outputs;
 use crate::scenario::longest;
 
 /// Check a saved run again, or check a history file
@@ -88,7 +89,7 @@ pub(crate) struct Args {
     fields: Option<Shape>,
     /// The most by which the clocks of any two hosts differ, such as 100ms; every operation is
     /// made this much longer
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     clock_skew: Option<Duration>,
     /// The unit of times that are plain numbers: s, ms, us or ns
     #[arg(long, value_name = "UNIT")]
@@ -97,7 +98,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     time_zone: Option<Zone>,
     /// The lease of grants that do not give their own, such as 30s
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     ttl: Option<Duration>,
     /// The unit of a lease field whose name has none: s, ms, us or ns
     #[arg(long, value_name = "UNIT")]
@@ -146,6 +147,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 }
 
 fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
+    if let Err(e) = outputs::check_files(dir, &["verdict.json"]) {
+        return fail(exit::USAGE, e);
+    }
     let judged = match json {
         true => judge(dir).map(|verdict| (verdict, Pass::default())),
         false => Pass::judge(dir),
@@ -172,6 +176,9 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
 
 /// `ours` is true for the history of a run folder.
 fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
+    if let Some(Err(e)) = args.html.as_deref().map(outputs::check_file) {
+        return fail(exit::USAGE, e);
+    }
     let settings = args.settings();
     let origin = match Origin::open(paths, settings.reading.clone()) {
         Ok(origin) => origin,
