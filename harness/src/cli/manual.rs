@@ -13,11 +13,16 @@ macro_rules! pages {
 }
 
 pages! {
+    "guides" / "install",
+    "guides" / "testing-a-lock",
     "guides" / "concepts",
     "guides" / "ci",
     "guides" / "adding-a-system",
     "guides" / "your-own",
     "guides" / "many-machines",
+    "guides" / "patterns",
+    "reference" / "test",
+    "reference" / "services",
     "reference" / "worker-protocol",
     "reference" / "scenario",
     "reference" / "faults",
