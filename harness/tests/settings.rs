@@ -76,6 +76,10 @@ fn a_size_with_one_letter_is_binary() {
     for text in ["", "G", "-1G", "1.5", "4 apples", "99999999999G"] {
         assert!(units::size(text).is_err(), "{text}");
     }
+    let history = "{\"process\":0,\"type\":\"invoke\",\"f\":\"acquire\"}\n\
+                   {\"process\":0,\"type\":\"ok\",\"f\":\"acquire\"}\n";
+    let line = "check h.jsonl --model mutex --memory 4GB --limit 1m30s";
+    assert_prints(&with_file("h.jsonl", history, line), 0, "linearizable");
 }
 
 #[test]

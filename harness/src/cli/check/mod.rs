@@ -17,7 +17,6 @@ use fencepost_checker::{
 };
 use fencepost_history::import::{Settings, Unit, Zone};
 use fencepost_history::{F, ReadError, Reading, Shape, Value, Writer, units};
-use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
 
@@ -27,7 +26,7 @@ use super::process::fail;
 use super::show;
 use crate::out::raw;
 use crate::outputs;
-use crate::scenario::longest;
+use crate::scenario::absolute_time;
 
 /// Check a saved run again, or check a history file
 ///
@@ -51,10 +50,10 @@ pub(crate) struct Args {
     #[arg(long)]
     initial: Option<String>,
     /// Stop searching after this time, such as 30s
-    #[arg(long)]
-    limit: Option<Span>,
-    /// The memory limit for reading and searching, such as 4G
-    #[arg(long, value_parser = bytes, default_value = "4G")]
+    #[arg(long, value_parser = absolute_time)]
+    limit: Option<Duration>,
+    /// The memory limit for reading and searching, such as 500MB or 4GiB
+    #[arg(long, value_parser = units::size, default_value = "4G")]
     memory: u64,
     /// The algorithm: auto, fast, search, or both to compare their results
     #[arg(long, default_value = "auto")]
@@ -256,10 +255,7 @@ impl Args {
         leases.unit_is_certain = self.time_unit.is_some();
         let options = Options {
             engine: self.engine,
-            limit: self
-                .limit
-                .as_ref()
-                .map(|s| longest(s, Duration::from_secs(1))),
+            limit: self.limit,
             memory: self.memory,
             bound_process: true,
             intake: Intake {
@@ -357,23 +353,6 @@ fn initial(text: &str) -> Result<Value, String> {
     Ok(Value::from(&json))
 }
 
-/// Bytes, with K, M or G.
-fn bytes(text: &str) -> Result<u64, String> {
-    let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-    let shift = match &text[digits.len()..] {
-        "" => 0,
-        "K" | "k" => 10,
-        "M" => 20,
-        "G" => 30,
-        _ => return Err("write it as 500M or 4G".into()),
-    };
-    let n: u64 = digits
-        .parse()
-        .map_err(|_| "write it as 500M or 4G".to_owned())?;
-    n.checked_mul(1 << shift)
-        .ok_or_else(|| "the size is too large".into())
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -405,14 +384,5 @@ mod tests {
         let (code, what) = refusal(&wrong, &origin, &dir.path().join("absent"));
         assert_eq!(code, 8);
         assert!(what.contains("could not be saved"), "{what}");
-    }
-
-    #[test]
-    fn sizes() {
-        assert_eq!(bytes("4G"), Ok(4 << 30));
-        assert_eq!(bytes("77"), Ok(77));
-        for bad in ["", "G", "4T", "99999999999G", "1.5G"] {
-            assert!(bytes(bad).is_err(), "{bad}");
-        }
     }
 }
