@@ -318,7 +318,7 @@ impl Decoded {
                 report.withdraw_violations(Outcome::Linearizable);
                 report.decided_by = BY;
                 report.notes.push(
-                    "a lease expired, which this model does not know, so the lease checks decided"
+                    "a lease may have expired, counting from its request; this model has no leases, so the lease checks decided"
                         .into(),
                 );
             }

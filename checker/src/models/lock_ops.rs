@@ -214,10 +214,10 @@ impl LockFamily {
         for (name, v) in members {
             let what = match &**name {
                 "weight" if !self.view.weights && number(v) != Some(1) => {
-                    "weights of acquires, which weighted-semaphore heeds"
+                    "weights of acquires, which weighted-semaphore checks"
                 }
                 "mode" if self.view.shared.is_none() && is_shared(v) => {
-                    "acquires in mode shared, which shared and reentrant-shared heed"
+                    "acquires in mode shared, which shared and reentrant-shared check"
                 }
                 _ => continue,
             };
@@ -302,7 +302,7 @@ impl LockFamily {
 /// Members that nothing reads.
 pub(crate) fn unread(strange: &Strange) -> impl Iterator<Item = Unjudged> {
     let told = |(name, count): (String, u64)| Unjudged {
-        what: format!("members `{}` of values", clip(&name)),
+        what: format!("fields `{}` of values", clip(&name)),
         count,
     };
     strange.unread().into_iter().map(told)
@@ -421,7 +421,7 @@ impl Family for LockFamily {
                         return Ok(false);
                     }
                     if op.fence.is_none() {
-                        return Err("a grant without a fence: --fence names the member that has it; else use a model without fences".into());
+                        return Err("a grant without a fence: a fencing token is a number; if a field has one, name it with --fence, and otherwise use a model without tokens, such as --model owner-mutex".into());
                     }
                 }
             }

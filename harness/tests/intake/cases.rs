@@ -57,7 +57,7 @@ pub fn cases() -> Vec<Case> {
             events(&get),
             &["--model", "register", "--ignore", "get"],
             0,
-            &["not checked: 1 operations `get`"],
+            &["not checked: 1 operation `get`"],
         ),
         case(
             "renewal after another's grant",

@@ -302,14 +302,14 @@ pub fn passed_over() -> Vec<Case> {
             two("{\"weight\":2}"),
             &["--model", "semaphore:2"],
             0,
-            &["2 weights of acquires, which weighted-semaphore heeds"],
+            &["2 weights of acquires, which weighted-semaphore checks"],
         ),
         case(
             "readers of a mutex",
             two("{\"mode\":\"read\"}"),
             &["--model", "owner-mutex"],
             1,
-            &["which shared and reentrant-shared heed"],
+            &["which shared and reentrant-shared check"],
         ),
         case(
             "an owner that is the value",
@@ -323,7 +323,7 @@ pub fn passed_over() -> Vec<Case> {
             events(&granted.replace("token", "term")),
             &["--model", "fenced-mutex"],
             6,
-            &["--fence names the member"],
+            &["name it with --fence"],
         ),
         case(
             "a fence by its name",
@@ -344,7 +344,7 @@ pub fn passed_over() -> Vec<Case> {
             events(&fenced.replace("token", "term")),
             &["--model", "fenced-register"],
             0,
-            &["2 fences of writes that name none", "2 members `term`"],
+            &["2 fences of writes that name none", "2 fields `term`"],
         ),
         case(
             "writes whose fence has a usual name",
@@ -389,7 +389,7 @@ pub fn operations() -> Vec<Case> {
                 .replace("{\"value\":2}", "{\"value\":1,\"ok\":true}"),
             REGISTER,
             0,
-            &["1 of unknown outcome", "1 members `ok`"],
+            &["1 of unknown outcome", "1 field `ok`"],
         ),
         case("a lock's operations", lock("a"), owner, 0, &[]),
         case(

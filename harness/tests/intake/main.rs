@@ -7,6 +7,7 @@
 mod cases;
 #[path = "../common/mod.rs"]
 mod common;
+mod doubts;
 mod generated;
 mod kinds;
 mod leases;

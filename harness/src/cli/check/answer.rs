@@ -135,9 +135,9 @@ impl Answer {
             false => format!(" ({})", keys.join(", ")),
         };
         line(&format!(
-            "{word} as {}: {} operations ({} of unknown outcome) on {} key{}{keys}, decided by {} in {:.1} ms",
+            "{word} as {}: {} ({} of unknown outcome) on {} key{}{keys}, decided by {} in {:.1} ms",
             r.model,
-            r.operations,
+            counted(r.operations, "operations"),
             r.unknown,
             r.keys,
             if r.keys == 1 { "" } else { "s" },
@@ -188,7 +188,7 @@ impl Answer {
             line(&format!("linearizable: {}{more}", names.join(", ")));
         }
         for u in &r.unjudged {
-            line(&format!("not checked: {} {}", u.count, u.what));
+            line(&format!("not checked: {}", counted(u.count, &u.what)));
         }
         for note in r.notes.iter().chain(&self.warnings) {
             line(&format!("note: {note}"));
@@ -209,6 +209,17 @@ pub(super) fn named(text: &str, names: &[(u64, Arc<str>)]) -> String {
         }
     }
     out
+}
+
+/// A count and what was counted, such as "1 operation" or "2 operations".
+pub(super) fn counted(count: u64, what: &str) -> String {
+    let (noun, rest) = what.split_at(what.find(' ').unwrap_or(what.len()));
+    let noun = match (count, noun) {
+        (1, "operations") => "operation",
+        (1, "fields") => "field",
+        _ => noun,
+    };
+    format!("{count} {noun}{rest}")
 }
 
 fn key_words(key: Option<&str>) -> String {

@@ -7,7 +7,7 @@ use fencepost_checker::{
 use fencepost_history::import::{self, ImportError, Imported, Settings};
 use fencepost_history::{EventType, Process, ReadError, Value};
 
-use super::answer::{Answer, named, outcome};
+use super::answer::{Answer, counted, named, outcome};
 use super::origin::Origin;
 
 /// The number of rows that are surveyed before a file is streamed.
@@ -94,11 +94,8 @@ impl Job<'_> {
             (Some(ReadError::OutOfOrder { .. }), _) if wall_clock => return Ok(None),
             (Some(ReadError::OutOfOrder { .. }), _) => return self.sorted(origin),
             (Some(e @ ReadError::Malformed { .. }), Ok(before)) if before.answered > 0 => {
-                let (count, word) = (before.operations, outcome(&before).0);
-                return Err(Trouble::Cut(
-                    e,
-                    format!("the {count} operations before it: {word}"),
-                ));
+                let (count, word) = (counted(before.operations, "operations"), outcome(&before).0);
+                return Err(Trouble::Cut(e, format!("the {count} before it: {word}")));
             }
             (Some(e), _) => return Err(Trouble::Read(e)),
         };
@@ -167,7 +164,7 @@ impl Job<'_> {
 fn may_matter(unjudged: &Unjudged) -> bool {
     let what = &unjudged.what;
     let field = what
-        .strip_prefix("members `")
+        .strip_prefix("fields `")
         .and_then(|rest| rest.split('`').next());
     field.is_some_and(import::recognises) || what.starts_with("values that are no maps")
 }
@@ -184,7 +181,7 @@ fn placed(error: CheckError, logs: &Imported) -> Trouble {
 
 fn with_unread(mut report: Report, unread: &[(String, u64)]) -> Report {
     let told = unread.iter().map(|(name, count)| Unjudged {
-        what: format!("members `{name}` of events"),
+        what: format!("fields `{name}` of events"),
         count: *count,
     });
     report.unjudged.extend(told);

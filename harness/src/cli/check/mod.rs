@@ -97,7 +97,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     time_zone: Option<Zone>,
     /// The lease of grants that do not give their own, such as 30s
-    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = lease)]
     ttl: Option<Duration>,
     /// The unit of a lease field whose name has none: s, ms, us or ns
     #[arg(long, value_name = "UNIT")]
@@ -345,6 +345,16 @@ fn mapped(text: &str) -> Result<(String, String), String> {
         Some((from, to)) if !from.is_empty() && !to.is_empty() => Ok((from.into(), to.into())),
         _ => Err("write it as get=read".into()),
     }
+}
+
+fn lease(text: &str) -> Result<Duration, String> {
+    let lease = units::duration(text).map_err(|e| e.to_string())?;
+    if lease < Duration::from_millis(1) {
+        return Err(
+            "a lease must last at least 1ms; if the lock does not expire, omit --ttl".into(),
+        );
+    }
+    Ok(lease)
 }
 
 fn initial(text: &str) -> Result<Value, String> {

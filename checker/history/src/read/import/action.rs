@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::fields::{Field, Fields};
-use super::names::Role;
+use super::names::{Role, has_word};
 use super::phrase::{self, Phrase, event_type};
 use super::settings::Settings;
 use crate::raw::{bare, type_of};
@@ -38,6 +38,28 @@ pub(super) fn truth(value: &Value) -> Option<bool> {
         _ if is(["false", "f", "no", "0"]) => Some(false),
         _ => value.as_bool(),
     }
+}
+
+/// The field that reports an error. In a log, `error=false` and `error=none` report that there was
+/// none.
+pub(super) fn error_field<'f, 'r>(fields: &'f Fields<'r>) -> Option<&'f Field<'r>> {
+    let is_error = |field: &&Field<'r>| {
+        let is_blank = matches!(&*field.value, Value::Map(inner) if inner.is_empty())
+            || field.value.items().is_some_and(|items| items.is_empty())
+            || truth(&field.value) == Some(false)
+            || has_word("none ok success", &field.text().to_lowercase());
+        fields.own_format || !is_blank
+    };
+    let errors = fields.candidates(Role::Error).filter(is_error);
+    errors.min_by_key(|field| !field.is_own())
+}
+
+/// Whether a field such as `success` or `error` tells how an operation ended.
+fn has_result(fields: &Fields<'_>) -> bool {
+    let mut flags = fields
+        .candidates(Role::Held)
+        .chain(fields.candidates(Role::Outcome));
+    flags.any(|field| truth(&field.value).is_some()) || error_field(fields).is_some()
 }
 
 /// Reads actions. It remembers the messages that it has parsed.
@@ -111,8 +133,8 @@ impl<'s> Actions<'s> {
         match parsed {
             Phrase::Operation(f, tense) if self.settings.locks && !ignored => {
                 let tense = tense.or_else(|| self.tense_of_message(fields, f));
-                if is_message && tense.or(kind).is_none() {
-                    return Err(unknown_message(&text));
+                if is_message && tense.or(kind).is_none() && !has_result(fields) {
+                    return Err(unknown_message(&text, fields));
                 }
                 // In a message, "failed" does not promise that a release had no effect.
                 let doubtful = f != "acquire" && tense == Some(EventType::Fail);
@@ -141,7 +163,7 @@ impl<'s> Actions<'s> {
                     typed,
                 }))
             }
-            _ => Err(unknown_message(&text)),
+            _ => Err(unknown_message(&text, fields)),
         }
     }
 
@@ -170,7 +192,7 @@ impl<'s> Actions<'s> {
             _ if lower.contains("lock") || lower.contains("lease") || lower == "held" => false,
             _ if self.settings.ignore.iter().any(|name| **name == **text) => false,
             _ => {
-                self.doubt = Some(unknown_message(text));
+                self.doubt = Some(unknown_message(text, fields));
                 true
             }
         }
@@ -185,6 +207,9 @@ impl<'s> Actions<'s> {
             text = without_names(&text, fields);
         }
         match map.iter().find(|(from, _)| from == bare(&text)) {
+            Some((_, to)) if self.settings.locks && has_word("busy failed refused", to) => {
+                "acquire failed".into()
+            }
             // A message that stands for an operation reports its completion.
             Some((_, to))
                 if self.settings.locks && (field.role == Role::Message || text.contains(' ')) =>
@@ -258,10 +283,28 @@ fn without_names(message: &str, fields: &Fields<'_>) -> Arc<str> {
     words.join(" ").into()
 }
 
-fn unknown_message(text: &str) -> String {
-    let text = printable(text).replace('\'', "'\\''");
+fn unknown_message(text: &str, fields: &Fields<'_>) -> String {
+    let keyless = !fields.has(Role::Key) && !fields.is_disabled(Role::Key);
+    let quoted = printable(text).replace('\'', "'\\''");
+    // Mapping "acquired lock orders" and "acquired lock users" would merge two locks.
+    if keyless && phrase::has_tense(text) {
+        let advice = name_in_message(text);
+        return format!("{advice}; if this is not a lock event, use --ignore '{quoted}'");
+    }
+    let text = quoted;
     format!(
         "'{text}' is not a known lock event: leave it out with --ignore '{text}', or say what it \
-         means with --map '{text}=acquired', or likewise with acquiring, released or renewed"
+         means with --map '{text}=acquired', or likewise with acquiring, released or renewed; if \
+         the lock was not granted, use --map '{text}=acquire failed'"
+    )
+}
+
+/// The error for a message that may be the only place where the lock is named.
+pub(super) fn name_in_message(text: &str) -> String {
+    format!(
+        "'{}' may contain the name of a lock, which is only read from a field: add one, such as \
+         lock=NAME, or name it with --fields key=NAME; if all events are about one lock, use \
+         --fields key=-",
+        printable(text)
     )
 }

@@ -27,6 +27,10 @@ pub(super) struct Calls {
     pub notices: u64,
     /// The number of releases and renewals of grants from before the logs.
     pub earlier: u64,
+    /// The number of releases that follow a grant to another owner.
+    pub late: u64,
+    /// The number of releases of grants that were already reported as lost.
+    pub after_loss: u64,
 }
 
 impl Call {
@@ -65,7 +69,7 @@ impl Call {
     }
 
     /// Whether it succeeded, or may have because it returned 0.
-    fn succeeded(&self, entries: &[Timed]) -> bool {
+    pub(super) fn succeeded(&self, entries: &[Timed]) -> bool {
         let kind = self.entries(entries).1.and_then(|last| last.action.kind);
         let zero = self.entries(entries).1.is_some_and(|last| last.lock.zero);
         kind == Some(EventType::Ok) && (zero || self.held(entries) != Some(&Value::Bool(false)))
@@ -218,11 +222,17 @@ pub(super) fn check_keys(
             .find(|call| call.key(entries).is_some() == keyed)
     };
     match (find(true), find(false)) {
-        (Some(with), Some(without)) => Err(entries[without.first].entry.place.error(format!(
-            "this event has no key, but line {} has the field `{field}`: add it to every event, or \
-             use --fields key=- if all events are about one object",
-            entries[with.first].entry.place.line
-        ))),
+        (Some(with), Some(without)) => {
+            let [with, without] = [with, without].map(|call| &entries[call.first].entry.place);
+            let mut other = format!("line {}", with.line);
+            if with.input != without.input {
+                other = format!("{other} of {}", with.input);
+            }
+            Err(without.error(format!(
+                "this event has no key, but {other} has the field `{field}`: add it to every event, \
+                 or use --fields key=- if all events are about one object"
+            )))
+        }
         _ => Ok(()),
     }
 }

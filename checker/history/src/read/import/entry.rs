@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use super::action::{Action, Actions, is_lock_operation, truth};
+use super::action::{Action, Actions, error_field, is_lock_operation, name_in_message, truth};
 use super::fields::{Field, Fields, Mapping};
 use super::names::{Role, meaning};
+use super::phrase::lock_number;
+use super::qualifiers::{Qualifiers, remaining_lease};
 use super::row::Row;
 use super::settings::{Place, Settings};
 use super::time::{Time, duration};
@@ -39,6 +41,11 @@ pub(super) struct LockFields {
     pub held_by_value: bool,
     /// The key is the value, which in a completion may be the result instead.
     pub key_by_value: bool,
+    /// The row is a line of a log, where "released" does not say that the lock was still held.
+    pub is_log_line: bool,
+    /// `ttl_ms` comes from an expiry time, so it counts from this row rather than from the
+    /// request.
+    pub ttl_by_expiry: bool,
     /// The fields `fence`, `ttl_ms`, `ttl`, `held`, `mode`, `weight` and `output`, under those
     /// names.
     pub rest: Members,
@@ -67,6 +74,9 @@ pub(super) struct EntryParser<'s> {
     interner: Interner,
     /// The first value of a field that may name the lock.
     possible_key: Option<Arc<str>>,
+    /// The first number that a message gave to its lock.
+    lock_number: Option<String>,
+    qualifiers: Qualifiers,
     /// An event came from the controller of a run.
     pub in_run: bool,
 }
@@ -79,6 +89,8 @@ impl<'s> EntryParser<'s> {
             actions: Actions::new(settings),
             interner: Interner::default(),
             possible_key: None,
+            lock_number: None,
+            qualifiers: Qualifiers::default(),
             in_run: false,
         }
     }
@@ -93,6 +105,9 @@ impl<'s> EntryParser<'s> {
         if self.in_run && named.as_deref().and_then(worker_named).is_some() {
             return Ok(Parsed::Notice);
         }
+        if self.settings.locks && !fields.has(Role::F) && !fields.has(Role::Message) {
+            refuse_hold(row)?;
+        }
         let Some(action) = self.actions.read(&fields)? else {
             return Ok(Parsed::Unrelated(self.actions.doubt.take()));
         };
@@ -106,7 +121,7 @@ impl<'s> EntryParser<'s> {
                     .ok_or(INDEX)?,
             ),
         };
-        let call = time(&fields, Role::Call)?;
+        let call = self.zoned_time(&fields, Role::Call)?;
         let mut entry = Entry {
             place,
             index,
@@ -115,13 +130,13 @@ impl<'s> EntryParser<'s> {
             } else {
                 self.time(&fields, row)?
             },
-            returned: call.and(Some(time(&fields, Role::Return)?.map(Box::new))),
+            returned: call.and(Some(self.zoned_time(&fields, Role::Return)?.map(Box::new))),
             process: self.process(&fields)?,
             action,
             key: fields.get(Role::Key)?.map(Field::text),
             value: self.value(&fields, Role::Value, row)?,
-            error: fields
-                .get(Role::Error)?
+            error: error_field(&fields)
+                .inspect(|field| fields.record(field))
                 .map(|f| text_of(Value::clone(&f.value))),
             lock: LockFields::default(),
         };
@@ -137,8 +152,14 @@ impl<'s> EntryParser<'s> {
         Ok(Parsed::Entry(Box::new(entry)))
     }
 
-    fn time(&self, fields: &Fields<'_>, row: &Row) -> Result<Option<Time>, String> {
-        let found = time(fields, Role::Time)?;
+    fn zoned_time(&mut self, fields: &Fields<'_>, role: Role) -> Result<Option<Time>, String> {
+        let has_default = self.settings.time_zone.is_some();
+        self.qualifiers
+            .zoned(time(fields, role)?, fields, has_default)
+    }
+
+    fn time(&mut self, fields: &Fields<'_>, row: &Row) -> Result<Option<Time>, String> {
+        let found = self.zoned_time(fields, Role::Time)?;
         let ordered = found.is_some() || fields.has(Role::Index);
         match unnamed_time(row).filter(|_| !ordered && !self.mapping.is_disabled(Role::Time)) {
             Some(name) => Err(format!(
@@ -212,12 +233,25 @@ impl<'s> EntryParser<'s> {
         entry.lock.key_by_value = fields.candidates(Role::Key).any(|key| key.name == "value");
         if entry.key.is_none() {
             self.check_possible_key(fields)?;
+            self.check_lock_number(fields)?;
         }
+        self.qualifiers.check_scope(fields)?;
+        entry.lock.is_log_line = !fields.own_format && !fields.has(Role::Type);
         if self.settings.tokens {
             entry.lock.rest.extend(self.fence(fields, true)?);
         }
         if let Some(field) = fields.get_if(Role::Ttl, |_| self.settings.leases)? {
             entry.lock.rest.push(self.ttl(field)?);
+        } else if self.settings.leases
+            && &*entry.action.f != "release"
+            && entry.action.kind != Some(EventType::Fail)
+            && let Some(millis) = remaining_lease(fields, entry.time)?
+        {
+            entry.lock.ttl_by_expiry = true;
+            entry
+                .lock
+                .rest
+                .push((self.interner.get("ttl_ms"), Value::Float(millis)));
         }
         for role in [Role::Mode, Role::Weight] {
             if let Some(field) = fields.get(role)? {
@@ -227,6 +261,32 @@ impl<'s> EntryParser<'s> {
         }
         if entry.action.kind != Some(EventType::Invoke) {
             self.add_result(fields, entry)?;
+        }
+        let succeeded = entry.action.kind == Some(EventType::Ok)
+            && entry.lock.get("held") != Some(&Value::Bool(false));
+        // An error casts doubt on a success, but does not prove that nothing happened.
+        if succeeded && entry.error.is_some() && !fields.own_format {
+            entry.action.kind = Some(EventType::Info);
+        }
+        Ok(())
+    }
+
+    /// Refuses a log in which only the messages tell "lock 1" from "lock 2".
+    fn check_lock_number(&mut self, fields: &Fields<'_>) -> Result<(), String> {
+        let messages = fields
+            .candidates(Role::F)
+            .chain(fields.candidates(Role::Message));
+        for text in messages.map(Field::text) {
+            if let Some(number) = lock_number(&text)
+                && !fields.is_disabled(Role::Key)
+                && self
+                    .lock_number
+                    .get_or_insert_with(|| number.to_owned())
+                    .as_str()
+                    != number
+            {
+                return Err(name_in_message(&text));
+            }
         }
         Ok(())
     }
@@ -327,6 +387,29 @@ fn time(fields: &Fields<'_>, role: Role) -> Result<Option<Time>, String> {
     Time::parse(&field.value, field.unit)
         .map(Some)
         .ok_or_else(invalid)
+}
+
+/// Refuses a row that stands for a whole hold, with fields such as `acquired_at` and `released_at`.
+fn refuse_hold(row: &Row) -> Result<(), String> {
+    let dated = |stems: [&str; 3]| {
+        let found = row.fields.iter().find(|(name, value)| {
+            stems
+                .iter()
+                .any(|stem| name.to_lowercase().starts_with(stem))
+                && Time::parse(value, None)
+                    .and_then(Time::since_epoch)
+                    .is_some()
+        });
+        found.map(|(name, _)| printable(name).into_owned())
+    };
+    let start = dated(["acquire", "grant", "lock"]);
+    match start.zip(dated(["release", "unlock", "end"])) {
+        Some((start, end)) => Err(format!(
+            "this row is a whole hold, from `{start}` to `{end}`, and such rows cannot be read: write \
+             two rows with the fields `time` and `event`, one for `acquired` and one for `released`"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// A field that holds a time although its name is not a usual one.

@@ -191,11 +191,8 @@ impl Mapping {
             if let (Value::Map(inner), None) = (value, parent) {
                 let nests = match role {
                     Some(Role::Value) => self.in_values,
-                    Some(Role::Error | Role::Key)
-                        if role.is_some_and(|r| **name == *r.own_name()) =>
-                    {
-                        false
-                    }
+                    Some(Role::Error) => false,
+                    Some(Role::Key) if &**name == "key" => false,
                     other => other.is_some() || meaning.is_container,
                 };
                 if nests {
@@ -353,6 +350,11 @@ impl<'r> Fields<'r> {
 
     pub(super) fn has(&self, role: Role) -> bool {
         self.candidates(role).next().is_some()
+    }
+
+    /// Whether an option says that no field has this role.
+    pub(super) fn is_disabled(&self, role: Role) -> bool {
+        self.mapping.is_disabled(role)
     }
 
     /// The field that has a role. It is an error if two candidates disagree.

@@ -11,10 +11,13 @@ mod calls;
 mod entry;
 mod events;
 mod fields;
+mod holds;
 mod log_lines;
 mod names;
 mod open;
 mod phrase;
+mod qualifiers;
+mod rotation;
 mod row;
 mod settings;
 mod survey;
@@ -82,7 +85,12 @@ impl Imported {
 /// Whether a field's name is one that [`import`] recognises.
 pub fn recognises(field: &str) -> bool {
     let role = names::meaning(field).role;
-    role.is_some_and(|role| !matches!(role, Role::Source | Role::Client | Role::Message))
+    role.is_some_and(|role| {
+        !matches!(
+            role,
+            Role::Source | Role::Client | Role::Message | Role::Zone | Role::Error
+        )
+    })
 }
 
 /// The entries of all files so far.
@@ -94,6 +102,8 @@ struct Read {
     unread: Vec<(String, u64)>,
     notices: u64,
     unrelated: u64,
+    /// The start of the first file that has no event.
+    eventless: Option<Place>,
 }
 
 /// Reads logs as one history.
@@ -114,10 +124,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
     if let Some(what) = mapping.unmatched() {
         return Err(start.error(what));
     }
-    if read.entries.is_empty() && read.unrelated > 0 {
-        return Err(start
-            .error("no event here: name the field that has the operation with --fields f=NAME"));
-    }
+    read.require_events(inputs.len() > 1)?;
     let own_name = mapping.used_for(Role::Time).as_deref() == Some("time");
     let (mut entries, clock) =
         timeline::sorted(std::mem::take(&mut read.entries), settings, own_name)?;
@@ -139,6 +146,10 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
             may_begin_held,
             doubt(&mapping, &clock).as_deref(),
         )?;
+    }
+    if settings.single_holder {
+        holds::count_leases_from_requests(&calls, &mut entries);
+        holds::weaken_late_releases(&mut calls, &mut entries);
     }
     let mut notes = vec![format!(
         "read as {} with {}",
@@ -180,6 +191,21 @@ fn controller() -> Record {
 }
 
 impl Read {
+    /// Refuses a file without events, because a verdict on the others would seem to cover it.
+    fn require_events(&self, several: bool) -> Result<(), ImportError> {
+        match &self.eventless {
+            Some(start) if several => Err(start.error(
+                "no event here, so the verdict would not cover this file: if it has none, leave it \
+                 out; otherwise name the field that has the operation with --fields f=NAME, or say \
+                 what a message means with --map 'MESSAGE=acquired'",
+            )),
+            Some(start) if self.unrelated > 0 => Err(start.error(
+                "no event here: name the field that has the operation with --fields f=NAME",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     fn skipped(&self, calls: &Calls, copies: u64) -> Vec<(String, u64)> {
         let all = [
             ("lines that are not about an operation", self.unrelated),
@@ -192,9 +218,41 @@ impl Read {
                 "releases and renewals of grants from before the logs",
                 calls.earlier,
             ),
+            (
+                "releases of grants that may already have ended",
+                calls.after_loss,
+            ),
         ];
         let some = all.into_iter().filter(|(_, count)| *count > 0);
         some.map(|(what, count)| (what.to_owned(), count)).collect()
+    }
+
+    /// Completes the entries of one file, which begin at `first`. `file` is its name if it is one
+    /// of several.
+    fn settle(
+        &mut self,
+        first: usize,
+        doubt: Option<ImportError>,
+        file: Option<&str>,
+        settings: &Settings,
+    ) -> Result<(), ImportError> {
+        let entries = &mut self.entries[first..];
+        if let Some(error) = doubt.filter(|_| entries.iter().all(|entry| entry.key.is_none())) {
+            return Err(error);
+        }
+        let log: Option<Arc<str>> = file.map(|file| rotation::unrotated(file).into());
+        name_processes(entries, log.as_ref())?;
+        if let Some((file, log)) = file.zip(log)
+            && entries
+                .first()
+                .is_some_and(|entry| entry.process.as_ref() == Some(&log))
+        {
+            self.warnings.push(format!(
+                "{file}: no field names a host, client or owner, so the log {log} is taken as the \
+                 process: if a field does, use --fields process=NAME"
+            ));
+        }
+        calls::settle_types(entries, settings)
     }
 
     fn add(
@@ -211,7 +269,7 @@ impl Read {
         let mut log = open::any(input, &settings.reading).map_err(failed)?;
         let name: Arc<str> = input.name.as_str().into();
         let (mut warnings, first) = (Warnings::default(), self.entries.len());
-        let mut doubt = None;
+        let (mut doubt, notices) = (None, self.notices);
         while let Some(mut row) = log
             .rows
             .next(&mut warnings)
@@ -244,12 +302,11 @@ impl Read {
                 }
             }
         }
-        let entries = &mut self.entries[first..];
-        if let Some(error) = doubt.filter(|_| entries.iter().all(|entry| entry.key.is_none())) {
-            return Err(error);
+        if self.entries.len() == first && self.notices == notices {
+            let input = name.clone();
+            self.eventless.get_or_insert(Place { input, line: 1 });
         }
-        name_processes(entries, several.then_some(&name))?;
-        calls::settle_types(entries, settings)?;
+        self.settle(first, doubt, several.then_some(&*name), settings)?;
         if !self.formats.contains(&log.format) {
             self.formats.push(log.format);
         }
@@ -311,9 +368,17 @@ fn assumptions(clock: &Clock, calls: &Calls, settings: &Settings) -> Vec<String>
         (
             calls.instants > 0,
             format!(
-                "{} operations have one line each, and are taken to happen at that line's time: if lines are \
-                 written late, add the longest delay to --clock-skew",
+                "an operation that has only one line ({} here) is taken to happen at that line's time: if lines \
+                 are written late, add the longest delay to --clock-skew",
                 calls.instants
+            ),
+        ),
+        (
+            calls.late > 0,
+            format!(
+                "a release after a grant to another client ({} here) has an unknown outcome, because its line \
+                 does not say whether the lock was still held",
+                calls.late
             ),
         ),
     ];

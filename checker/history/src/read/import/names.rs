@@ -10,6 +10,8 @@ pub(super) enum Role {
     /// The start of an operation that takes one row.
     Call,
     Return,
+    /// The zone of a time that has none of its own.
+    Zone,
     Process,
     /// A host, process ID or thread. Together they identify a process.
     Source,
@@ -25,11 +27,15 @@ pub(super) enum Role {
     Key,
     /// A name that only sometimes means the lock, such as `name`.
     MaybeKey,
+    /// A field such as `namespace`, which may tell two locks of one name apart.
+    Scope,
     Value,
     Output,
     Owner,
     Fence,
     Ttl,
+    /// The time at which a lease ends.
+    Expiry,
     Mode,
     Weight,
     Error,
@@ -43,17 +49,18 @@ impl Role {
             Role::Time => "time",
             Role::Call => "call",
             Role::Return => "return",
+            Role::Zone => "zone",
             Role::Process | Role::Source | Role::Client => "process",
             Role::Type => "type",
             Role::Outcome => "outcome",
             Role::Held => "held",
             Role::F | Role::Message => "f",
-            Role::Key | Role::MaybeKey => "key",
+            Role::Key | Role::MaybeKey | Role::Scope => "key",
             Role::Value => "value",
             Role::Output => "output",
             Role::Owner => "owner",
             Role::Fence => "fence",
-            Role::Ttl => "ttl",
+            Role::Ttl | Role::Expiry => "ttl",
             Role::Mode => "mode",
             Role::Weight => "weight",
             Role::Error => "error",
@@ -94,6 +101,10 @@ const NAMES: &[(Role, &str)] = &[
     ),
     (Role::Call, ""),
     (Role::Return, ""),
+    (
+        Role::Zone,
+        "timezone tz zone utcoffset tzoffset timezoneoffset gmtoffset",
+    ),
     (Role::Process, "process proc processid"),
     (
         Role::Source,
@@ -117,6 +128,10 @@ const NAMES: &[(Role, &str)] = &[
         "key lock lockname lockkey lockpath resource resourcename resourceid resourcekey mutex",
     ),
     (Role::MaybeKey, "name path lockid leasename object target"),
+    (
+        Role::Scope,
+        "namespace ns tenant tenantid keyspace database db cluster env environment",
+    ),
     (Role::Value, "value"),
     (Role::Output, ""),
     (Role::Owner, "owner ownerid holder holderid holderidentity"),
@@ -128,9 +143,17 @@ const NAMES: &[(Role, &str)] = &[
         Role::Ttl,
         "ttl lease leasettl lockttl leasetime leaseduration expiresin",
     ),
+    (
+        Role::Expiry,
+        "expiresat expireat expires expiry expiration expirytime expirationtime validuntil \
+         leaseuntil lockuntil lockeduntil leaseexpiresat leaseexpiry leaseend",
+    ),
     (Role::Mode, "mode"),
     (Role::Weight, "weight"),
-    (Role::Error, "error err"),
+    (
+        Role::Error,
+        "error err errormessage errormsg errmsg errorcode exception",
+    ),
 ];
 
 /// Fields that hold the other fields in the output of logging libraries.
@@ -153,7 +176,8 @@ pub(super) fn meaning(name: &str) -> Meaning {
         entry.map(|(role, _)| *role)
     };
     let with_unit = Unit::suffixes(&name).find_map(|(stem, unit)| {
-        let role = role_of(stem).filter(|role| matches!(role, Role::Time | Role::Ttl));
+        let role =
+            role_of(stem).filter(|role| matches!(role, Role::Time | Role::Ttl | Role::Expiry));
         role.map(|role| (role, unit))
     });
     let exact = role_of(&name);

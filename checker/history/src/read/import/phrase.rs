@@ -70,6 +70,22 @@ pub(super) fn is_known(word: &str) -> bool {
         || event_type(&word).is_some()
 }
 
+/// Whether a message has a verb that tells an operation's progress, such as "acquired".
+pub(super) fn has_tense(text: &str) -> bool {
+    let tensed = || VERBS.iter().filter(|verb| verb.2.is_some());
+    words(text)
+        .iter()
+        .any(|word| tensed().any(|verb| has_word(verb.1, word)))
+}
+
+/// The `42` of "acquired lock 42", which [`parse`] skips.
+pub(super) fn lock_number(text: &str) -> Option<&str> {
+    let is_noun = |word: &str| NOUNS.split(' ').any(|noun| noun.eq_ignore_ascii_case(word));
+    let mut rest = text.split(' ').skip_while(|word| !is_noun(word));
+    let next = rest.nth(1)?.trim_matches(|c: char| !c.is_alphanumeric());
+    next.contains(char::is_numeric).then_some(next)
+}
+
 pub(super) fn parse(text: &str) -> Phrase {
     let (mut verbs, mut types, mut noun, mut unknown) = (Vec::new(), Vec::new(), false, false);
     for word in words(text) {

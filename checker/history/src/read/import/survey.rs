@@ -52,7 +52,7 @@ pub fn survey(input: &Input, settings: &Settings, rows: usize) -> Survey {
         dates &= time
             .and_then(|time| Time::parse(&time.value, time.unit)?.since_epoch())
             .is_some();
-        leases |= settings.leases && fields.has(Role::Ttl);
+        leases |= settings.leases && (fields.has(Role::Ttl) || fields.has(Role::Expiry));
         indexed |= fields.has(Role::Index);
         count += 1;
         survey.needs_import = is_foreign(&row, &fields, settings);
@@ -149,6 +149,7 @@ fn has_foreign_lock_fields(row: &Row, fields: &Fields<'_>, settings: &Settings) 
         || is_beside(row, fields, Role::Owner) && (plain_value || settings.owner.is_some())
         || settings.leases && is_missed(fields, Role::Ttl)
         || !fields.has(Role::Key) && fields.has(Role::MaybeKey)
+        || fields.has(Role::Scope)
 }
 
 /// Whether the row says that an operation failed in a way that the checker does not know.

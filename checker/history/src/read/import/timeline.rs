@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::entry::Entry;
+use super::rotation::unrotated;
 use super::settings::{ImportError, Settings};
 use super::time::{SECOND, Time, Unit, epoch_unit, in_nanos};
 
@@ -238,10 +239,13 @@ fn sort_by_time(all: &mut [Timed]) -> bool {
     stepped_back
 }
 
+/// A file, and the first and last time of a process in it.
+type Span = (Arc<str>, i64, i64);
+
 /// Adds the file to the name of a process that is active in two files at once, such as process 0
 /// of two hosts. A process that continues in a rotated log keeps its name.
 fn separate_processes(all: &mut [Timed]) {
-    let mut spans: HashMap<Arc<str>, Vec<(Arc<str>, i64, i64)>> = HashMap::new();
+    let mut spans: HashMap<Arc<str>, Vec<Span>> = HashMap::new();
     for Timed { entry, time, .. } in &*all {
         let Some(process) = &entry.process else {
             continue;
@@ -254,7 +258,10 @@ fn separate_processes(all: &mut [Timed]) {
     }
     spans.retain(|process, spans| {
         spans.sort_by_key(|span| span.1);
-        process.parse::<u64>().is_ok() && spans.windows(2).any(|pair| pair[1].1 < pair[0].2)
+        // `worker.1` and `worker.2` are not rotations of one log if their times overlap.
+        let is_file = spans.iter().all(|span| unrotated(&span.0) == **process);
+        (is_file || process.parse::<u64>().is_ok())
+            && spans.windows(2).any(|pair| pair[1].1 < pair[0].2)
     });
     for Timed { entry, .. } in all {
         if let Some(process) = entry
