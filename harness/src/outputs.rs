@@ -22,6 +22,8 @@ pub(crate) enum Occupied {
     Exists(PathBuf),
     #[error("{} is in use by another fencepost; name another --out", .0.display())]
     InUse(PathBuf),
+    #[error("{} is in use by another fencepost; wait until it has finished", .0.display())]
+    Unfinished(PathBuf),
     #[error("cannot use {}: {cause}", .path.display())]
     Io { path: PathBuf, cause: io::Error },
 }
@@ -51,6 +53,17 @@ pub(crate) fn claim(dir: &Path) -> Result<Claim, Occupied> {
         Err(TryLockError::WouldBlock) => Err(Occupied::InUse(dir.into())),
         // A file system without locks has none to respect.
         _ => Ok(Claim { _lock: folder }),
+    }
+}
+
+/// Checks that no command is still writing its results to a folder.
+///
+/// # Errors
+/// If the folder is claimed.
+pub(crate) fn check_finished(dir: &Path) -> Result<(), Occupied> {
+    match File::open(dir).map(|folder| folder.try_lock_shared()) {
+        Ok(Err(TryLockError::WouldBlock)) => Err(Occupied::Unfinished(dir.into())),
+        _ => Ok(()),
     }
 }
 

@@ -144,8 +144,14 @@ fn a_folder_that_is_in_use_is_refused() {
     fs::create_dir(dir.path().join("out")).unwrap();
     let held = fs::File::open(dir.path().join("out")).unwrap();
     held.lock().unwrap();
-    for line in ["run short.toml", "test --system raftlock", "ci"] {
-        let out = fencepost(dir.path(), &format!("{line} --out out"));
+    for line in [
+        "run short.toml --out",
+        "test --system raftlock --out",
+        "ci --out",
+        "check",
+        "report",
+    ] {
+        let out = fencepost(dir.path(), &format!("{line} out"));
         assert_eq!(code(&out), 2, "{line}: {}", told(&out));
         assert!(stderr(&out).contains("in use"), "{}", told(&out));
     }

@@ -126,6 +126,12 @@ fn parameters_take_units() {
     );
     let line = "run healthy --system etcd --param election_ms=1.2s --param disk_mb=1GiB --plan";
     assert_prints(&fencepost(dir.path(), line), 0, "1200");
+    let line = "run healthy --param disk_mb=8 --param nodes=3 --param lock_delay_ms=abc --plan";
+    assert_prints(
+        &fencepost(dir.path(), line),
+        2,
+        "parameter `lock_delay_ms`: invalid type",
+    );
 }
 
 #[test]

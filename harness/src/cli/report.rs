@@ -24,7 +24,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    if let Err(e) = outputs::check_files(&args.folder, &outputs::REPORTS) {
+    let finished = outputs::check_finished(&args.folder);
+    if let Err(e) = finished.and_then(|()| outputs::check_files(&args.folder, &outputs::REPORTS)) {
         return fail(exit::USAGE, e);
     }
     match write(&args.folder) {

@@ -115,9 +115,21 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
     system: &str,
     params: Params,
 ) -> Result<T, SystemError> {
-    serde_json::from_value(Value::Object(params)).map_err(|e| SystemError::Params {
-        system: system.into(),
-        reason: e.to_string(),
+    let read = |params: Params| {
+        serde_json::from_value::<T>(Value::Object(params)).map_err(|e| e.to_string())
+    };
+    read(params.clone()).map_err(|mut reason| {
+        // serde does not name the key of a wrong value, so each parameter is tried alone.
+        let culprit = params.into_iter().find(|parameter| {
+            read(Params::from_iter([parameter.clone()])).is_err_and(|alone| alone == reason)
+        });
+        if let Some((name, _)) = culprit.filter(|_| !reason.starts_with("unknown field")) {
+            reason = format!("parameter `{name}`: {reason}");
+        }
+        SystemError::Params {
+            system: system.into(),
+            reason,
+        }
     })
 }
 

@@ -129,6 +129,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
             None => return files(paths, args, false),
         },
     };
+    if let Err(e) = outputs::check_finished(path) {
+        return fail(exit::USAGE, e);
+    }
     if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
         return super::test::check_again(path, args.json);
     }
