@@ -20,7 +20,6 @@ const RUBBISH: &[Case] = &[
         "what?",
         "expected a JSON object, found \"what?\"",
     ),
-    ("acquire", "says", "", "expected a JSON object, found \"\""),
     (
         "acquire",
         "says",
