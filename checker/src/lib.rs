@@ -42,6 +42,7 @@ mod report;
 mod search;
 #[doc(hidden)]
 pub mod store;
+mod streamed;
 #[doc(hidden)]
 pub mod tried;
 pub mod verdict;
@@ -59,6 +60,8 @@ pub use self::ops::{NEVER, Timed};
 pub use self::options::{Engine, Options};
 pub use self::record::{LockRecorder, Recorder};
 pub use self::report::{KeyViolation, Outcome, Report, Spent};
+#[doc(hidden)]
+pub use self::streamed::{Streamed, check_stream};
 pub use self::vocabulary::{MODELS, ModelEntry};
 
 /// The README's examples, run as tests.

@@ -2,7 +2,7 @@
 
 use fencepost_checker::{
     CheckError, Leases, ModelKind, Options, OwnerBy, Report, Unjudged, check_history, check_leases,
-    check_records,
+    check_records, check_stream,
 };
 use fencepost_history::import::{self, ImportError, Imported, Settings};
 use fencepost_history::{EventType, Process, ReadError, Value};
@@ -69,19 +69,16 @@ impl Job<'_> {
     /// if it turns out to need importing.
     fn streamed(&self, origin: &Origin, wall_clock: bool) -> Result<Option<Answer>, Trouble> {
         let mut reader = origin.reader().map_err(Trouble::Read)?;
-        let mut broken = None;
-        let mut unleased = self.kind == ModelKind::FencedMutexLeased && self.leases.ttl.is_none();
-        let records = std::iter::from_fn(|| match reader.next()? {
-            Ok(record) => {
-                unleased = unleased && !Leases::are_in(&record.event);
-                Some(record)
-            }
-            Err(e) => {
-                broken = Some(e);
-                None
-            }
-        });
-        let mut report = check_records(records, self.model, self.initial.as_ref(), &self.options);
+        let read = check_stream(
+            &mut reader,
+            self.model,
+            self.initial.as_ref(),
+            &self.options,
+        );
+        let (mut report, broken) = (read.report, read.read_error);
+        let unleased = self.kind == ModelKind::FencedMutexLeased
+            && self.leases.ttl.is_none()
+            && !read.has_leases;
         if let Err(CheckError::Malformed { what, .. }) = &mut report {
             if let Some(damage) = reader.damage() {
                 *what = format!("{damage}; here: {what}");
