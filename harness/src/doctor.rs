@@ -120,7 +120,7 @@ fn fuse() -> Finding {
             .map(|_| "FUSE is available".into())
             .map_err(|e| format!("{device}: {e}")),
         "disk faults (delays, errors, lost fsyncs)",
-        "modprobe fuse",
+        "modprobe fuse, and allow this user to open /dev/fuse",
     )
 }
 

@@ -23,7 +23,7 @@ pub(super) fn advice(kind: ModelKind, parts: &[Keyed<LockOp>]) -> Option<String>
         ModelKind::FencedMutex => {
             let leased = |p: &Keyed<LockOp>| fenced::check(&p.ops, true) == Fast::Linearizable;
             parts.iter().all(leased).then(|| {
-                "it is linearizable as fenced-mutex-leased: if the lock has leases that run out, use that model"
+                "expired leases could explain this: if the lock has leases, check it as fenced-mutex-leased"
                     .to_owned()
             })
         }
