@@ -190,7 +190,7 @@ pub fn cases() -> Vec<Case> {
             events(&renewed[..renewed.find("0 invoke renew").unwrap()]),
             &["--model", "fenced-mutex"],
             1,
-            &["linearizable as fenced-mutex-leased"],
+            &["check it as fenced-mutex-leased"],
         ),
         case(
             "no model",
