@@ -1,7 +1,7 @@
 //! Writes the example run folder and its reports, to look at while working on panels:
 //! `cargo run -p fencepost-reports --example example_report -- DIR`
 
-#[path = "../tests/example/mod.rs"]
+#[path = "../tests/integration/example/mod.rs"]
 mod example;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

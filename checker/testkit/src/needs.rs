@@ -1,21 +1,16 @@
-//! What a test needs of the machine that it runs on.
+//! Prerequisites of opt-in tests.
+//!
+//! A test that needs more than Rust and a C compiler has the attribute `#[ignore = "needs …"]`. If
+//! it is run without its prerequisite, it fails.
 
-use std::fmt::Display;
-
-/// Where this is set, as in CI, a test that cannot run fails.
-const DEMANDED: &str = "FENCEPOST_ALL_TESTS";
-
-/// Says why a test, or a part of one, is left out on this machine.
+/// Asserts that these programs are on `PATH`.
 ///
 /// # Panics
-/// Where all tests are demanded.
-pub fn left_out(why: impl Display) {
-    let demanded = std::env::var_os(DEMANDED).is_some();
-    assert!(!demanded, "{DEMANDED} is set, but this cannot run: {why}");
-    eprintln!("skipped: {why}");
-}
-
-/// Whether the tests on Docker are asked for: `.ci/e2e` runs them.
-pub fn on_docker() -> bool {
-    std::env::var("FENCEPOST_E2E").is_ok_and(|v| v == "docker")
+/// If a program is missing.
+#[track_caller]
+pub fn require(programs: &[&str]) {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let missing: Vec<_> = programs.iter().filter(|program| !found(program)).collect();
+    assert!(missing.is_empty(), "this test needs {missing:?} on PATH");
 }

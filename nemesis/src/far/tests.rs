@@ -126,10 +126,9 @@ fn a_lost_agent_proves_no_healing_and_heals_by_itself() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn faults_of_the_network_are_proven_on_links_between_engines() {
-    let Some((rig, _)) = Rig::with_queues(&[0, 1, 2].map(ProcId::Node)) else {
-        return;
-    };
+    let (rig, _) = Rig::with_queues(&[0, 1, 2].map(ProcId::Node));
     let (mut nemesis, _) = controller(&rig.procs);
     let slow = json!({ "together": true, "shape": { "delay_ms": 100 } });
     let cases = [

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use fencepost_history::body::FaultStatus;
-use fencepost_testkit::needs::left_out;
+use fencepost_testkit::needs::require;
 
-use super::tests::{N, have, install, possible};
+use super::tests::{N, install, require_clock_faults};
 use super::*;
 use crate::testing::{Started, TestEnv, block_on};
 use crate::vdso::image::Image;
@@ -54,17 +54,21 @@ fn now_s() -> i64 {
 }
 
 #[test]
+#[ignore = "needs ptrace and redis-server"]
 fn redis_rides_it_out_and_tells_the_bent_time() {
-    if !possible() || !have("redis-server") {
-        return;
-    }
+    require_clock_faults();
+    require(&["redis-server"]);
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("redis.sock");
     let unix = socket.to_str().unwrap();
     let args = ["--port", "0", "--save", "", "--unixsocket", unix];
     let mut command = Command::new("redis-server");
     let s = Started::new(command.args(args).current_dir(dir.path()));
-    std::thread::sleep(Duration::from_millis(300));
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while std::os::unix::net::UnixStream::connect(&socket).is_err() {
+        assert!(Instant::now() < deadline, "redis does not listen");
+        std::thread::sleep(Duration::from_millis(10));
+    }
     rides_it_out(&s, "both", Some(&|| redis_time(&socket) - now_s()));
 }
 
@@ -78,10 +82,10 @@ fn redis_time(socket: &Path) -> i64 {
 }
 
 #[test]
+#[ignore = "needs ptrace and etcd"]
 fn a_go_server_rides_it_out() {
-    if !possible() || !have("etcd") {
-        return;
-    }
+    require_clock_faults();
+    require(&["etcd"]);
     let dir = tempfile::tempdir().unwrap();
     let any = "http://127.0.0.1:0";
     let data = dir.path().to_str().unwrap();
@@ -90,9 +94,7 @@ fn a_go_server_rides_it_out() {
     command.args(["--advertise-client-urls", any, "--listen-peer-urls", any]);
     let s = Started::new(&mut command);
     std::thread::sleep(Duration::from_millis(500));
-    if !s.proc(N).alive() {
-        return fencepost_testkit::needs::left_out("this etcd does not start without fixed ports");
-    }
+    assert!(s.proc(N).alive(), "etcd does not start without fixed ports");
     rides_it_out(&s, "both", None);
 }
 
@@ -113,10 +115,10 @@ fn ahead_by(said: &Path) -> impl Fn() -> i64 {
 
 /// No library stands between such a program and the vDSO.
 #[test]
+#[ignore = "needs ptrace and go"]
 fn a_static_go_program_tells_the_bent_time() {
-    if !possible() || !have("go") {
-        return;
-    }
+    require_clock_faults();
+    require(&["go"]);
     let dir = tempfile::tempdir().unwrap();
     // It never sleeps by its own clock, which may be set back.
     let program = "package main\nimport (\"fmt\"; \"os\"; \"syscall\"; \"time\")\n\
@@ -135,10 +137,10 @@ fn a_static_go_program_tells_the_bent_time() {
 }
 
 #[test]
+#[ignore = "needs ptrace, java and javac"]
 fn a_java_program_tells_the_bent_time() {
-    if !possible() || !have("java") || !have("javac") {
-        return;
-    }
+    require_clock_faults();
+    require(&["java", "javac"]);
     let dir = tempfile::tempdir().unwrap();
     let source = dir.path().join("Tick.java");
     // The wall clock alone: a JVM waits until absolute times of the monotonic clock, which would be
@@ -158,11 +160,12 @@ fn a_java_program_tells_the_bent_time() {
 }
 
 #[test]
+#[ignore = "needs ptrace, java and ZooKeeper"]
 fn a_zookeeper_server_rides_it_out_and_answers() {
     let jar = Path::new("/usr/share/java/zookeeper.jar");
-    if !possible() || !have("java") || !jar.exists() {
-        return left_out(format!("no java or no {}", jar.display()));
-    }
+    require_clock_faults();
+    require(&["java"]);
+    assert!(jar.exists(), "this test needs {}", jar.display());
     let dir = tempfile::tempdir().unwrap();
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()

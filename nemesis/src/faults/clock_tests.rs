@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used)]
-use std::process::{Command, Stdio};
-
 use fencepost_history::body::FaultStatus;
+use fencepost_testkit::needs::require;
 
 use super::*;
 use crate::testing::{Started, TestEnv, block_on, order};
@@ -9,13 +8,10 @@ use crate::vdso::image::Image;
 
 pub(super) const N: ProcId = ProcId::Node(0);
 
-pub(super) fn possible() -> bool {
+pub(super) fn require_clock_faults() {
     let s = Started::shell("sleep 600");
     let able = patch::supported().and_then(|()| s.clocks());
-    if let Err(r) = &able {
-        fencepost_testkit::needs::left_out(r);
-    }
-    able.is_ok()
+    able.expect("this test needs clock faults");
 }
 
 pub(super) async fn install(env: &TestEnv, p: &Proc, params: Value) -> Installed {
@@ -29,10 +25,8 @@ pub(super) async fn install(env: &TestEnv, p: &Proc, params: Value) -> Installed
 /// Processes that read the clock all the time, so that stops hit threads inside the vDSO.
 fn busy() -> Started {
     let reads = "perl -MTime::HiRes=time -e 'while (1) { time }'";
-    if have("perl") {
-        return Started::shell(&format!("{reads} & {reads} & wait"));
-    }
-    Started::shell("sleep 600 & sleep 600 & wait")
+    require(&["perl"]);
+    Started::shell(&format!("{reads} & {reads} & wait"))
 }
 
 fn every_shape() -> [Value; 6] {
@@ -47,10 +41,9 @@ fn every_shape() -> [Value; 6] {
 }
 
 #[test]
+#[ignore = "needs ptrace and perl"]
 fn every_shape_shows_and_heals_to_the_same_bytes() {
-    if !possible() {
-        return;
-    }
+    require_clock_faults();
     let s = busy();
     std::thread::sleep(Duration::from_millis(100));
     let p = s.proc(N);
@@ -89,10 +82,9 @@ fn every_shape_shows_and_heals_to_the_same_bytes() {
 }
 
 #[test]
+#[ignore = "needs ptrace"]
 fn a_patch_that_does_nothing_is_not_called_installed() {
-    if !possible() {
-        return;
-    }
+    require_clock_faults();
     let s = Started::shell("sleep 600");
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
@@ -126,10 +118,9 @@ fn is_shell(pid: &i32) -> bool {
 }
 
 #[test]
+#[ignore = "needs ptrace"]
 fn forks_inherit_and_are_healed_and_drop_heals() {
-    if !possible() {
-        return;
-    }
+    require_clock_faults();
     // The subshell is forked without an exec, after the bend: it keeps the bent vDSO.
     let s = Started::shell("sleep 1; (while :; do sleep 0.05; done) & wait");
     std::thread::sleep(Duration::from_millis(50));
@@ -164,10 +155,9 @@ fn forks_inherit_and_are_healed_and_drop_heals() {
 }
 
 #[test]
+#[ignore = "needs ptrace"]
 fn killed_while_bent_heals_and_a_stopped_process_is_refused() {
-    if !possible() {
-        return;
-    }
+    require_clock_faults();
     let s = Started::shell("sleep 600");
     s.clocks().unwrap();
     let p = s.proc(N);
@@ -204,18 +194,4 @@ fn what_is_refused() {
         assert!(fault.check().is_err(), "{bad}");
     }
     assert!(serde_json::from_value::<Clock>(json!({"jump": 1})).is_err());
-}
-
-pub(super) fn have(program: &str) -> bool {
-    let found = Command::new(program)
-        .arg("--version")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok();
-    if !found {
-        fencepost_testkit::needs::left_out(format!("no {program} here"));
-    }
-    found
 }

@@ -32,10 +32,9 @@ async fn connection(rig: &Rig, to: usize) -> Own {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn every_kind_shows_and_heals_and_spares_other_connections() {
-    let Some((rig, env)) = Rig::with_queues(&IDS) else {
-        return;
-    };
+    let (rig, env) = Rig::with_queues(&IDS);
     let before = rig.ns(0).run(nft::rules).unwrap();
     block_on(async {
         let mut spared = connection(&rig, 2).await;
@@ -73,10 +72,9 @@ async fn claimed(rig: &Rig, env: &TestEnv, asked: &Value, done: Option<Value>) -
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn connections_that_stay_open_or_end_otherwise_are_not_called_installed() {
-    let Some((rig, env)) = Rig::with_queues(&IDS) else {
-        return;
-    };
+    let (rig, env) = Rig::with_queues(&IDS);
     let otherwise = [
         (json!({"after_bytes": 9}), Some(json!({"after_bytes": 8}))),
         (json!({"after_bytes": 9}), Some(json!({"after_bytes": 10}))),
@@ -92,10 +90,9 @@ fn connections_that_stay_open_or_end_otherwise_are_not_called_installed() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn a_half_open_connection_takes_writes_until_the_handle_is_dropped() {
-    let Some((rig, env)) = Rig::with_queues(&IDS) else {
-        return;
-    };
+    let (rig, env) = Rig::with_queues(&IDS);
     let before = rig.ns(0).run(nft::rules).unwrap();
     block_on(async {
         let mut idle = connection(&rig, 1).await;

@@ -229,23 +229,23 @@ mod tests {
     }
 
     /// A process with a tmpfs of 2 MiB of its own on /mnt.
-    fn node() -> Option<(Started, Node)> {
+    fn node() -> (Started, Node) {
         let script = "mount -t tmpfs -o size=2m none /mnt && exec sleep 600";
         let s = Started::new(Command::new("unshare").args(["--mount", "sh", "-c", script]));
         let n = Node(s.proc(ProcId::Node(0)));
         for _ in 0..500 {
             if place(&n, &n.0).is_ok() {
-                return Some((s, n));
+                return (s, n);
             }
             std::thread::sleep(std::time::Duration::from_millis(4));
         }
-        fencepost_testkit::needs::left_out("no mount namespaces here");
-        None
+        panic!("this test needs mount namespaces");
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn fills_and_frees() {
-        let Some((_s, n)) = node() else { return };
+        let (_s, n) = node();
         let o = order("disk", "node:0", json!({}));
         let targets = [n.0.clone()];
         let dir = place(&n, &n.0).unwrap();
@@ -273,8 +273,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_fill_that_does_not_fill_is_not_called_installed() {
-        let Some((_s, n)) = node() else { return };
+        let (_s, n) = node();
         let dir = place(&n, &n.0).unwrap();
         let mut full = Full { files: Vec::new() };
         let nothing = full.fill_with(ProcId::Node(0), &dir, 0, |_, _, _| libc::EIO);

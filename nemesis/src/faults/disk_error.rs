@@ -213,8 +213,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn all_fail_until_it_heals() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-error", "node:0", json!({}));
         let targets = [node.proc.clone()];
         let path = node.data.join("log");
@@ -245,8 +246,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn one_failure_is_the_nodes_and_no_more_follow() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-error", "node:0", json!({}));
         let targets = [node.proc.clone()];
         let log = File::create(node.data.join("log")).unwrap();
@@ -270,8 +272,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn a_failure_that_nobody_met_is_not_called_installed() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let disks = vec![Layered::of(&node, &node.proc, "f1", 1).unwrap()];
         let ops = vec![Op::Fsync];
         let failing = Failing { disks, ops };
@@ -286,8 +289,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn a_disk_that_goes_on_working_is_not_called_failing() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-error", "node:0", json!({}));
         let targets = [node.proc.clone()];
         let done = block_on(install(&failing(json!({})), &node, &o, &targets, |_, _| {

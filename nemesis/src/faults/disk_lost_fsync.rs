@@ -186,9 +186,10 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn what_was_written_since_is_gone_after_a_kill() {
         for (honest, left, bytes) in [(false, "before", 15), (true, "before synced", 8)] {
-            let Some(node) = Node::layered() else { return };
+            let node = Node::layered();
             let o = order("disk-lost-fsync", "node:0", json!({}));
             let targets = [node.proc.clone()];
             let text = || fs::read_to_string(node.data.join("log")).unwrap();
@@ -214,8 +215,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn what_survives_the_fault_is_safe() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-lost-fsync", "node:0", json!({}));
         fs::write(node.data.join("log"), "before").unwrap();
         block_on(async {
@@ -232,8 +234,9 @@ mod tests {
 
     /// Killed during the fault, and started again after it.
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn a_node_that_is_down_when_it_heals_has_lost_it_too() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-lost-fsync", "node:0", json!({}));
         fs::write(node.data.join("log"), "before").unwrap();
         let down = crate::testing::TestEnv::default();
@@ -249,8 +252,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn an_honest_disk_is_not_called_a_liar() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-lost-fsync", "node:0", json!({}));
         let targets = [node.proc.clone()];
         let done = block_on(install(&lying(false), &node, &o, &targets, |_, _| Ok(())));

@@ -249,8 +249,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn what_was_asked_for_is_slow_until_it_heals() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-slow", "node:0", json!({}));
         let fault = slow(json!({ "ops": ["fsync"], "ms": 400 }));
         let targets = [node.proc.clone()];
@@ -279,8 +280,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn a_disk_that_stays_fast_is_not_called_slow() {
-        let Some(node) = Node::layered() else { return };
+        let node = Node::layered();
         let o = order("disk-slow", "node:0", json!({}));
         let fault = slow(json!({ "median_ms": 1000, "p99_ms": 2000 }));
         let targets = [node.proc.clone()];

@@ -119,15 +119,12 @@ mod tests {
     use crate::testing::{TestEnv, block_on, order};
 
     /// Two nodes with both addresses, and a worker with IPv4 alone.
-    fn rig() -> Option<(Rig, TestEnv)> {
-        let (rig, env) = Rig::with_queues(&[ProcId::Node(0), ProcId::Node(1), ProcId::Worker(0)])?;
+    fn rig() -> (Rig, TestEnv) {
+        let (rig, env) = Rig::with_queues(&[ProcId::Node(0), ProcId::Node(1), ProcId::Worker(0)]);
         for i in 0..2 {
             let addr = format!("fd09::{}/64", i + 1);
             let add = || nft::run("ip", &["addr", "add", &addr, "dev", "eth0", "nodad"], "");
-            if let Err(r) = rig.ns(i).run(add) {
-                fencepost_testkit::needs::left_out(format!("no IPv6 here: {r}"));
-                return None;
-            }
+            rig.ns(i).run(add).expect("this test needs IPv6");
         }
         // A link that has just come up may lose the first search for a neighbour, and the next is a
         // second later.
@@ -142,7 +139,7 @@ mod tests {
                 .await
                 .unwrap();
         });
-        Some((rig, env))
+        (rig, env)
     }
 
     async fn on_first(env: &TestEnv, fault: &str, params: &Value) -> Installed {
@@ -152,8 +149,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root, nft and iptables"]
     fn every_fault_of_the_network_shows_and_heals_on_both() {
-        let Some((rig, env)) = rig() else { return };
+        let (rig, env) = rig();
         let cases = [
             ("partition", json!({"from": "all"})),
             ("partition", json!({"direction": "in"})),
@@ -192,8 +190,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root, nft and iptables"]
     fn an_effect_on_ipv4_alone_is_not_called_installed() {
-        let Some((rig, _env)) = rig() else { return };
+        let (rig, _env) = rig();
         let only_four = |procs: Vec<Proc>| async move {
             match procs[0].addr.unwrap() {
                 IpAddr::V4(_) => Ok(Installed::nothing(Receipt::installed())),
@@ -213,8 +212,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root, nft and iptables"]
     fn what_a_dead_controller_left_is_removed_from_both() {
-        let Some((rig, env)) = rig() else { return };
+        let (rig, env) = rig();
         block_on(async {
             let _closed = on_first(&env, "connection-close", &json!({})).await;
             let _cut = on_first(&env, "partition", &json!({})).await;

@@ -7,7 +7,7 @@ use crate::testing::{TestEnv, block_on, order};
 
 const IDS: [ProcId; 2] = [ProcId::Node(0), ProcId::Worker(0)];
 
-fn rig() -> Option<(Rig, TestEnv)> {
+fn rig() -> (Rig, TestEnv) {
     Rig::with_queues(&IDS)
 }
 
@@ -28,8 +28,9 @@ fn every_shape() -> [serde_json::Value; 7] {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn every_shape_shows_and_heals() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let foreign = "table inet foreign {\nchain c {\ntype filter hook output priority 0; policy accept;\n\
         ip daddr 192.0.2.1 drop\n}\n}\n";
     rig.ns(1).run(|| nft::apply(foreign)).unwrap();
@@ -55,8 +56,9 @@ fn every_shape_shows_and_heals() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn either_direction_shows_and_heals() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let before = rig.ns(1).run(nft::rules).unwrap();
     block_on(async {
         for direction in ["in", "out", "both"] {
@@ -80,8 +82,9 @@ fn either_direction_shows_and_heals() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn a_queue_that_gets_no_packets_is_not_called_installed() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     block_on(async {
         for shape in every_shape() {
             let o = order("packets", "worker:0", json!({}));
@@ -107,8 +110,9 @@ fn a_queue_that_gets_no_packets_is_not_called_installed() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn rules_of_a_dead_controller_let_packets_pass() {
-    let Some((rig, _env)) = rig() else { return };
+    let (rig, _env) = rig();
     block_on(async {
         let fault = shaped(json!({"loss": 1.0}));
         let mut bent = Bent {

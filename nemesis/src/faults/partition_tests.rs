@@ -22,19 +22,16 @@ fn rules_of(rig: &Rig) -> Vec<String> {
         .collect()
 }
 
-fn rig() -> Option<(Rig, TestEnv)> {
+fn rig() -> (Rig, TestEnv) {
     rig_of(&IDS)
 }
 
-fn rig_of(ids: &[ProcId]) -> Option<(Rig, TestEnv)> {
-    let rig = Rig::new(ids)?;
-    if let Err(r) = nft::have("nft", "nftables") {
-        fencepost_testkit::needs::left_out(r);
-        return None;
-    }
+fn rig_of(ids: &[ProcId]) -> (Rig, TestEnv) {
+    let rig = Rig::new(ids);
+    nft::have("nft", "nftables").unwrap();
     rig.ns(0).run(|| nft::apply(FOREIGN)).unwrap();
     let env = TestEnv::of(rig.procs.clone());
-    Some((rig, env))
+    (rig, env)
 }
 
 /// The cut itself, at once.
@@ -58,8 +55,9 @@ async fn install(env: &TestEnv, target: &str, params: serde_json::Value) -> Inst
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn cuts_prove_and_heal_for_every_shape() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let before = rules_of(&rig);
     let cases = [
         ("node:0", json!({}), 4, "timeout"),
@@ -139,12 +137,11 @@ async fn links_of(
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
     let nodes = (0..5).map(ProcId::Node);
     let ids: Vec<ProcId> = nodes.chain([ProcId::Worker(0)]).collect();
-    let Some((rig, env)) = rig_of(&ids) else {
-        return;
-    };
+    let (rig, env) = rig_of(&ids);
     let before = rules_of(&rig);
     /// All rules but those against the last of the nodes that a namespace is cut from.
     fn most(commands: &str) -> Result<(), Reason> {
@@ -199,8 +196,9 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn rules_that_cut_more_than_was_asked_are_not_called_installed() {
-    let Some((rig, _env)) = rig() else { return };
+    let (rig, _env) = rig();
     let links = BTreeSet::from([(IDS[0], IDS[1]), (IDS[1], IDS[0])]);
     /// Everything is dropped, whoever sends it.
     fn all(commands: &str) -> Result<(), Reason> {
@@ -226,8 +224,9 @@ fn rules_that_cut_more_than_was_asked_are_not_called_installed() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn rules_that_do_nothing_are_not_called_installed() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let before = rules_of(&rig);
     let links = BTreeSet::from([(IDS[0], IDS[1]), (IDS[1], IDS[0])]);
     block_on(async {
@@ -258,8 +257,9 @@ fn rules_that_do_nothing_are_not_called_installed() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn a_failed_install_leaves_nothing() {
-    let Some((rig, _env)) = rig() else { return };
+    let (rig, _env) = rig();
     let before = rules_of(&rig);
     fn broken(commands: &str) -> Result<(), Reason> {
         if commands.contains("10.9.0.1 drop") {
@@ -280,8 +280,9 @@ fn a_failed_install_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn dropping_heals_and_rules_changed_by_others_are_told() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let before = rules_of(&rig);
     block_on(async {
         drop(install(&env, "node:0", json!({})).await);
@@ -331,9 +332,10 @@ fn connected(rig: &Rig, a: usize, b: usize) -> (std::net::TcpStream, std::net::T
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn connections_that_were_open_before_are_cut_too() {
     use std::io::{ErrorKind, Read, Write};
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let mut byte = [0];
     block_on(async {
         let (mut client, mut server) = connected(&rig, 3, 0);
@@ -359,8 +361,9 @@ fn connections_that_were_open_before_are_cut_too() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn faults_that_overlap_heal_in_any_order() {
-    let Some((rig, env)) = rig() else { return };
+    let (rig, env) = rig();
     let before = rules_of(&rig);
     block_on(async {
         let mut first = install(&env, "node:0", json!({"direction": "in"})).await;
@@ -384,8 +387,9 @@ fn faults_that_overlap_heal_in_any_order() {
 }
 
 #[test]
+#[ignore = "needs root, nft and iptables"]
 fn what_is_prepared_ahead_takes_effect_in_time() {
-    let Some((rig, _env)) = rig() else { return };
+    let (rig, _env) = rig();
     let links = BTreeSet::from([(IDS[0], IDS[1]), (IDS[1], IDS[0])]);
     block_on(async {
         let mut order = order("partition", "node:0", json!({}));

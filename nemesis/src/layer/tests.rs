@@ -11,8 +11,9 @@ use super::rule::{Command, Effect, Latency, Met, Op, Rule};
 use crate::testing::disk::Node;
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn files_are_as_on_any_disk() {
-    let Some(node) = Node::layered() else { return };
+    let node = Node::layered();
     let (d, below) = (&node.data, &node.below);
     fs::create_dir_all(d.join("a/b")).unwrap();
     fs::write(d.join("a/b/one"), "first").unwrap();
@@ -59,8 +60,9 @@ fn files_are_as_on_any_disk() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_file_without_a_name_is_still_there() {
-    let Some(node) = Node::layered() else { return };
+    let node = Node::layered();
     let path = node.data.join("gone");
     let mut options = File::options();
     let mut file = options
@@ -85,8 +87,9 @@ fn met(control: &Control) -> Met {
 
 /// Each call that a service may rest its promise on reaches the disk.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn every_way_to_sync_is_seen() {
-    let Some(node) = Node::layered() else { return };
+    let node = Node::layered();
     let control = Control::open(&node.data).unwrap();
     assert!(
         Control::open(&node.below).is_err(),

@@ -29,8 +29,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// In a mount namespace of its own, so that nothing is left of it; none where that is refused.
-    pub(crate) fn layered() -> Option<Self> {
+    /// In a mount namespace of its own, so that nothing is left of it.
+    pub(crate) fn layered() -> Self {
         let scratch = tempfile::tempdir().unwrap();
         let [below, at] = ["disk", "data"].map(|name| scratch.path().join(name));
         std::fs::create_dir(&below).unwrap();
@@ -47,28 +47,24 @@ impl Node {
                 let _ = layer::serve(&kept, &at, None);
             }
         });
-        let Ok(process) = told.recv() else {
-            fencepost_testkit::needs::left_out("no mount namespaces here");
-            return None;
-        };
+        let process = told.recv().expect("this test needs mount namespaces");
         let proc = process.proc(ID);
         let root = PathBuf::from(format!("/proc/{}/root", proc.root));
         let data = root.join(dir.strip_prefix("/").unwrap());
         for _ in 0..500 {
             if Control::open(&data).is_ok() {
-                return Some(Node {
+                return Node {
                     proc,
                     dir,
                     data,
                     below,
                     _process: process,
                     _scratch: scratch,
-                });
+                };
             }
             std::thread::sleep(Duration::from_millis(4));
         }
-        fencepost_testkit::needs::left_out("no FUSE here");
-        None
+        panic!("this test needs FUSE");
     }
 }
 

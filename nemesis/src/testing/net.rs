@@ -15,27 +15,18 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// Namespaces 10.9.0.1, .2, … for these; `None`, with the reason printed, where this machine or
-    /// user cannot have them.
-    pub(crate) fn new(ids: &[ProcId]) -> Option<Rig> {
-        match Self::build(ids) {
-            Ok(rig) => Some(rig),
-            Err(r) => {
-                fencepost_testkit::needs::left_out(format!("no network namespaces here: {r}"));
-                None
-            }
-        }
+    /// Namespaces 10.9.0.1, .2, … for these processes. Panics if namespaces are refused.
+    pub(crate) fn new(ids: &[ProcId]) -> Rig {
+        Self::build(ids).expect("this test needs network namespaces")
     }
 
     /// The same where packets can be led to a queue, with an environment over it.
-    pub(crate) fn with_queues(ids: &[ProcId]) -> Option<(Rig, TestEnv)> {
-        let rig = Rig::new(ids)?;
-        if let Err(r) = nft::have("nft", "nftables").and(nft::have("iptables", "iptables")) {
-            fencepost_testkit::needs::left_out(r);
-            return None;
-        }
+    pub(crate) fn with_queues(ids: &[ProcId]) -> (Rig, TestEnv) {
+        let rig = Rig::new(ids);
+        nft::have("nft", "nftables").unwrap();
+        nft::have("iptables", "iptables").unwrap();
         let env = TestEnv::of(rig.procs.clone());
-        Some((rig, env))
+        (rig, env)
     }
 
     fn build(ids: &[ProcId]) -> Result<Rig, Reason> {

@@ -420,10 +420,9 @@ mod tests {
 
     #[cfg(target_arch = "aarch64")]
     #[test]
+    #[ignore = "needs a processor with SVE"]
     fn scalable_vectors_are_as_they_were() {
-        if !std::arch::is_aarch64_feature_detected!("sve") {
-            return fencepost_testkit::needs::left_out("this processor has no SVE");
-        }
+        assert!(std::arch::is_aarch64_feature_detected!("sve"));
         // SAFETY: spins for as long as a predicate register keeps its value, and touches nothing
         // else.
         let spin = || unsafe {
@@ -437,11 +436,10 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ptrace"]
     fn a_process_whose_vdso_has_moved_is_left_unharmed() {
         let s = Started::shell("sleep 600; :");
-        if let Err(r) = s.clocks() {
-            return fencepost_testkit::needs::left_out(r);
-        }
+        s.clocks().expect("this test needs ptrace");
         let (pid, instruction) = (s.pid(), code::native().unwrap().syscall);
         let answer = in_child(|| trace::read(pid, 4096, 4096, instruction)).unwrap();
         assert_eq!(answer.errno, libc::EAGAIN);

@@ -178,7 +178,11 @@ async fn a_command_is_killed_at_once_when_its_lock_is_broken() {
     };
     let look = api(&server);
     for by_session in [false, true] {
-        let args = ["lock", "job", "--ttl-ms", "60000", "--", "sleep", "300"];
+        let started = dir.path().join(format!("started-{by_session}"));
+        let script = format!(": >{}; exec sleep 300", started.display());
+        let args = [
+            "lock", "job", "--ttl-ms", "60000", "--", "sh", "-c", &script,
+        ];
         let running = program().args(args).spawn().unwrap();
         let held = eventually("held", async || {
             look.show("job").await.ok().filter(|lock| lock.held)
@@ -187,8 +191,7 @@ async fn a_command_is_killed_at_once_when_its_lock_is_broken() {
             .as_str()
             .unwrap()
             .to_owned();
-        // The command may be about to start still.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        eventually("the command runs", async || started.exists().then_some(())).await;
         let what = match by_session {
             true => ["--session", &session],
             false => ["job", "--by=ann"],

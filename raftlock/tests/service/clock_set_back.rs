@@ -17,9 +17,8 @@ const BACK: Duration = Duration::from_secs(60);
 /// Longest an answer may take here on the busiest machine.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Sets the monotonic clock of a process back. `None`, with a line that says why, where that cannot
-/// be done.
-fn set_back(pid: u32) -> Option<Patched> {
+/// Sets the monotonic clock of a process back.
+fn set_back(pid: u32) -> Patched {
     let monotonic = Bend {
         offset: -i64::try_from(BACK.as_nanos()).unwrap(),
         ..Bend::default()
@@ -29,8 +28,7 @@ fn set_back(pid: u32) -> Option<Patched> {
         ..Bends::default()
     };
     let bent = patch::install(pid.cast_signed(), &bends);
-    bent.inspect_err(|why| fencepost_testkit::needs::left_out(&why.0))
-        .ok()
+    bent.expect("this test needs ptrace")
 }
 
 /// Held by one session, asked for by another; released, it goes over, and both live on.
@@ -64,6 +62,7 @@ async fn expires(stream: &Stream, lock: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ptrace"]
 async fn a_lone_node_answers_everything() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().to_str().unwrap();
@@ -71,9 +70,7 @@ async fn a_lone_node_answers_everything() {
     let (stream, _events) = Stream::connect(&node.url()).await.unwrap();
     let (keeper, _) = hold(&stream, "kept", 60_000).await;
     hands_over(&stream, "before").await;
-    let Some(bent) = set_back(node.pid()) else {
-        return;
-    };
+    let bent = set_back(node.pid());
     let all = async {
         for turn in 0..20 {
             hands_over(&stream, &format!("after-{turn}")).await;
@@ -102,17 +99,15 @@ async fn a_lone_node_answers_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ptrace"]
 async fn replicas_whose_clocks_are_all_set_back_elect_another_leader() {
     let mut replicas = Replicas::start(57).await;
-    let bent: Option<Vec<Patched>> = replicas
+    let _bent: Vec<Patched> = replicas
         .nodes
         .iter()
         .flatten()
         .map(|node| set_back(node.pid()))
         .collect();
-    if bent.is_none() {
-        return;
-    }
     let leader = eventually("a leader", async || replicas.leader(0).await).await;
     replicas.nodes[leader] = None;
     let begun = Instant::now();
@@ -137,11 +132,7 @@ async fn a_holder_keeps_its_lock_and_believes_its_lease_no_longer() {
     let api = Api::new(&[node.url()], Duration::from_secs(5)).unwrap();
     let token = async || api.show("job").await.result().ok()?.holders.first()?["token"].as_u64();
     let held = eventually("a holder", token).await;
-    let Some(_bent) = set_back(holder.id()) else {
-        holder.kill().unwrap();
-        holder.wait().unwrap();
-        return;
-    };
+    let _bent = set_back(holder.id());
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(token().await, Some(held), "its keepalives went on");
 

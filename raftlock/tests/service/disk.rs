@@ -7,16 +7,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-fn namespaces() -> bool {
+fn require_namespaces() {
     let probe = Command::new("unshare")
         .args(["-rm", "mount", "-t", "tmpfs", "none", "/mnt"])
         .stderr(Stdio::null())
         .status();
     let able = probe.is_ok_and(|status| status.success());
-    if !able {
-        fencepost_testkit::needs::left_out("no mount namespace of our own to be had here");
-    }
-    able
+    assert!(able, "this test needs user and mount namespaces");
 }
 
 /// Runs `script` with `$D`, a data directory on a tmpfs of that size; `$G`, a directory outside;
@@ -69,10 +66,9 @@ fn failure_of(mut child: Child) -> String {
 }
 
 #[test]
+#[ignore = "needs user and mount namespaces"]
 fn no_room_for_the_log_and_it_does_not_start() {
-    if !namespaces() {
-        return;
-    }
+    require_namespaces();
     let outside = tempfile::tempdir().unwrap();
     let child = on_a_small_disk(
         "4m",
@@ -84,10 +80,9 @@ fn no_room_for_the_log_and_it_does_not_start() {
 }
 
 #[test]
+#[ignore = "needs user and mount namespaces"]
 fn no_room_for_a_snapshot_and_it_stops() {
-    if !namespaces() {
-        return;
-    }
+    require_namespaces();
     let outside = tempfile::tempdir().unwrap();
     // Bounded, and without the replica's pipes: a replica that does not start fails the test at
     // once.

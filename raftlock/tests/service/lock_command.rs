@@ -172,10 +172,11 @@ async fn no_signal_that_would_end_it_leaves_the_lock_behind() {
     let dir = tempfile::tempdir().unwrap();
     let server = serve(dir.path());
     for (name, number) in [("QUIT", 3), ("USR1", 10), ("USR2", 12)] {
-        let running = lock(&server, &["--", "sleep", "30"]).spawn().unwrap();
+        let file = dir.path().join(name);
+        let script = format!("echo $$ >{}; exec sleep 30", file.display());
+        let running = lock(&server, &["--", "sh", "-c", &script]).spawn().unwrap();
         eventually("held", async || held(&server).await.0.then_some(())).await;
-        // The command may be about to start still.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        pid_in(&file).await;
         signal(running.id(), name);
         assert_eq!(ends(running, Duration::from_secs(5)), Some(128 + number));
         assert_eq!(held(&server).await, (false, 0), "after SIG{name}");

@@ -13,6 +13,7 @@ mod disk;
 mod five;
 mod fuzz;
 mod hostile;
+mod image;
 mod leaderless;
 mod lock_command;
 mod members;

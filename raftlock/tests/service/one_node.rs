@@ -68,8 +68,11 @@ async fn acquire_wait_release_and_check() {
             )
         }
     });
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let info = api.show("jobs/a b").await.result().unwrap();
+    let info = crate::common::eventually("a waiter", async || {
+        let info = api.show("jobs/a b").await.result().unwrap();
+        (info.waiters > 0).then_some(info)
+    })
+    .await;
     assert_eq!((info.held, info.waiters), (true, 1));
     assert_eq!(
         code(api.release("jobs/a b", &two, first.token, None).await),

@@ -19,10 +19,7 @@ fn content(program: &str, args: &[&str], input: &str) {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    let Ok(mut child) = started else {
-        fencepost_testkit::needs::left_out(format!("no {program} here"));
-        return;
-    };
+    let mut child = started.unwrap_or_else(|e| panic!("this test needs {program}: {e}"));
     // One that reads a file closes its end.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     let done = child.wait_with_output().unwrap();
@@ -42,6 +39,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs promtool"]
 async fn rules_and_panels_ask_for_metrics_that_there_are() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().to_str().unwrap();
@@ -68,6 +66,7 @@ async fn rules_and_panels_ask_for_metrics_that_there_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs systemd-analyze"]
 async fn the_unit_starts_a_node() {
     let program = env!("CARGO_BIN_EXE_raftlock");
     let unit = include_str!("../../deploy/raftlock.service");

@@ -6,7 +6,7 @@ use raftlock::{Config, Handle, serve};
 use raftlock_client::{Api, Event, Outcome, Stream};
 use tokio::time::timeout;
 
-use crate::common::{hold, open, wait};
+use crate::common::{eventually, hold, open, wait};
 
 async fn start() -> (Handle, String, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
@@ -17,6 +17,13 @@ async fn start() -> (Handle, String, tempfile::TempDir) {
     let handle = serve(config).await.unwrap();
     let url = format!("http://{}", handle.addr());
     (handle, url, dir)
+}
+
+async fn has_waiters(api: &Api, count: u64) {
+    eventually("the waiters of x", async || {
+        (api.show("x").await.ok()?.waiters == count).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,7 +125,8 @@ async fn a_full_queue_refuses_and_names_a_pause() {
         let (stream, session) = (stream.clone(), session.clone());
         tokio::spawn(async move { stream.acquire("x", &session, &wait(5000)).await });
     }
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let api = Api::new(std::slice::from_ref(&url), Duration::from_secs(5)).unwrap();
+    has_waiters(&api, 3).await;
     match stream.acquire("x", &session, &wait(5000)).await {
         Outcome::DefiniteFail(error) => assert_eq!(
             (error.code.as_str(), error.retry_after_ms),
@@ -153,7 +161,7 @@ async fn a_single_acquire_tells_that_it_is_queued() {
     let (next, released) = tokio::join!(
         api.acquire_queued("x", &second, &patient, |ahead| calls.push(ahead)),
         async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            has_waiters(&api, 1).await;
             api.release("x", &first, token, None).await
         }
     );

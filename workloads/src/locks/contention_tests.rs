@@ -49,36 +49,32 @@ async fn contend(system: &'static str, addrs: &[&str], params: Value) {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn redis_and_redlock() {
-    let Some(servers) = (0..3).map(|_| testing::redis()).collect::<Option<Vec<_>>>() else {
-        return;
-    };
+    let servers = (0..3).map(|_| testing::redis()).collect::<Vec<_>>();
     let addrs: Vec<&str> = servers.iter().map(|s| s.addr.as_str()).collect();
     contend("redis", &addrs[..1], json!({})).await;
     contend("redlock", &addrs, json!({"node_timeout_ms": 2_000})).await;
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn etcd() {
-    let Some(server) = testing::etcd() else {
-        return;
-    };
+    let server = testing::etcd();
     contend("etcd", &[&server.addr], json!({})).await;
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn zookeeper() {
-    let Some(server) = testing::zookeeper() else {
-        return;
-    };
+    let server = testing::zookeeper();
     contend("zookeeper", &[&server.addr], json!({})).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres() {
-    let Some(server) = testing::postgres() else {
-        return;
-    };
+    let server = testing::postgres();
     for variant in ["session", "transaction", "row"] {
         contend("postgres", &[&server.addr], json!({"variant": variant})).await;
     }

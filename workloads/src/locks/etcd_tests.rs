@@ -4,8 +4,9 @@ use crate::testing::proxy::Proxy;
 use crate::testing::{etcd, lock, lock_context, want};
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn one_holder_at_a_time_with_revisions_as_fences() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let (a, b) = (
         lock("etcd", &[&server.addr], 0),
         lock("etcd", &[&server.addr], 1),
@@ -35,8 +36,9 @@ async fn one_holder_at_a_time_with_revisions_as_fences() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_waiter_is_queued_and_follows_a_holder_whose_lease_ended() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let a = lock("etcd", &[&server.addr], 0);
     let signals = Arc::new(std::sync::Mutex::new(Vec::new()));
     let mut cx = lock_context("etcd", &[&server.addr], serde_json::json!({}), 1);
@@ -64,8 +66,9 @@ async fn a_waiter_is_queued_and_follows_a_holder_whose_lease_ended() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_wait_that_times_out_leaves_the_clients_other_lock_held() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let [a, b] = [0, 1].map(|client| lock("etcd", &[&server.addr], client));
     let held = a.acquire(&want("L0", 60_000, 0)).await.unwrap();
     b.acquire(&want("L1", 60_000, 0)).await.unwrap();
@@ -75,8 +78,9 @@ async fn a_wait_that_times_out_leaves_the_clients_other_lock_held() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_released_grant_is_not_renewed_although_its_lease_is_alive() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let a = lock("etcd", &[&server.addr], 0);
     let held = a.acquire(&want("L0", 60_000, 0)).await.unwrap();
     assert!(a.release(&held).await.unwrap());
@@ -85,8 +89,9 @@ async fn a_released_grant_is_not_renewed_although_its_lease_is_alive() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_delayed_request_for_a_free_lock_is_not_busy() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let proxy = Proxy::to(&server.addr).await;
     let a = lock("etcd", &[&proxy.addr], 0);
     let first = a.acquire(&want("L0", 60_000, 0)).await.unwrap();

@@ -47,8 +47,9 @@ async fn turns(system: &'static str, addr: &str, params: Value) -> CheckResult {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn zookeeper_wakes_one_waiter_and_a_watch_on_the_whole_queue_wakes_all() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let right = turns("zookeeper", &server.addr, json!({})).await;
     assert_eq!(right.verdict, Verdict::Holds, "{}", right.reason);
     assert!(right.reason.contains("(1.00 each)"), "{}", right.reason);
@@ -58,8 +59,9 @@ async fn zookeeper_wakes_one_waiter_and_a_watch_on_the_whole_queue_wakes_all() {
 
 /// etcd's lock service waits on the server: its own watch events are counted there.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn etcd_wakes_one_waiter_inside_the_server_too() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     let before = events_sent(&server.addr).await;
     let right = turns("etcd", &server.addr, json!({})).await;
     assert_eq!(right.verdict, Verdict::Holds, "{}", right.reason);

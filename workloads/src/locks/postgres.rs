@@ -253,8 +253,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn every_variant_excludes_and_draws_rising_fences() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         for variant in ["session", "transaction", "row"] {
             let [l0, l1, l2] = ["L0", "L1", "L2"].map(|l| format!("{variant}-{l}"));
             let (a, b) = (
@@ -288,8 +289,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn a_hold_ends_with_its_connection_and_that_is_reported() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let lost = Arc::new(Mutex::new(Vec::new()));
         let mut cx = lock_context("postgres", &[&server.addr], serde_json::json!({}), 0);
         let seen = lost.clone();
@@ -328,8 +330,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn a_lock_granted_just_before_the_timeout_is_released() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let race = "PERFORM pg_catalog.pg_advisory_lock(k); RAISE lock_not_available;";
         replace_function(&server.addr, "pg_advisory_lock", race).await;
         let a = client(&server.addr, "session", 0);
@@ -340,8 +343,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn a_refused_release_is_unknown_because_it_ends_the_session() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let refuse = "RAISE insufficient_privilege;";
         replace_function(&server.addr, "pg_advisory_unlock", refuse).await;
         let a = client(&server.addr, "session", 0);
@@ -352,8 +356,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn a_release_without_a_response_closes_the_connection() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let proxy = Proxy::to(&server.addr).await;
         let a = client(&proxy.addr, "session", 0);
         let held = a.acquire(&want("L0", 0, 0)).await.unwrap();

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
     use crate::testing::{Server, lock_context, redis, start, want};
 
-    fn replica(of: &Server) -> Option<Server> {
+    fn replica(of: &Server) -> Server {
         let port = free_addr(0).port();
         let (host, their) = of.addr.rsplit_once(':').unwrap();
         start("redis-server", port, |_| {
@@ -217,7 +217,7 @@ mod tests {
         })
     }
 
-    fn sentinel(of: &Server) -> Option<Server> {
+    fn sentinel(of: &Server) -> Server {
         let port = free_addr(0).port();
         let (host, their) = of.addr.rsplit_once(':').unwrap();
         start("redis-server", port, |dir| {
@@ -239,14 +239,11 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs redis-server"]
     async fn it_follows_the_sentinels_to_the_promoted_replica() {
-        let Some(primary) = redis() else { return };
-        let Some(_replica) = replica(&primary) else {
-            return;
-        };
-        let Some(sentinel) = sentinel(&primary) else {
-            return;
-        };
+        let primary = redis();
+        let _replica = replica(&primary);
+        let sentinel = sentinel(&primary);
         let lock = client(&sentinel, 1);
         let first = eventually("a grant", async || {
             lock.acquire(&want("L0", 60_000, 0)).await.ok()

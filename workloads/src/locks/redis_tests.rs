@@ -3,8 +3,9 @@ use super::*;
 use crate::testing::{lock, redis, want};
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn one_holder_at_a_time_with_rising_fences() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     let (a, b) = (
         lock("redis", &[&server.addr], 0),
         lock("redis", &[&server.addr], 1),
@@ -33,8 +34,9 @@ async fn one_holder_at_a_time_with_rising_fences() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a_waiter_gets_the_lock_when_the_lease_ends_and_renewal_prolongs_it() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     let (a, b) = (
         lock("redis", &[&server.addr], 0),
         lock("redis", &[&server.addr], 1),

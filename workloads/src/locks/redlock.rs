@@ -262,10 +262,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs redis-server"]
     async fn a_majority_locks_even_with_a_minority_down() {
-        let Some(servers) = (0..3).map(|_| redis()).collect::<Option<Vec<_>>>() else {
-            return;
-        };
+        let servers = (0..3).map(|_| redis()).collect::<Vec<_>>();
         let addrs: Vec<&str> = servers.iter().map(|s| s.addr.as_str()).collect();
         let make = |client| {
             let json = serde_json::json!({"counter": true, "node_timeout_ms": 500});

@@ -49,8 +49,9 @@ fn sequences_are_no_text_and_wrap_at_32_bits() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn one_holder_at_a_time_and_readers_together() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let (a, b) = (
         lock("zookeeper", &[&server.addr], 0),
         lock("zookeeper", &[&server.addr], 1),
@@ -83,8 +84,9 @@ async fn one_holder_at_a_time_and_readers_together() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn a_waiter_is_queued_and_follows_a_closed_session() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let a = lock("zookeeper", &[&server.addr], 0);
     let signals = Arc::new(std::sync::Mutex::new(Vec::new()));
     let mut cx = lock_context("zookeeper", &[&server.addr], serde_json::json!({}), 1);
@@ -102,8 +104,9 @@ async fn a_waiter_is_queued_and_follows_a_closed_session() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn a_lease_counts_from_a_request_that_the_leader_has_seen() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let params = serde_json::json!({"leader_ping_ms": 60_000});
     let a = new(lock_context("zookeeper", &[&server.addr], params, 0)).unwrap();
     let first = a.acquire(&want("L0", 4_000, 0)).await.unwrap();
@@ -114,8 +117,9 @@ async fn a_lease_counts_from_a_request_that_the_leader_has_seen() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn a_wait_longer_than_the_session_timeout_ends_with_a_fresh_lease() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let [a, b] = [0, 1].map(|client| lock("zookeeper", &[&server.addr], client));
     let held = a.acquire(&want("L0", 4_000, 0)).await.unwrap();
     let (began, wanted) = (Instant::now(), want("L0", 2_000, 20_000));

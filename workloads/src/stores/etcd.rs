@@ -333,16 +333,18 @@ mod tests {
     use crate::testing::{etcd, lock, store_context, trial, want};
 
     #[tokio::test]
+    #[ignore = "needs etcd"]
     async fn it_keeps_the_rules_of_every_store() {
-        let Some(server) = etcd() else { return };
+        let server = etcd();
         let make = |fenced| store_context("etcd", &server.addr, fenced);
         trial::fenced(&*new(make(true)).unwrap(), &*admin(make(true)).unwrap()).await;
         trial::unfenced(&*new(make(false)).unwrap(), &*admin(make(false)).unwrap()).await;
     }
 
     #[tokio::test]
+    #[ignore = "needs etcd"]
     async fn a_guarded_write_needs_the_lock_to_be_still_there() {
-        let Some(server) = etcd() else { return };
+        let server = etcd();
         let mut cx = store_context("etcd", &server.addr, true);
         cx.conf.params = crate::testing::params(json!({"guarded": true}));
         let (store, locks) = (new(cx).unwrap(), lock("etcd", &[&server.addr], 0));

@@ -246,16 +246,18 @@ mod tests {
     use crate::testing::{access, postgres, store_context, trial};
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn it_keeps_the_rules_of_every_store() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let make = |fenced| store_context("postgres", &server.addr, fenced);
         trial::fenced(&*new(make(true)).unwrap(), &*admin(make(true)).unwrap()).await;
         trial::unfenced(&*new(make(false)).unwrap(), &*admin(make(false)).unwrap()).await;
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn compare_and_set_refuses_a_write_that_read_something_else() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let mut cx = store_context("postgres", &server.addr, false);
         cx.conf.params = crate::testing::params(json!({"cas": true}));
         let store = new(cx).unwrap();

@@ -208,8 +208,9 @@ mod tests {
     use crate::testing::{redis, store_context, trial};
 
     #[tokio::test]
+    #[ignore = "needs redis-server"]
     async fn it_keeps_the_rules_of_every_store() {
-        let Some(server) = redis() else { return };
+        let server = redis();
         let make = |fenced| store_context("redis", &server.addr, fenced);
         trial::fenced(&*new(make(true)).unwrap(), &*admin(make(true)).unwrap()).await;
         trial::unfenced(&*new(make(false)).unwrap(), &*admin(make(false)).unwrap()).await;

@@ -1,5 +1,4 @@
-//! Real servers for this crate's tests; where a program is not installed the
-//! test is skipped with the reason printed.
+//! Real servers for this crate's opt-in tests. If a server is not installed, its function panics.
 #![allow(clippy::unwrap_used)]
 
 pub(crate) mod mock;
@@ -11,7 +10,6 @@ pub(crate) mod trial;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use fencepost_testkit::needs::left_out;
 use fencepost_testkit::servers::free_addr;
 
 use crate::locks::client::{BoxedLock, LockContext, Signals, Want};
@@ -33,31 +31,21 @@ impl Drop for Server {
 }
 
 /// Starts a program and waits until it accepts connections on `port`.
-pub(crate) fn start(
-    program: &str,
-    port: u16,
-    args: impl FnOnce(&str) -> Vec<String>,
-) -> Option<Server> {
+pub(crate) fn start(program: &str, port: u16, args: impl FnOnce(&str) -> Vec<String>) -> Server {
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(program);
     command.args(args(dir.path().to_str().unwrap()));
     run(command, port, dir)
 }
 
-fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Option<Server> {
+fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Server {
     let program = command.get_program().to_string_lossy().into_owned();
     let child = command
         .current_dir(dir.path())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn();
-    let child = match child {
-        Ok(child) => child,
-        Err(e) => {
-            left_out(format!("{program} does not start: {e}"));
-            return None;
-        }
-    };
+    let child = child.unwrap_or_else(|e| panic!("{program} does not start: {e}"));
     let addr = format!("127.0.0.1:{port}");
     let mut server = Server {
         child,
@@ -67,8 +55,7 @@ fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Option<Server
     let began = Instant::now();
     while std::net::TcpStream::connect(&server.addr).is_err() {
         if let Some(status) = server.child.try_wait().unwrap() {
-            left_out(format!("{program} ended at once: {status}"));
-            return None;
+            panic!("{program} ended at once: {status}");
         }
         assert!(
             began.elapsed() < Duration::from_secs(30),
@@ -76,10 +63,10 @@ fn run(mut command: Command, port: u16, dir: tempfile::TempDir) -> Option<Server
         );
         std::thread::sleep(Duration::from_millis(10));
     }
-    Some(server)
+    server
 }
 
-pub(crate) fn redis() -> Option<Server> {
+pub(crate) fn redis() -> Server {
     let port = free_addr(0).port();
     start("redis-server", port, |_| {
         [
@@ -172,7 +159,7 @@ pub(crate) fn access(key: &str, fence: u64) -> Hold {
     }
 }
 
-pub(crate) fn etcd() -> Option<Server> {
+pub(crate) fn etcd() -> Server {
     let (port, peer) = (free_addr(0).port(), free_addr(0).port());
     start("etcd", port, |dir| {
         let (client, peer) = (
@@ -193,7 +180,7 @@ pub(crate) fn etcd() -> Option<Server> {
     })
 }
 
-pub(crate) fn zookeeper() -> Option<Server> {
+pub(crate) fn zookeeper() -> Server {
     let port = free_addr(0).port();
     let server = start("java", port, |dir| {
         let conf = format!("{dir}/zoo.cfg");
@@ -212,7 +199,7 @@ pub(crate) fn zookeeper() -> Option<Server> {
         ]
         .map(String::from)
         .into()
-    })?;
+    });
     until_ready("zookeeper", || {
         use std::io::{Read, Write};
         let Ok(mut socket) = std::net::TcpStream::connect(&server.addr) else {
@@ -226,19 +213,16 @@ pub(crate) fn zookeeper() -> Option<Server> {
                 .read(&mut answer)
                 .is_ok_and(|n| String::from_utf8_lossy(&answer[..n]).contains("Zookeeper version"))
     });
-    Some(server)
+    server
 }
 
 /// PostgreSQL runs as another user where we are root, since it refuses to be root.
-pub(crate) fn postgres() -> Option<Server> {
+pub(crate) fn postgres() -> Server {
     use std::os::unix::process::CommandExt;
     let bin = std::fs::read_dir("/usr/lib/postgresql")
         .ok()
         .and_then(|dirs| dirs.flatten().map(|d| d.path().join("bin")).max());
-    let Some(bin) = bin else {
-        left_out("no /usr/lib/postgresql");
-        return None;
-    };
+    let bin = bin.expect("this test needs /usr/lib/postgresql");
     let number = |args: &[&str]| -> Option<u32> {
         let out = Command::new("id").args(args).output().ok()?;
         String::from_utf8(out.stdout).ok()?.trim().parse().ok()
@@ -249,10 +233,8 @@ pub(crate) fn postgres() -> Option<Server> {
         Command::new(bin.join("postgres")),
     ];
     if number(&["-u"]) == Some(0) {
-        let Some((uid, gid)) = number(&["-u", "postgres"]).zip(number(&["-g", "postgres"])) else {
-            left_out("no user postgres");
-            return None;
-        };
+        let ids = number(&["-u", "postgres"]).zip(number(&["-g", "postgres"]));
+        let (uid, gid) = ids.expect("this test needs the user postgres");
         std::os::unix::fs::chown(dir.path(), Some(uid), Some(gid)).unwrap();
         for command in &mut commands {
             command.uid(uid).gid(gid);
@@ -264,13 +246,8 @@ pub(crate) fn postgres() -> Option<Server> {
         .arg("-D")
         .arg(&data)
         .args(["-U", "postgres", "-A", "trust", "--no-sync"]);
-    match initdb.current_dir(dir.path()).output() {
-        Ok(out) if out.status.success() => {}
-        other => {
-            left_out(format!("initdb: {other:?}"));
-            return None;
-        }
-    }
+    let out = initdb.current_dir(dir.path()).output().unwrap();
+    assert!(out.status.success(), "initdb: {out:?}");
     let port = free_addr(0).port();
     server
         .arg("-D")
@@ -279,13 +256,13 @@ pub(crate) fn postgres() -> Option<Server> {
     // It is killed, and would leave files in /dev/shm.
     server.arg("--dynamic_shared_memory_type=mmap");
     server.arg("-k").arg(dir.path());
-    let server = run(server, port, dir)?;
+    let server = run(server, port, dir);
     until_ready("postgres", || {
         let mut ask = Command::new(bin.join("pg_isready"));
         let ask = ask.args(["-q", "-h", "127.0.0.1", "-p", &port.to_string()]);
         ask.status().is_ok_and(|s| s.success())
     });
-    Some(server)
+    server
 }
 
 fn until_ready(what: &str, mut ready: impl FnMut() -> bool) {

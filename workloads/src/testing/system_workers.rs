@@ -2,9 +2,8 @@
 
 use std::process::Command;
 
-use fencepost_testkit::needs::left_out;
-
 #[test]
+#[ignore = "needs python3"]
 fn the_workers_of_system_files_handle_uncertain_outcomes() {
     let output = Command::new("python3")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
@@ -13,13 +12,8 @@ fn the_workers_of_system_files_handle_uncertain_outcomes() {
             "kits/python:../scenarios/systems:../scenarios/systems/untried",
         )
         .args(["-B", "src/testing/system_workers.py"])
-        .output();
-    match output {
-        Ok(out) => assert!(
-            out.status.success(),
-            "{}",
-            String::from_utf8_lossy(&out.stderr)
-        ),
-        Err(e) => left_out(format!("python3 does not start: {e}")),
-    }
+        .output()
+        .expect("this test needs python3");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
 }

@@ -192,8 +192,9 @@ mod tests {
     use crate::testing::postgres;
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn only_a_rollback_is_definite() {
-        let Some(server) = postgres() else { return };
+        let server = postgres();
         let addr = PgAddr::new(&server.addr, &Params::new(), Duration::from_secs(10)).unwrap();
         let conn = addr.connect("").await.unwrap();
         for (code, definite) in [

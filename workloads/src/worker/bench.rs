@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use fencepost_testkit::needs::left_out;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, Lines};
 
@@ -47,24 +46,18 @@ impl Bench {
         .await
     }
 
-    /// A program; `None` where it cannot be started.
-    pub(crate) async fn program(words: &[&str], system: Value, fenced: bool) -> Option<Bench> {
+    /// Starts a program as the worker.
+    pub(crate) async fn program(words: &[&str], system: Value, fenced: bool) -> Bench {
         let child = tokio::process::Command::new(words[0])
             .args(&words[1..])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn();
-        let mut child = match child {
-            Ok(child) => child,
-            Err(e) => {
-                left_out(format!("{} does not start: {e}", words[0]));
-                return None;
-            }
-        };
+        let mut child = child.unwrap_or_else(|e| panic!("{} does not start: {e}", words[0]));
         let (to, from) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let running = Running::Program(child);
-        Some(Bench::begin(Box::new(to), Box::new(from), running, system, fenced).await)
+        Bench::begin(Box::new(to), Box::new(from), running, system, fenced).await
     }
 
     async fn begin(

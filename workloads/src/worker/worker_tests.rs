@@ -140,10 +140,9 @@ async fn what_cannot_be_done_is_said() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a_redis_worker_keeps_others_out() {
-    let Some(server) = crate::testing::redis() else {
-        return;
-    };
+    let server = crate::testing::redis();
     let system = json!({"name":"redis","endpoints":[{"name":"n0","addr":server.addr}]});
     let mut b = Bench::new(system, true).await;
     let g = b.grant(2, 300).await;
@@ -176,10 +175,9 @@ async fn names_the_try(b: &mut Bench) {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server and python3"]
 async fn a_worker_says_which_try_was_granted() {
-    let Some(server) = crate::testing::redis() else {
-        return;
-    };
+    let server = crate::testing::redis();
     let system = json!({"name":"redis","endpoints":[{"name":"n0","addr":server.addr}]});
     // Kept to the end of the test: without its input a worker ends its process.
     let mut ours = Bench::new(system.clone(), true).await;
@@ -188,24 +186,20 @@ async fn a_worker_says_which_try_was_granted() {
         env!("CARGO_MANIFEST_DIR"),
         "/../examples/workers/redis_lock.py"
     );
-    if let Some(mut b) = Bench::program(&["python3", script], system, true).await {
-        names_the_try(&mut b).await;
-    }
+    let mut b = Bench::program(&["python3", script], system, true).await;
+    names_the_try(&mut b).await;
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server and python3"]
 async fn the_python_worker_does_all_that_ours_does() {
-    let Some(server) = crate::testing::redis() else {
-        return;
-    };
+    let server = crate::testing::redis();
     let system = json!({"name":"redis","endpoints":[{"name":"n0","addr":server.addr}]});
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../examples/workers/redis_lock.py"
     );
-    let Some(mut b) = Bench::program(&["python3", script], system, true).await else {
-        return;
-    };
+    let mut b = Bench::program(&["python3", script], system, true).await;
     let g = b.grant(2, 400).await;
     assert_eq!(b.claims(3).await, 1);
     assert_eq!(b.event("renew").await["after"], 3);
@@ -242,18 +236,15 @@ async fn the_python_worker_does_all_that_ours_does() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server and python3"]
 async fn the_python_worker_loses_its_lease_when_redis_is_gone() {
-    let Some(server) = crate::testing::redis() else {
-        return;
-    };
+    let server = crate::testing::redis();
     let system = json!({"name":"redis","endpoints":[{"name":"n0","addr":server.addr}]});
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../examples/workers/redis_lock.py"
     );
-    let Some(mut b) = Bench::program(&["python3", script], system, true).await else {
-        return;
-    };
+    let mut b = Bench::program(&["python3", script], system, true).await;
     b.grant(2, 300).await;
     drop(server);
     assert_eq!(b.event("lost").await["reason"], "deadline");
@@ -262,15 +253,14 @@ async fn the_python_worker_loses_its_lease_when_redis_is_gone() {
 }
 
 #[tokio::test]
+#[ignore = "needs python3"]
 async fn the_template_goes_through_a_cycle() {
     let system = json!({"name":"template"});
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../examples/workers/template.py"
     );
-    let Some(mut b) = Bench::program(&["python3", script], system, true).await else {
-        return;
-    };
+    let mut b = Bench::program(&["python3", script], system, true).await;
     let key = format!("test-{}", std::process::id());
     let acquire = json!({"id":2,"op":"acquire","client":0,"key":key,"ttl_ms":null,"wait_ms":20});
     let owner = b.ask(acquire).await["value"]["owner"].clone();

@@ -47,8 +47,9 @@ pub(super) fn seen(record: Record, check: &str, wanted: bool, params: &Value) {
 pub(super) const SERVICE: &str = "double-holder.service";
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a15_a_wake_up_is_lost() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A15") {
         let (a, b) = pair("redis", &server, &params);
         let (record, key) = (Record::leased(TTL), format!("a15-{wanted}"));
@@ -65,8 +66,9 @@ async fn a15_a_wake_up_is_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a30_a_second_unlock_removes_a_newer_key() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     for (params, wanted) in [(json!({"bug": "A30"}), true), (json!({}), false)] {
         let (a, b) = pair("etcd", &server, &params);
         let (record, lock) = (
@@ -89,8 +91,9 @@ async fn a30_a_second_unlock_removes_a_newer_key() {
 
 /// The client sends the second unlock by itself where the answer to the first was lost.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a30_retries_where_the_answer_was_lost() {
-    let Some(server) = etcd() else { return };
+    let server = etcd();
     for (params, wanted) in [(json!({"bug": "A30"}), true), (json!({}), false)] {
         let proxy = Proxy::to(&server.addr).await;
         let a = client("etcd", &proxy.addr, &params, 0);
@@ -116,8 +119,9 @@ async fn a30_retries_where_the_answer_was_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a31_a_keepalive_of_a_lease_without_its_lock() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A31") {
         let (a, b) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(TTL), want(&format!("a31-{wanted}"), TTL, 0));
@@ -135,8 +139,9 @@ async fn a31_a_keepalive_of_a_lease_without_its_lock() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn a37_an_orphan_at_the_head_of_the_queue() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let ttl = 800;
     for (params, wanted) in [(json!({"bug": "A37"}), true), (json!({}), false)] {
         let proxy = Proxy::to(&server.addr).await;
@@ -159,8 +164,9 @@ async fn a37_an_orphan_at_the_head_of_the_queue() {
 }
 
 #[tokio::test]
+#[ignore = "needs ZooKeeper"]
 async fn a38_the_node_of_a_dead_session_is_trusted() {
-    let Some(server) = zookeeper() else { return };
+    let server = zookeeper();
     let ttl = 1_600;
     for (params, wanted) in [(json!({"bug": "A38"}), true), (json!({}), false)] {
         let proxy = Proxy::to(&server.addr).await;
@@ -192,8 +198,9 @@ async fn a38_the_node_of_a_dead_session_is_trusted() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a41_a_semaphore_over_its_capacity() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A41") {
         let facts = json!({"system": {"lease": true, "fence": true, "granularity_ms": 1},
             "lease": {"ttl_ms": 5_000}, "mode": "semaphore", "permits": 2});
@@ -218,8 +225,9 @@ async fn a41_a_semaphore_over_its_capacity() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a43_a_ticket_that_went_negative_is_first() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A43") {
         let (a, b) = pair("redis", &server, &params);
         let (record, key) = (Record::leased(5_000), format!("a43-{wanted}"));
@@ -238,8 +246,9 @@ async fn a43_a_ticket_that_went_negative_is_first() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a45_a_backup_without_an_expiry_takes_over() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A45") {
         let (a, b) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(TTL), want(&format!("a45-{wanted}"), TTL, 0));
@@ -258,8 +267,9 @@ async fn a45_a_backup_without_an_expiry_takes_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a47_a_pooled_backend_enters_the_lock_again() {
-    let Some(server) = postgres() else { return };
+    let server = postgres();
     for (params, wanted) in [(json!({"bug": "A47"}), true), (json!({}), false)] {
         let (a, b) = pair("postgres", &server, &params);
         let record = Record::new(&json!({"system": {"fence": true, "ends_with_connection": true}}));

@@ -50,8 +50,9 @@ impl LockClient for Dies {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a1_a_client_that_dies_leaves_its_lock_for_ever() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in within("A1", 400) {
         let (a, b) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(TTL), lock_of(&params, TTL, 0));
@@ -66,8 +67,9 @@ async fn a1_a_client_that_dies_leaves_its_lock_for_ever() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a2_and_a5_a_release_frees_the_next_ones_lock() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for bug in ["A2", "A5"] {
         for (params, wanted) in both(bug) {
             let (a, b) = pair("redis", &server, &params);
@@ -84,8 +86,9 @@ async fn a2_and_a5_a_release_frees_the_next_ones_lock() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a3_a_release_in_two_steps_lets_a_third_one_in() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in within("A3", 300) {
         let (a, b) = pair("redis", &server, &params);
         let c = client("redis", &server.addr, &params, 2);
@@ -113,8 +116,9 @@ async fn at_once(server: &Server, record: &Record, params: &Value) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a4_and_a6_two_that_ask_at_once_both_get_it() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (bug, tries) in [("A4", 30), ("A6", 1)] {
         for (params, wanted) in both(bug) {
             let record = Record::leased(TTL);
@@ -130,8 +134,9 @@ async fn a4_and_a6_two_that_ask_at_once_both_get_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a8_a_renewal_resurrects_what_another_has_had() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A8") {
         let (a, b) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(TTL), lock_of(&params, TTL, 0));
@@ -147,8 +152,9 @@ async fn a8_a_renewal_resurrects_what_another_has_had() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a9_a_released_lock_comes_back() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A9") {
         let (a, b) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(TTL), lock_of(&params, TTL, 0));
@@ -162,8 +168,9 @@ async fn a9_a_released_lock_comes_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a13_an_acquire_counted_twice_is_never_freed() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A13") {
         let proxy = Proxy::to(&server.addr).await;
         let a = client("redis", &proxy.addr, &params, 0);
@@ -186,8 +193,9 @@ async fn a13_an_acquire_counted_twice_is_never_freed() {
 
 /// The second one's clock is a minute ahead; the plain client asks for none.
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a22_a_live_lock_has_run_out_by_another_clock() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A22") {
         let a = client("redis", &server.addr, &params, 0);
         let mut ahead = params.clone();
@@ -203,8 +211,9 @@ async fn a22_a_live_lock_has_run_out_by_another_clock() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a20_an_error_taken_for_a_grant_is_a_second_holder() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A20") {
         let (record, lock) = (Record::leased(5_000), lock_of(&params, 5_000, 0));
         let b = client("redis", &server.addr, &params, 1);
@@ -217,8 +226,9 @@ async fn a20_an_error_taken_for_a_grant_is_a_second_holder() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a21_a_live_lock_is_reaped() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A21") {
         let (a, b) = pair("redis", &server, &params);
         let record = Record::leased(5_000);
@@ -230,8 +240,9 @@ async fn a21_a_live_lock_is_reaped() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a55_a_random_fence_goes_back() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (params, wanted) in both("A55") {
         let (a, _) = pair("redis", &server, &params);
         let (record, lock) = (Record::leased(5_000), lock_of(&params, 5_000, 0));

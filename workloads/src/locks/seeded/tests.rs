@@ -39,8 +39,9 @@ async fn late_release_spares_the_next_holder(server: &Server, bug: Value) -> boo
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn releases_without_an_owner_check() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     assert!(late_release_spares_the_next_holder(&server, Value::Null).await);
     for bug in ["A2", "A5"] {
         assert!(
@@ -51,8 +52,9 @@ async fn releases_without_an_owner_check() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a_release_in_two_steps_frees_the_next_one() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (bug, spared) in [(Value::Null, true), (json!("A3"), false)] {
         let params = json!({"bug": bug, "gap_ms": 150});
         let (a, b) = (
@@ -82,8 +84,9 @@ async fn at_once(server: &Server, bug: Value) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn acquires_that_let_two_in() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     assert_eq!(at_once(&server, Value::Null).await, 1);
     assert_eq!(at_once(&server, json!("A6")).await, 2);
     let mut both = 0;
@@ -94,8 +97,9 @@ async fn acquires_that_let_two_in() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn locks_that_are_not_freed() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     // A client that dies between the two commands.
     for (bug, freed) in [(Value::Null, true), (json!("A1"), false)] {
         let (a, b) = pair(&server, &bug);
@@ -117,8 +121,9 @@ async fn locks_that_are_not_freed() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn a_renewal_that_resurrects() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     for (bug, revived) in [(Value::Null, false), (json!("A8"), true)] {
         let (a, b) = pair(&server, &bug);
         let old = a.acquire(&want("dead", TTL, 0)).await.unwrap();
@@ -132,8 +137,9 @@ async fn a_renewal_that_resurrects() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn an_acquire_counted_twice_outlives_its_release() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     let (a, b) = pair(&server, &json!("A13"));
     let held = a.acquire(&want("twice", 5_000, 0)).await.unwrap();
     // What the resent acquire of the same owner does on the server.
@@ -156,8 +162,9 @@ async fn an_acquire_counted_twice_outlives_its_release() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn an_error_taken_for_a_grant_and_a_live_lock_for_an_orphan() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     let (a, b) = pair(&server, &json!("A21"));
     a.acquire(&want("live", 5_000, 0)).await.unwrap();
     assert!(b.acquire(&want("live", 5_000, 500)).await.is_ok(), "reaped");
@@ -174,8 +181,9 @@ async fn an_error_taken_for_a_grant_and_a_live_lock_for_an_orphan() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn fences_and_clocks() {
-    let Some(server) = redis() else { return };
+    let server = redis();
     let (a, b) = pair(&server, &json!("A55"));
     let mut fences = Vec::new();
     for _ in 0..12 {

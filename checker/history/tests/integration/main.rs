@@ -1,0 +1,6 @@
+//! The integration tests of the history readers.
+#![allow(clippy::unwrap_used)]
+
+mod formats;
+mod jsonl;
+mod store;

@@ -1,0 +1,74 @@
+//! Holds that end with their connection, while a fault may close it.
+
+use fencepost_checker::verdict::Verdict;
+use fencepost_history::EventType;
+
+use super::asking::Asking;
+use super::script::{Script, with};
+
+const SERVICE: &str = "double-holder.service";
+
+fn bent(target: &str) -> Script {
+    with(r#"{"system":{"ends_with_connection":true}}"#).fault_on("packets", target)
+}
+
+/// Worker 1 is granted what worker 0 goes on claiming.
+fn twice(s: Script) -> Script {
+    s.t(10)
+        .invoke(0, "acquire", r#"{"worker":0,"ttl_ms":null}"#)
+        .done(0, EventType::Ok, r#"{"owner":"a","fence":1}"#, None)
+        .t(50)
+        .invoke(1, "acquire", r#"{"worker":1,"ttl_ms":null}"#)
+        .done(1, EventType::Ok, r#"{"owner":"b","fence":2}"#, None)
+        .t(70)
+        .claims(0, "a", 1, 60)
+}
+
+#[test]
+fn a_grant_over_a_connection_that_may_be_closed_accuses_no_service() {
+    let s = twice(bent("worker:0")).violates("double-holder.limit");
+    for (name, answer) in s.judge() {
+        let of_the_service = name == SERVICE || name == "linearizable";
+        assert!(
+            !of_the_service || answer.verdict != Verdict::Violated,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn anothers_fault_or_one_that_is_over_excuses_nothing() {
+    twice(bent("worker:2")).violates(SERVICE);
+    twice(bent("worker:0").fault_off("packets", "worker:0")).violates(SERVICE);
+}
+
+#[test]
+fn a_dead_holders_lock_is_due_within_the_allowed_recovery() {
+    const FREED: &str = "freed-in-time";
+    let take = |s: Script, p: u64| {
+        s.invoke(
+            p,
+            "acquire",
+            format!(r#"{{"worker":{p},"ttl_ms":null}}"#).as_str(),
+        )
+        .done(
+            p,
+            EventType::Ok,
+            format!(r#"{{"owner":"o{p}","fence":{p}}}"#).as_str(),
+            None,
+        )
+    };
+    let held = || {
+        take(
+            with(r#"{"system":{"ends_with_connection":true},"allow":{"recovery_ms":2000}}"#),
+            0,
+        )
+    };
+    let dead = || held().t(1000).exits(0);
+    take(dead().tries(1, 2900, "busy"), 1).holds(FREED);
+    dead().tries(1, 3100, "busy").violates(FREED);
+    held().tries(1, 9000, "busy").unknown(FREED);
+    let mut kept_for_good = dead().tries(1, 9000, "busy");
+    kept_for_good.facts.system.ends_with_connection = false;
+    kept_for_good.unknown(FREED);
+}

@@ -1,0 +1,373 @@
+//! The rules of ARCHITECTURE.md and CONTRIBUTING.md that a machine can hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::tidy;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .unwrap()
+        .to_path_buf()
+}
+
+/// Normal dependencies (dev and build ones left out) of each workspace package.
+fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    let out = Command::new(env!("CARGO"))
+        .args([
+            "metadata",
+            "--format-version",
+            "1",
+            "--no-deps",
+            "--offline",
+        ])
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(
+        out.status.success(),
+        "{}",
+        String::from_utf8_lossy(&out.stderr)
+    );
+    let meta: serde_json::Value = serde_json::from_slice(&out.stdout).unwrap();
+    let mut all = BTreeMap::new();
+    for package in meta["packages"].as_array().unwrap() {
+        let deps = package["dependencies"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|d| d["kind"].is_null())
+            .map(|d| d["name"].as_str().unwrap().to_owned())
+            .collect();
+        all.insert(package["name"].as_str().unwrap().to_owned(), deps);
+    }
+    all
+}
+
+#[test]
+fn crates_depend_only_in_the_allowed_direction() {
+    let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
+        ("fencepost-history", &[][..]),
+        ("fencepost-checker", &["fencepost-history"][..]),
+        (
+            "fencepost-testkit",
+            &["fencepost-history", "fencepost-checker"][..],
+        ),
+        (
+            "fencepost-reports",
+            &["fencepost-history", "fencepost-checker"][..],
+        ),
+        ("fencepost-nemesis", &["fencepost-history"][..]),
+        (
+            "fencepost-workloads",
+            &["fencepost-history", "raftlock-client"][..],
+        ),
+        ("raftlock", &["raftlock-client"][..]),
+        ("raftlock-client", &[][..]),
+        (
+            "fencepost",
+            &[
+                "fencepost-history",
+                "fencepost-checker",
+                "fencepost-reports",
+                "fencepost-nemesis",
+                "fencepost-workloads",
+                "raftlock",
+                "raftlock-client",
+            ][..],
+        ),
+    ]);
+    let all = dependencies();
+    for (package, deps) in &all {
+        let may = allowed
+            .get(package.as_str())
+            .unwrap_or_else(|| panic!("say in this test what {package} may depend on"));
+        for dep in deps.iter().filter(|d| all.contains_key(*d)) {
+            assert!(
+                may.contains(&dep.as_str()),
+                "{package} must not depend on {dep}"
+            );
+        }
+    }
+}
+
+#[test]
+fn judging_knows_no_runtime_process_or_network() {
+    let barred = [
+        "tokio",
+        "tokio-util",
+        "nix",
+        "libc",
+        "reqwest",
+        "axum",
+        "bollard",
+        "redis",
+    ];
+    let all = dependencies();
+    for package in [
+        "fencepost-history",
+        "fencepost-checker",
+        "fencepost-reports",
+    ] {
+        for dep in &all[package] {
+            assert!(
+                !barred.contains(&dep.as_str()),
+                "{package} must not depend on {dep}"
+            );
+        }
+    }
+}
+
+fn rust_files(dir: &Path, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        if path.is_dir() {
+            if name != "target" && name != "runs" && !name.starts_with('.') {
+                rust_files(&path, found);
+            }
+        } else if name.ends_with(".rs") {
+            found.push(path);
+        }
+    }
+}
+
+#[test]
+fn files_stay_small() {
+    let mut files = Vec::new();
+    rust_files(&root(), &mut files);
+    assert!(!files.is_empty());
+    let mut long: Vec<String> = files
+        .iter()
+        .map(|p| (p, std::fs::read_to_string(p).unwrap().lines().count()))
+        .filter(|(_, lines)| *lines > 500)
+        .map(|(p, lines)| format!("{} ({lines} lines)", p.display()))
+        .collect();
+    long.sort();
+    assert!(long.is_empty(), "over 500 lines, split: {long:#?}");
+}
+
+const CRATES: [&str; 8] = [
+    "checker/history",
+    "checker",
+    "nemesis",
+    "workloads",
+    "harness",
+    "reports",
+    "raftlock",
+    "raftlock/client",
+];
+
+fn sources(of: &str) -> (PathBuf, Vec<PathBuf>) {
+    let src = root().join(of).join("src");
+    let mut files = Vec::new();
+    rust_files(&src, &mut files);
+    (src, files)
+}
+
+#[test]
+fn functions_stay_short() {
+    let mut long = Vec::new();
+    for file in CRATES.into_iter().flat_map(|package| sources(package).1) {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let found = tidy::functions(&text)
+            .into_iter()
+            .filter(|(.., lines)| *lines > 70);
+        long.extend(
+            found.map(|(name, line, n)| format!("{}:{line} {name} ({n} lines)", file.display())),
+        );
+    }
+    assert!(long.is_empty(), "over 70 lines, split: {long:#?}");
+}
+
+#[test]
+fn modules_form_no_circles() {
+    for package in CRATES {
+        let (src, files) = sources(package);
+        let circles = tidy::modules::Modules::read(&src, &files).circles();
+        assert!(
+            circles.is_empty(),
+            "{package}: what two need goes into a file of its own: {circles:#?}"
+        );
+    }
+}
+
+/// Groups of sibling modules that still import each other. A group may shrink, but not grow.
+const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
+    ("checker/history", "json raw"),
+    ("checker", "error intake models pair vocabulary"),
+    ("checker", "search::expand search::toy"),
+    (
+        "nemesis",
+        "env far fault faults layer net order process registry resolve runner target testing vdso",
+    ),
+    ("workloads", "locks stores testing wire"),
+    ("harness", "host images"),
+    ("harness", "scenario system"),
+    (
+        "harness",
+        "system::described system::files system::registry",
+    ),
+];
+
+/// A folder counts as one module here, so two folders must not import each other even if no single
+/// file is on a cycle.
+#[test]
+fn folders_form_no_new_cycles() {
+    for package in CRATES {
+        let (src, files) = sources(package);
+        let mut cycles = tidy::modules::Modules::read(&src, &files).folder_cycles();
+        for (_, known) in KNOWN_FOLDER_CYCLES.iter().filter(|(of, _)| *of == package) {
+            cycles.retain(|cycle| !cycle.iter().all(|m| known.split(' ').any(|k| k == m)));
+        }
+        assert!(
+            cycles.is_empty(),
+            "{package}: these modules import each other: {cycles:#?}"
+        );
+    }
+}
+
+fn doc(name: &str) -> String {
+    std::fs::read_to_string(root().join("docs").join(name)).unwrap()
+}
+
+#[test]
+fn whatever_is_registered_has_its_row_in_the_docs() {
+    let faults: Vec<_> = fencepost_nemesis::registry::FAULTS
+        .iter()
+        .map(|f| f.name)
+        .collect();
+    let locks: Vec<_> = fencepost_workloads::locks::LOCKS
+        .iter()
+        .map(|l| l.name)
+        .collect();
+    let stores: Vec<_> = fencepost_workloads::stores::STORES
+        .iter()
+        .map(|s| s.name)
+        .collect();
+    for (page, registered) in [
+        ("reference/faults.md", faults),
+        ("reference/lock-clients.md", locks),
+        ("reference/lock-clients.md", stores),
+    ] {
+        let text = doc(page);
+        for name in registered {
+            let row = format!("| `{name}` |");
+            assert!(text.contains(&row), "docs/{page} has no row {row}");
+        }
+    }
+}
+
+/// The files of these crates, from the root, whose code has this name as a text. Tests may.
+fn naming(crates: &[&str], name: &str) -> Vec<String> {
+    let names = |file: &PathBuf| {
+        let text = std::fs::read_to_string(file).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut lines = code.lines().filter(|l| !l.trim_start().starts_with("//"));
+        lines.any(|line| line.contains(&format!("\"{name}\"")))
+    };
+    let files = crates.iter().flat_map(|of| sources(of).1).filter(names);
+    files
+        .map(|file| file.strip_prefix(root()).unwrap().display().to_string())
+        .filter(|file| !file.ends_with("tests.rs") && !file.contains("/testing"))
+        .collect()
+}
+
+/// What a fault does is asked of the fault: a new one needs no change in the harness.
+#[test]
+fn a_run_knows_no_fault_by_name() {
+    let dirs = ["/src/run/", "/src/selftest/", "/src/batch/"];
+    for fault in fencepost_nemesis::registry::FAULTS {
+        let mut files = naming(&["harness"], fault.name);
+        files.retain(|file| dirs.iter().any(|dir| file.contains(dir)));
+        assert!(files.is_empty(), "{files:?} name {}", fault.name);
+    }
+}
+
+/// The files that have the name of a product as a text, and are not called as it is.
+fn naming_elsewhere(name: &str) -> Vec<String> {
+    let excused = [
+        // Images lie below systems, and are called as what they bring.
+        "harness/src/images/recipe.rs",
+        // A seeded mistake says whose client has it.
+        "workloads/src/locks/seeded/",
+        // Advice on one product's settings; `run.json` tells which that was by its name alone.
+        "reports/src/explain/headline/remedy.rs",
+    ];
+    let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
+    let own = format!("/{}", name.replace('-', "_"));
+    let mut files = naming(&crates.collect::<Vec<_>>(), name);
+    assert!(files.iter().any(|file| file.contains(&own)), "{name}");
+    files.retain(|file| !file.contains(&own) && !excused.iter().any(|e| file.starts_with(e)));
+    files
+}
+
+/// What a service has or can do is asked of it. Its servers, its client and its store are in files
+/// of its name.
+#[test]
+fn the_name_of_a_system_is_written_in_its_own_files() {
+    let systems = fencepost::system::SYSTEMS.iter().map(|s| s.name);
+    let clients = fencepost_workloads::locks::LOCKS.iter().map(|l| l.name);
+    for name in systems.chain(clients).collect::<BTreeSet<_>>() {
+        let files = naming_elsewhere(name);
+        assert!(files.is_empty(), "{files:?} name {name}");
+    }
+}
+
+/// What a store needs is asked of it. One that is called as a system shares the name with its
+/// files.
+#[test]
+fn the_name_of_a_store_is_written_in_its_own_file() {
+    use fencepost_workloads::stores::STORES;
+    use fencepost_workloads::stores::store::Home;
+    let excused = [
+        // The witness as a process: its subcommand, its unit and its log.
+        "harness/src/cli/worker_check.rs",
+        "harness/src/host/id.rs",
+        "harness/src/run/testbed.rs",
+        "reports/src/pages/report.rs",
+        // A worker's `init`, in a test.
+        "workloads/src/worker/bench.rs",
+    ];
+    // "none" is said of other things too.
+    for store in STORES.iter().filter(|store| store.home != Home::Nowhere) {
+        let mut files = naming_elsewhere(store.name);
+        files.retain(|file| !excused.contains(&file.as_str()));
+        assert!(files.is_empty(), "{files:?} name {}", store.name);
+    }
+}
+
+/// Others name a check by its constant, so that a wrong name does not compile. Names of one word
+/// mean other things too.
+#[test]
+fn the_name_of_a_check_is_written_in_its_own_file() {
+    for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
+        let files = naming(&["harness", "reports"], name);
+        assert!(files.is_empty(), "{files:?} name {name}");
+    }
+}
+
+/// ARCHITECTURE.md walks one grant through the code: every function that it names is in the file
+/// that it names.
+#[test]
+fn the_walk_of_a_grant_is_there() {
+    let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let steps: Vec<(&str, &str)> = text
+        .lines()
+        .filter_map(|line| {
+            let rest = line.split_once(". `")?.1;
+            let (file, rest) = rest.split_once("` `")?;
+            Some((file, rest.split_once('`')?.0))
+        })
+        .collect();
+    assert!((15..=25).contains(&steps.len()), "{} steps", steps.len());
+    for (file, function) in steps {
+        let code = std::fs::read_to_string(root().join(file)).unwrap_or_default();
+        assert!(
+            code.contains(&format!("fn {function}(")),
+            "ARCHITECTURE.md: no `{function}` in {file}"
+        );
+    }
+}

@@ -1,0 +1,409 @@
+//! The gate, and the commands of README and docs/guides/ci.md as they stand there.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+use crate::common::*;
+
+/// Runs a script as GitHub's runners and `.ci` do it: an error ends it.
+fn shell(dir: &Path, script: &str) -> Output {
+    let bin = dir.join("bin");
+    if !bin.exists() {
+        std::fs::create_dir(&bin).unwrap();
+        symlink(PROGRAM, bin.join("fencepost")).unwrap();
+    }
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    let mut bash = Command::new("bash");
+    bash.args(["-e", "-c", script]);
+    bash.env("PATH", path).current_dir(dir).output().unwrap()
+}
+
+/// Fenced blocks of a page in a language.
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(repo("docs").join(page)).unwrap();
+    let fence = format!("```{language}\n");
+    let after = text.split(&fence).skip(1);
+    after
+        .map(|rest| rest.split("```").next().unwrap().to_owned())
+        .collect()
+}
+
+#[test]
+#[ignore = "needs redis-server and python3"]
+fn every_command_of_the_page_does_what_it_says() {
+    require(&["redis-server", "python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = repo("examples/workers/redis_lock.py");
+    std::fs::copy(worker, dir.path().join("my_lock_client.py")).unwrap();
+    let gate = blocks("guides/ci.md", "toml");
+    assert!(gate.len() == 1 && gate[0].starts_with("# gate.toml\n"));
+    write(dir.path(), "gate.toml", &gate[0]);
+    let scripts = blocks("guides/ci.md", "sh");
+    assert!(scripts.len() >= 5, "{scripts:?}");
+    for script in scripts {
+        let out = shell(dir.path(), &script);
+        assert_eq!(code(&out), 0, "{script}\n{}", told(&out));
+    }
+    let summary = std::fs::read_to_string(dir.path().join("runs/ci/summary.md")).unwrap();
+    assert!(summary.starts_with("# ✅ gate: 3 of 3 runs"), "{summary}");
+}
+
+/// One grant is enough: a busy machine makes few in a second.
+const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n[load]\nduration = \"1s\"\ncalm = \"100ms\"\n\
+                     [allow]\nmin_grants = 1\n";
+/// A client that writes after its release.
+const BROKEN: &str = "about = \"broken\"\nfail_fast = true\nparams = { bug = \"early-release\" }\n\
+                      workers = 2\nclients = 2\n[load]\nrate = 100.0\nlocks = 1\nduration = \"10s\"\n";
+
+fn write(dir: &Path, name: &str, text: &str) {
+    std::fs::write(dir.join(name), text).unwrap();
+}
+
+/// What the commands of README speak of: a scenario, a lock client, a service and a gate of
+/// somebody's own.
+fn somebodys_own(dir: &Path) {
+    let worker = repo("examples/workers/redis_lock.py");
+    std::fs::copy(worker, dir.join("my_lock.py")).unwrap();
+    write(dir, "my.toml", SHORT);
+    write(dir, "shop.toml", "like = \"raftlock\"\nnodes = 3\n");
+    write(dir, "gate.toml", "[[runs]]\nscenarios = [\"my.toml\"]\n");
+    let history = "{:process 0, :type :invoke, :f :acquire, :value nil}\n\
+                   {:process 0, :type :ok, :f :acquire, :value {:owner \"a\", :fence 7}}\n";
+    write(dir, "history.edn", history);
+}
+
+/// Runs those commands of the README whose prerequisites `select` accepts, and returns their
+/// number.
+fn run_readme_commands(select: impl Fn(&[&str]) -> bool) -> usize {
+    let dir = tempfile::tempdir().unwrap();
+    somebodys_own(dir.path());
+    let text = std::fs::read_to_string(repo("README.md")).unwrap();
+    let commands = text
+        .lines()
+        .filter_map(|l| l.strip_prefix("    fencepost "));
+    let mut made = 0;
+    for line in commands {
+        // They take minutes, or go on until they are stopped.
+        let long = ["matrix", "risk", "serve", "selftest"];
+        let needs: &[&str] = match line {
+            _ if long.iter().any(|name| line.starts_with(name)) => continue,
+            _ if line.contains("--on docker") => &["docker"],
+            _ if line.starts_with("bench") => &["etcd"],
+            _ if line.contains("python3") => &["python3", "redis-server"],
+            _ => &[],
+        };
+        if !select(needs) {
+            continue;
+        }
+        require(needs);
+        let hunt = line.starts_with("hunt");
+        if hunt {
+            write(dir.path(), "my.toml", BROKEN);
+        }
+        let out = shell(dir.path(), &format!("fencepost {line}"));
+        assert_eq!(code(&out), i32::from(hunt), "{line}\n{}", told(&out));
+        made += 1;
+    }
+    made
+}
+
+#[test]
+#[ignore = "needs python3, redis-server and etcd"]
+fn every_command_of_the_readme_does_what_it_says() {
+    let made = run_readme_commands(|needs| needs != ["docker"]);
+    assert!(made >= 6, "{made} commands");
+}
+
+#[test]
+#[ignore = "needs root and Docker"]
+fn the_docker_commands_of_the_readme_do_what_they_say() {
+    assert!(run_readme_commands(|needs| needs == ["docker"]) > 0);
+}
+
+#[test]
+fn ci_runs_the_cargo_commands_of_the_readme() {
+    let text = std::fs::read_to_string(repo("README.md")).unwrap();
+    let script = |name| {
+        std::fs::read_to_string(repo(name))
+            .unwrap()
+            .replace(" --locked", "")
+    };
+    assert!(script(".ci/run").contains("cargo test --workspace"));
+    let ci = script(".ci/run") + &script(".ci/long");
+    let cargo = text.lines().filter_map(|l| l.strip_prefix("    cargo "));
+    for line in cargo.map(|l| l.split(" #").next().unwrap().trim()) {
+        assert!(ci.contains(&format!("cargo {line}")), "{line}");
+    }
+}
+
+/// A gate of one run that is well, one that breaks its promise, and one that passes a limit.
+fn mixed(dir: &Path) {
+    write(dir, "short.toml", SHORT);
+    write(dir, "broken.toml", BROKEN);
+    let bug = "[[runs]]\nscenarios = [\"broken.toml\"]\n";
+    let limit =
+        "[[runs]]\nscenarios = [\"short.toml\"]\nseed = 9\nlimits = [\"p50.acquire < 0ms\"]\n";
+    let gate = format!("[[runs]]\nscenarios = [\"short.toml\"]\nseeds = 2\n{bug}{limit}");
+    write(dir, "gate.toml", &gate);
+}
+
+fn outcomes(file: &Value) -> Vec<String> {
+    let rows = file["rows"].as_array().unwrap().iter();
+    rows.map(|r| {
+        format!(
+            "{} {}",
+            r["run"].as_str().unwrap(),
+            r["outcome"].as_str().unwrap()
+        )
+    })
+    .collect()
+}
+
+#[test]
+fn a_gate_tells_every_finding_and_hides_none() {
+    let dir = tempfile::tempdir().unwrap();
+    mixed(dir.path());
+    let out = fencepost(dir.path(), "ci");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let results = dir.path().join("runs/ci");
+    let file = json(&results.join("ci.json"));
+    let wanted = [
+        "raftlock-short-1 as-expected",
+        "raftlock-short-2 as-expected",
+        "raftlock-broken-1 violated",
+        "raftlock-short-9 as-expected",
+    ];
+    assert_eq!(outcomes(&file), wanted);
+    assert_eq!(file["rows"][3]["measured"][0]["within"], false);
+    let xml = std::fs::read_to_string(results.join("junit.xml")).unwrap();
+    assert_eq!(junit::valid(&xml), 4);
+    assert!(xml.contains("p50.acquire &lt; 0ms"), "{xml}");
+    let summary = std::fs::read_to_string(results.join("summary.md")).unwrap();
+    assert!(
+        summary.contains("## raftlock-broken-1: violated") && summary.contains("What happened"),
+        "{summary}"
+    );
+    // Nothing is done again, and the answer is the same.
+    let again = fencepost(dir.path(), "ci --resume --format github");
+    assert_eq!(code(&again), 1, "{}", told(&again));
+    let text = stdout(&again);
+    assert!(
+        text.contains("::error title=raftlock-broken-1::") && text.contains("raftlock-short-9"),
+        "{text}"
+    );
+    assert_eq!(json(&results.join("ci.json")), file);
+    let taken = fencepost(dir.path(), "ci --out runs/ci");
+    assert_eq!(code(&taken), 2);
+    assert!(
+        stderr(&taken).contains("already holds ci.json"),
+        "{}",
+        stderr(&taken)
+    );
+}
+
+/// SIGKILL, whenever it comes: what is done is kept, what was under way is done again, and nothing
+/// goes on meanwhile.
+#[test]
+fn a_gate_that_was_killed_goes_on_where_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "short.toml", SHORT);
+    write(
+        dir.path(),
+        "gate.toml",
+        "jobs = 2\n[[runs]]\nscenarios = [\"short.toml\"]\nseeds = 6\n",
+    );
+    for after in [300, 1900, 2700] {
+        let mut gate = start(dir.path(), "ci --resume");
+        std::thread::sleep(std::time::Duration::from_millis(after));
+        gate.kill().unwrap();
+        gate.wait().unwrap();
+    }
+    let out = fencepost(dir.path(), "ci --resume");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let wanted: Vec<String> = (1..=6)
+        .map(|seed| format!("raftlock-short-{seed} as-expected"))
+        .collect();
+    assert_eq!(outcomes(&json(&dir.path().join("runs/ci/ci.json"))), wanted);
+}
+
+/// Exit codes of gates whose runs really end so; 1, 2 and 9 are in the other tests.
+#[test]
+fn what_kept_a_gate_from_its_answer_has_a_code_of_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "short.toml", SHORT);
+    let expects = format!("{SHORT}[expect]\nlost-update = \"violated\"\n");
+    write(dir.path(), "expects.toml", &expects);
+    let gone = "[[faults]]\nfault = \"kill\"\ntarget = \"worker:0\"\nparams = { stay_down = true }\nat = \"300ms\"\n\
+                [[faults]]\nfault = \"pause\"\ntarget = \"worker:0\"\nat = \"600ms\"\nfor = \"100ms\"\n";
+    write(dir.path(), "gone.toml", &format!("{SHORT}{gone}"));
+    for (runs, wanted) in [
+        ("scenarios = [\"short.toml\"]\nworkers = [\"false\"]", 3),
+        ("scenarios = [\"gone.toml\"]", 4),
+        (
+            "scenarios = [\"kleppmann-pause\"]\nsystems = [\"postgres\"]",
+            5,
+        ),
+        ("scenarios = [\"expects.toml\"]", 7),
+    ] {
+        let gate = format!("retries = 0\n[[runs]]\n{runs}\n");
+        write(dir.path(), "gate.toml", &gate);
+        let out = fencepost(dir.path(), "ci");
+        assert_eq!(code(&out), wanted, "{runs}: {}", told(&out));
+        let xml = std::fs::read_to_string(dir.path().join("runs/ci/junit.xml")).unwrap();
+        assert_eq!(junit::valid(&xml), 1, "{xml}");
+    }
+    // Results that nobody has named make room.
+    assert!(dir.path().join("runs/ci.3/ci.json").exists());
+}
+
+#[test]
+fn a_gate_that_is_stopped_says_so_and_goes_on_later() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "short.toml", SHORT);
+    let runs = "scenarios = [\"short.toml\"]\nseeds = 3\n";
+    write(dir.path(), "gate.toml", &format!("[[runs]]\n{runs}"));
+    let gate = start(dir.path(), "ci");
+    wait_for_load(&dir.path().join("runs/ci/raftlock-short-1"));
+    let pid = nix::unistd::Pid::from_raw(gate.id().cast_signed());
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
+    let out = gate.wait_with_output().unwrap();
+    assert_eq!(code(&out), 130, "{}", told(&out));
+    let out = fencepost(dir.path(), "ci --resume");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+fn what_was_not_run_is_no_pass() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "short.toml", SHORT);
+    write(
+        dir.path(),
+        "gate.toml",
+        "[[runs]]\nscenarios = [\"short.toml\"]\nseeds = 3\n",
+    );
+    let out = fencepost(dir.path(), "ci --budget 500ms");
+    assert_eq!(code(&out), 5, "{}", told(&out));
+    let file = json(&dir.path().join("runs/ci/ci.json"));
+    assert_eq!(
+        outcomes(&file)[1..],
+        ["raftlock-short-2 not-run", "raftlock-short-3 not-run"]
+    );
+    // Each part of three has one of them, and a fourth has none.
+    let part = fencepost(dir.path(), "ci --shard 3/3 --out part");
+    assert_eq!(code(&part), 0, "{}", told(&part));
+    assert_eq!(
+        outcomes(&json(&dir.path().join("part/ci.json"))),
+        ["raftlock-short-3 as-expected"]
+    );
+    let part = fencepost(dir.path(), "ci --shard 4/4 --out none");
+    assert_eq!(code(&part), 0, "{}", told(&part));
+    assert!(stdout(&part).contains("nothing to do"));
+}
+
+#[test]
+fn a_gate_that_makes_no_sense_is_refused_before_anything_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    for (gate, wanted) in [
+        (
+            "[[runs]]\nscenarios = [\"healthy\"]\nparams = { colour = 1 }\n",
+            "unknown field `colour`",
+        ),
+        (
+            "[[runs]]\nscenarios = [\"healthy\"]\nsystems = [\"redsi\"]\n",
+            "unknown system",
+        ),
+        (
+            "[[runs]]\nscenarios = [\"healthy\"]\nlimits = [\"recovery < 1s\"]\n",
+            "injects no fault",
+        ),
+        ("[[run]]\nscenarios = []\n", "did you mean `runs`?"),
+        ("jobs = 0\nruns = []\n", "nonzero"),
+        (
+            "[[runs]]\nscenarios = [\"healthy\"]\nworkers = [\"\"]\n",
+            "--worker is empty",
+        ),
+    ] {
+        write(dir.path(), "gate.toml", gate);
+        let out = fencepost(dir.path(), "ci");
+        assert_eq!(code(&out), 2, "{gate}: {}", told(&out));
+        assert!(stderr(&out).contains(wanted), "{gate}: {}", stderr(&out));
+        assert!(!dir.path().join("runs").exists());
+    }
+}
+
+/// Found, made smaller, and seen again from the file that comes out.
+#[test]
+fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "broken.toml", BROKEN);
+    let hunt = fencepost(dir.path(), "hunt broken.toml --budget 5m");
+    assert_eq!(code(&hunt), 1, "{}", told(&hunt));
+    let text = stdout(&hunt);
+    let shrink = text
+        .lines()
+        .find_map(|l| l.strip_prefix("Shrink: fencepost "));
+    let shrink = fencepost(dir.path(), &format!("{} --budget 10s", shrink.unwrap()));
+    assert_eq!(code(&shrink), 0, "{}", told(&shrink));
+    let text = stdout(&shrink);
+    let again = text.lines().find_map(|l| l.strip_prefix("Repeat: "));
+    let again = shell(dir.path(), again.unwrap());
+    // It may be rare by now: k of n is what was said.
+    assert!([0, 1].contains(&code(&again)), "{}", told(&again));
+    assert!(dir.path().join("runs/shrink/shown/report.html").exists());
+}
+
+#[test]
+fn runs_are_compared_side_by_side() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "short.toml", SHORT);
+    for run in ["a", "b"] {
+        let out = fencepost(dir.path(), &format!("run short.toml --out {run}"));
+        assert_eq!(code(&out), 0, "{}", told(&out));
+    }
+    let out = fencepost(dir.path(), "compare a b");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let text = stdout(&out);
+    assert!(text.contains("p99.acquire: too few runs"), "{text}");
+}
+
+/// Each round tries what the rounds before have not, and the end says what was tried.
+#[test]
+fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
+    let dir = tempfile::tempdir().unwrap();
+    let faults = "[lease]\nttl = \"400ms\"\n[story]\nlock = \"story\"\nwork = \"100ms\"\n\
+                  [[faults]]\nfault = \"pause\"\ntarget = \"holder\"\nat = \"200ms\"\nfor = \"100ms\"\n";
+    let short = SHORT.replace("workers = 1", "workers = 2");
+    write(dir.path(), "short.toml", &(short + faults));
+    let line = "matrix --scenarios short.toml --explore --for 12s --out m";
+    let out = fencepost(dir.path(), line);
+    let text = stdout(&out);
+    for said in ["how often each fault", "a releasing client", "never"] {
+        assert!(text.contains(said), "{said}: {}", told(&out));
+    }
+    let matrix = json(&dir.path().join("m/matrix.json"));
+    let rows = matrix["rows"].as_array().unwrap();
+    assert!(rows.len() > 1, "{matrix:#}");
+    assert_eq!(rows[0]["tried"][0]["times"], 1, "{matrix:#}");
+    // From then on an event sets a fault off, where it can meet what it is aimed at.
+    let second = std::fs::read_to_string(rows[1]["found_by"].as_str().unwrap()).unwrap();
+    assert!(second.contains("event = "), "{second}");
+}
+
+#[test]
+fn refused_cycles_count_as_served_but_not_as_granted() {
+    let dir = tempfile::tempdir().unwrap();
+    let contended =
+        "[load]\nrate = 50.0\nlocks = 1\nwork = '300ms'\nwait = '0s'\nduration = '2s'\n";
+    std::fs::write(dir.path().join("contended.toml"), contended).unwrap();
+    let limits = "limits = ['served > 50%', 'granted > 50%', 'granted > 0%']";
+    let gate = format!("[[runs]]\nscenarios = ['contended.toml']\n{limits}\n");
+    std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let out = fencepost(dir.path(), "ci gate.toml");
+    assert_eq!(code(&out), 9, "{}", told(&out));
+    let measured = &json(&dir.path().join("runs/ci/ci.json"))["rows"][0]["measured"];
+    let within = [0, 1, 2].map(|n| measured[n]["within"].as_bool().unwrap());
+    assert_eq!(within, [true, false, true]);
+}

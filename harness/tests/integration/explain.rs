@@ -1,0 +1,118 @@
+//! `fencepost explain` and `fencepost list`, run in a folder that has no copy of the docs.
+
+use std::fs;
+
+use crate::common::*;
+
+fn output(line: &str) -> String {
+    let out = fencepost(tempfile::tempdir().unwrap().path(), line);
+    assert_eq!(code(&out), 0, "{line}: {}", told(&out));
+    stdout(&out)
+}
+
+#[test]
+fn checks_faults_systems_and_guides_are_explained() {
+    for (name, wanted) in [
+        ("lost-update", "acknowledged must not be lost"),
+        ("double-holder.limit", "# Check double-holder\n"),
+        ("kill", "stay_down"),
+        ("node-downgrade", "Requires: Docker"),
+        ("mariadb", "GET_LOCK"),
+        ("outcomes", "not-seen"),
+    ] {
+        let text = output(&format!("explain {name}"));
+        assert!(text.contains(wanted), "{name}: {text}");
+    }
+}
+
+#[test]
+fn a_printed_scenario_can_be_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = output("explain packets --kind scenario");
+    assert!(file.ends_with(&fs::read_to_string(repo("scenarios/packets.toml")).unwrap()));
+    fs::write(dir.path().join("my.toml"), file).unwrap();
+    let out = fencepost(dir.path(), "run my.toml --plan");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+fn a_name_with_two_meanings_prints_both() {
+    let out = fencepost(tempfile::tempdir().unwrap().path(), "explain packets");
+    let text = stdout(&out);
+    assert!(text.contains("# Fault packets") && text.contains("# Scenario packets"));
+    assert!(stderr(&out).contains("is a fault and a scenario; --kind"));
+}
+
+#[test]
+fn bad_names_and_options_are_usage_errors() {
+    for (line, wanted) in [
+        ("explain lost-updaet", "did you mean `lost-update`?"),
+        ("explain Kleppmann", "or `kleppmann-pause"),
+        (
+            "explain zebra",
+            "unknown name `zebra`; see `fencepost list`",
+        ),
+        ("explain healthy --kind fault", "`fencepost list faults`"),
+        ("list scenarios --system redsi", "redis"),
+        ("list faults --system redis", "only to `list scenarios`"),
+    ] {
+        let out = fencepost(tempfile::tempdir().unwrap().path(), line);
+        assert_eq!(code(&out), 2, "{line}: {}", told(&out));
+        assert!(stderr(&out).contains(wanted), "{line}: {}", told(&out));
+    }
+}
+
+#[test]
+fn scenarios_are_grouped_by_purpose() {
+    let text = output("list scenarios");
+    for (name, heading) in [
+        ("kleppmann-pause", "Demonstrations"),
+        ("healthy", "without faults"),
+        ("dead-holder", "clients"),
+        ("etcd-dead-waiter", "clients"),
+        ("nodes-kill", "Server"),
+        ("leader-cut", "Network"),
+        ("clock-drift", "Clock"),
+        ("disk-full", "Disk"),
+        ("etcd-upgrade", "Upgrades"),
+    ] {
+        let row = format!(" {name}  ");
+        let group = text.split("\n\n").find(|g| g.contains(&row)).unwrap();
+        assert!(group.lines().next().unwrap().contains(heading), "{group}");
+    }
+}
+
+#[test]
+fn scenarios_are_filtered_by_system() {
+    let json = output("list scenarios --system etcd --json");
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert!(json["scenarios"]["etcd-guarded"].is_string());
+    assert!(json["scenarios"]["kleppmann-pause"].is_null());
+    assert!(output("list scenarios --system nats").contains("No built-in scenario uses nats"));
+}
+
+/// Every page that a message or a help text cites must be in the binary.
+#[test]
+fn every_cited_name_is_explained() {
+    let mut folders = ["harness", "nemesis", "reports"]
+        .map(|c| repo(c).join("src"))
+        .to_vec();
+    let mut names = std::collections::BTreeSet::new();
+    while let Some(path) = folders.pop() {
+        if path.is_dir() {
+            folders.extend(fs::read_dir(path).unwrap().map(|e| e.unwrap().path()));
+            continue;
+        }
+        let text = fs::read_to_string(path).unwrap_or_default();
+        for rest in text.split("`fencepost explain ").skip(1) {
+            let name = rest.split('`').next().unwrap();
+            if name.chars().all(|c| c.is_ascii_lowercase() || c == '-') {
+                names.insert(name.to_owned());
+            }
+        }
+    }
+    assert!(names.contains("worker-protocol"));
+    for name in names {
+        output(&format!("explain {name}"));
+    }
+}

@@ -1,0 +1,206 @@
+//! Histories as users bring them, through the command itself: the answer that each kind must get.
+//!
+//! The cases here are our own; where `../shared` is there, every row of its
+//! `histories/intake/wanted.tsv` too.
+
+mod cases;
+mod doubts;
+mod generated;
+mod kinds;
+mod leases;
+mod logs;
+
+use std::io::Write;
+use std::path::Path;
+use std::process::Stdio;
+
+use crate::common::check::{of_file, program, said, through_pipe};
+
+/// Events as `process type f value` with JSON values, one a line; index and time by their order.
+fn events(text: &str) -> String {
+    let one = |(n, line): (usize, &str)| {
+        let mut words = line.trim().splitn(4, ' ');
+        let (process, kind, f) = (
+            words.next().unwrap(),
+            words.next().unwrap(),
+            words.next().unwrap(),
+        );
+        let value = words.next().unwrap_or("null");
+        format!(
+            r#"{{"index":{n},"time":{n},"process":{process},"type":"{kind}","f":"{f}","key":"L","value":{value}}}"#
+        )
+    };
+    let lines = text.lines().filter(|l| !l.trim().is_empty());
+    lines.enumerate().map(|e| one(e) + "\n").collect()
+}
+
+const STALE: &str = "0 invoke write 1
+    0 ok write 1
+    0 invoke write 2
+    0 ok write 2
+    1 invoke read
+    1 ok read 1";
+
+struct Case {
+    what: &'static str,
+    text: String,
+    args: &'static [&'static str],
+    exit: i32,
+    says: &'static [&'static str],
+}
+
+fn case(
+    what: &'static str,
+    text: impl Into<String>,
+    args: &'static [&'static str],
+    exit: i32,
+    says: &'static [&'static str],
+) -> Case {
+    Case {
+        what,
+        text: text.into(),
+        args,
+        exit,
+        says,
+    }
+}
+
+/// Checks a text with options that are written as in a shell, and requires an exit code and words.
+#[track_caller]
+fn expect(text: impl AsRef<[u8]>, options: &str, exit: i32, says: &str) -> String {
+    let options = shlex::split(options).unwrap();
+    let options: Vec<&str> = options.iter().map(String::as_str).collect();
+    let (code, said) = through_pipe(text.as_ref(), &options);
+    assert!(code == exit && said.contains(says), "exit {code}: {said}");
+    assert!(!said.contains("time=-"), "{said}");
+    said
+}
+
+/// Requires that a text is refused with a suggestion, and that the suggestion gives an exit code.
+#[track_caller]
+fn resolved_by(text: &str, options: &str, suggestion: &str, exit: i32) {
+    expect(text, options, 6, suggestion);
+    expect(text, &format!("{options} {suggestion}"), exit, "");
+}
+
+#[test]
+fn every_kind_gets_its_answer_from_a_pipe_and_from_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut wrong = Vec::new();
+    let more = [
+        kinds::order(),
+        kinds::values(),
+        kinds::answers(),
+        kinds::names(),
+        kinds::passed_over(),
+        kinds::operations(),
+    ];
+    for c in cases::cases().into_iter().chain(more.into_iter().flatten()) {
+        let path = dir.path().join("history");
+        std::fs::write(&path, &c.text).unwrap();
+        let piped = through_pipe(c.text.as_bytes(), c.args);
+        let filed = of_file(&path, c.args);
+        for (from, (code, text)) in [("pipe", piped), ("file", filed)] {
+            let missing: Vec<_> = c.says.iter().filter(|s| !text.contains(**s)).collect();
+            if code != c.exit || !missing.is_empty() || text.contains('\u{1b}') {
+                wrong.push(format!(
+                    "{} ({from}): exit {code}, lacks {missing:?}:\n{text}",
+                    c.what
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn every_row_of_the_shared_list() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/intake");
+    let Ok(rows) = std::fs::read_to_string(dir.join("wanted.tsv")) else {
+        return;
+    };
+    let mut wrong = Vec::new();
+    for row in rows.lines().skip(1) {
+        let columns: Vec<&str> = row.split('\t').collect();
+        let (file, model, flags, exit) = (columns[0], columns[1], columns[2], columns[3]);
+        let model = if model.starts_with("re-entrant") {
+            "reentrant-shared"
+        } else {
+            model
+        };
+        let mut args = vec!["--model", model];
+        args.extend(flags.starts_with("independent").then_some("--independent"));
+        let Ok(exit) = exit.parse::<i32>() else {
+            let codes = ["auto", "search", "both"].map(|engine| {
+                let args = [&args[..], &["--engine", engine]].concat();
+                of_file(&dir.join(file), &args).0
+            });
+            if codes[0] != codes[1] || codes[0] != codes[2] {
+                wrong.push(format!("{file}: {codes:?}"));
+            }
+            continue;
+        };
+        let (code, text) = of_file(&dir.join(file), &args);
+        if code != exit {
+            wrong.push(format!("{file}: exit {code}, wanted {exit}: {text}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Whoever closes the pipe early gets neither a panic nor another exit code.
+#[test]
+fn a_closed_pipe_ends_quietly() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("stale.jsonl");
+    std::fs::write(&path, events(STALE)).unwrap();
+    for (args, code) in [
+        (
+            vec!["check", path.to_str().unwrap(), "--model", "register"],
+            1,
+        ),
+        (vec!["list"], 0),
+    ] {
+        let mut child = program()
+            .args(&args)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        drop(child.stdout.take());
+        let out = child.wait_with_output().unwrap();
+        assert_eq!(out.status.code(), Some(code), "{args:?}: {}", said(&out));
+        assert!(out.stderr.is_empty(), "{}", said(&out));
+    }
+}
+
+/// A damaged stream is malformed, and what came before it is judged.
+#[test]
+fn damaged_compression_says_where_and_judges_the_rest() {
+    let mut more = STALE.to_owned();
+    for n in 0..4000 {
+        more += &format!("\n{} invoke write {n}\n{} ok write {n}", n % 7, n % 7);
+    }
+    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
+    packed.write_all(events(&more).as_bytes()).unwrap();
+    let good = packed.finish().unwrap();
+    let middle = good.len() / 2;
+    let mut ended = good.clone();
+    ended[middle..].fill(0xff);
+    // Text still, but another.
+    let mut changed = good.clone();
+    changed[middle] ^= 0x55;
+    for (packed, says) in [
+        (&ended[..], "the gzip stream is damaged"),
+        (&changed[..], "the gzip stream is damaged"),
+        (&good[..middle], "the gzip stream is cut"),
+        (&good[..good.len() - 4], "the gzip stream is cut"),
+    ] {
+        let (code, text) = through_pipe(packed, &["--model", "register"]);
+        assert_eq!(code, 6, "{text}");
+        assert!(
+            text.contains(says) && text.contains("before it: violated"),
+            "{text}"
+        );
+    }
+}

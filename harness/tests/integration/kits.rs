@@ -1,0 +1,243 @@
+//! The worker kits: a lock client of each language against the service that this program brings.
+//! Nothing is fetched.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::common::*;
+
+/// A holder is stopped between its deadline check and its write: that takes points, claims,
+/// renewals and the store. So few clients that a virtual machine that has just started carries
+/// them.
+const PAUSE: &str = r#"
+about = "a holder is stopped before its write until another has written"
+workers = 2
+clients = 1
+[lease]
+ttl = "1s"
+[load]
+rate = 5.0
+locks = 1
+duration = "6s"
+calm = "1s"
+[store]
+fenced = false
+[story]
+lock = "story"
+[[faults]]
+fault = "pause"
+target = "trigger"
+on = { event = "point", point = "before-store-write", worker = 0, lock = "story", not_before = "1s" }
+until = "another-write"
+[expect]
+double-holder.service = "holds"
+double-holder.limit = "violated"
+lost-update = "violated"
+lease-overrun = "any"
+stale-fence-accepted = "any"
+linearizable = "any"
+"#;
+
+/// A Java worker starts slowly on a busy machine.
+const START: &str = "--start-timeout 60s";
+
+/// Runs one case of `fencepost test`, which must pass or violate the check that `finding` names.
+#[track_caller]
+fn run_case(system: &str, case: &str, worker: &str, finding: Option<&str>) {
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("test --system {system} --case {case} {START} --out out -- {worker}");
+    let out = command(dir.path(), &line).output().unwrap();
+    assert_eq!(code(&out), i32::from(finding.is_some()), "{}", told(&out));
+    let expected = finding.unwrap_or("1 passed");
+    assert!(stdout(&out).contains(expected), "{}", told(&out));
+}
+
+/// Runs `worker-check`, which must accept the worker and must not skip `step`.
+#[track_caller]
+fn passes_step(system: &str, worker: &str, step: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("worker-check --system {system} {START} -- {worker}");
+    let out = command(dir.path(), &line).output().unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let passed = format!("ok       {step} ");
+    assert!(stdout(&out).contains(&passed), "{}", told(&out));
+}
+
+/// The elector passes whether it reports its loss by callback or is polled, and its bug is found.
+fn tests_an_elector(system: &str, worker: &str, bug: &str) {
+    let outage = |flags: &str, finding| {
+        let worker = format!("{worker} {flags}");
+        run_case(system, "outage-after-renewal", &worker, finding);
+    };
+    outage("", None);
+    outage("--poll", None);
+    outage(&format!("--poll {bug}"), Some("double-holder.client"));
+    passes_step(system, worker, "cancel");
+}
+
+fn renews_on_request(worker: &str) {
+    passes_step("raftlock", worker, "renew");
+    run_case("raftlock", "stale-renew", worker, None);
+}
+
+fn python_elector() -> String {
+    let file = repo("workloads/kits/python/elector.py");
+    format!("python3 -B {}", file.display())
+}
+
+fn shows_the_pause(dir: &Path, worker: &str) {
+    std::fs::write(dir.join("pause.toml"), PAUSE).unwrap();
+    let out = command(dir, "run pause.toml --seed 3 --out run --worker")
+        .arg(worker)
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    measure::agrees(&dir.join("run")).unwrap();
+}
+
+fn built(command: &mut Command) {
+    let out = command.output().unwrap();
+    assert!(out.status.success(), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_worker_in_python() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = repo("workloads/kits/python/raftlock_http.py");
+    shows_the_pause(dir.path(), &format!("python3 -B {}", worker.display()));
+}
+
+#[test]
+#[ignore = "needs java and javac"]
+fn a_worker_in_java() {
+    require(&["java", "javac"]);
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/java");
+    built(
+        Command::new("javac")
+            .args(["-Xlint:all,-serial", "-Werror", "-d"])
+            .arg(dir.path())
+            .args(["Fencepost.java", "RaftlockHttp.java"].map(|f| kit.join(f)))
+            .arg(kit.join("RaftlockElector.java")),
+    );
+    let worker = format!(
+        "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {} RaftlockHttp",
+        dir.path().display()
+    );
+    shows_the_pause(dir.path(), &worker);
+    renews_on_request(&worker);
+    let elector = worker.replace("RaftlockHttp", "RaftlockElector");
+    tests_an_elector("raftlock", &elector, "--keeps-leading");
+}
+
+#[test]
+#[ignore = "needs go"]
+fn a_worker_in_go() {
+    require(&["go"]);
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("worker");
+    built(
+        Command::new("go")
+            .args(["build", "-o"])
+            .arg(&program)
+            .arg("./raftlock")
+            .current_dir(repo("workloads/kits/go"))
+            .env("GOFLAGS", "-mod=mod")
+            .env("GOCACHE", dir.path().join("cache")),
+    );
+    let worker = program.display().to_string();
+    shows_the_pause(dir.path(), &worker);
+    renews_on_request(&worker);
+    let elector = format!("{worker} --self-renewing");
+    tests_an_elector("raftlock", &elector, "--keeps-leading");
+}
+
+/// Redis has no readers and writers: the lock on it has, and says so. A short lease must not end a
+/// long one.
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_read_write_lock_on_redis_and_its_mistake() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/python/redis_locks.py");
+    let run = |out: &str, more: &str| {
+        let line =
+            format!("run readers-writers --system redis --seed 3 --out {out} {more} --worker");
+        let worker = format!("python3 -B {} read-write", kit.display());
+        let out = command(dir.path(), &line).arg(worker).output().unwrap();
+        (code(&out), told(&out))
+    };
+    let (right, said) = run("right", "");
+    assert_eq!(right, 0, "{said}");
+    let facts = json(&dir.path().join("right/run.json"));
+    assert_eq!(facts["system"]["shared"], true);
+    let (wrong, said) = run("wrong", "--param bug=true --duration 20s");
+    assert_eq!(wrong, 1, "{said}");
+    let two = verdict(&dir.path().join("wrong"), "double-holder.service");
+    assert_eq!(two, "violated", "{said}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn worker_check_accepts_a_kit_worker_without_renew() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/python");
+    let source = std::fs::read_to_string(kit.join("raftlock_http.py")).unwrap();
+    let without = source.replace("def renew(", "def unused(");
+    assert_ne!(without, source);
+    std::fs::write(dir.path().join("lock.py"), without).unwrap();
+    let out = command(dir.path(), "worker-check -- python3 -B lock.py")
+        .env("PYTHONPATH", kit)
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("skipped  renew"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn the_unit_tests_of_the_python_kit() {
+    require(&["python3"]);
+    built(
+        Command::new("python3")
+            .args(["-B", "-m", "unittest", "discover", "-s", "tests"])
+            .current_dir(repo("workloads/kits/python")),
+    );
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn an_elector_in_python() {
+    require(&["python3", "redis-server"]);
+    tests_an_elector("redis", &python_elector(), "--bug keeps-leading");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_cancelled_acquire_that_leaks_the_lock_is_found() {
+    require(&["python3", "redis-server"]);
+    let leaking = format!("{} --bug leaks-on-cancel", python_elector());
+    run_case("redis", "acquire/1/cancel", &leaking, Some("freed-in-time"));
+    run_case("redis", "acquire/1/cancel", &python_elector(), None);
+    run_case("redis", "cancel-at-handoff", &python_elector(), None);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn worker_check_rejects_a_worker_that_ignores_cancellation() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let kit = repo("workloads/kits/python");
+    let source = std::fs::read_to_string(kit.join("elector.py")).unwrap();
+    let deaf = source.replace("ask.cancelled", "Event()");
+    assert_ne!(deaf, source);
+    std::fs::write(dir.path().join("lock.py"), deaf).unwrap();
+    let line = "worker-check --system redis --timeout 3s -- python3 -B lock.py";
+    let mut check = command(dir.path(), line);
+    let out = check.env("PYTHONPATH", kit).output().unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("WRONG    cancel "), "{}", told(&out));
+}

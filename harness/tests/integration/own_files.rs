@@ -1,0 +1,233 @@
+//! No command replaces or deletes a file that Fencepost did not write.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::common::*;
+
+const SHORT: &str =
+    "workers = 1\nclients = 2\n[load]\nrate = 50\nduration = \"1s\"\ncalm = \"300ms\"\n";
+
+/// Files of other tools that resemble our reports.
+const LOOKALIKES: [(&str, &str); 4] = [
+    ("summary.md", "# ✅ Release: done\n\n| a | b |\n"),
+    ("summary.md", "## Fencepost notes\n\n**Mine** · today\n"),
+    (
+        "junit.xml",
+        "<?xml version=\"1.0\"?>\n<testsuites name=\"pytest\"><testsuite name=\"a\"/></testsuites>",
+    ),
+    (
+        "report.html",
+        "<!doctype html>\n<title>About · Fencepost</title>",
+    ),
+];
+
+fn folder() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    put(dir.path(), "short.toml", SHORT);
+    put(
+        dir.path(),
+        "gate.toml",
+        "[[runs]]\nscenarios = [\"short.toml\"]\n",
+    );
+    dir
+}
+
+fn put(dir: &Path, name: &str, text: &str) {
+    let path = dir.join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, text).unwrap();
+}
+
+/// The command must refuse, name the file or its folder, and leave the file as it was.
+fn keeps(dir: &Path, line: &str, name: &str, text: &str) {
+    put(dir, name, text);
+    let out = command(dir, line).output().unwrap();
+    assert_eq!(code(&out), 2, "{line} with {name}: {}", told(&out));
+    let top = name.split('/').nth(1).unwrap_or(name);
+    assert!(stderr(&out).contains(top), "{line}: {}", told(&out));
+    assert_eq!(fs::read_to_string(dir.join(name)).unwrap(), text, "{line}");
+}
+
+#[test]
+fn every_command_refuses_before_it_writes() {
+    let run = "report.html summary.md junit.xml verdict.json latency.json store.jsonl schedule.jsonl logs/worker-0.log";
+    for (line, names) in [
+        ("run short.toml --out out", run),
+        ("report out", "report.html summary.md junit.xml"),
+        (
+            "ci --out out",
+            "summary.md junit.xml raftlock-short-1/notes",
+        ),
+        ("ci --out out --resume", "summary.md"),
+        (
+            "matrix --scenarios healthy --out out",
+            "summary.md junit.xml matrix.html",
+        ),
+        ("hunt short.toml --out out", "summary.md junit.xml"),
+        ("risk --out out", "summary.md risk.html risk.json"),
+        ("selftest --quick --out out", "summary.md selftest.md"),
+        ("man --out out", "fencepost.1"),
+    ] {
+        for name in names.split(' ') {
+            let dir = folder();
+            keeps(dir.path(), line, &format!("out/{name}"), "mine\n");
+            let entries = fs::read_dir(dir.path().join("out")).unwrap();
+            assert_eq!(entries.count(), 1, "{line} wrote beside {name}");
+        }
+    }
+}
+
+#[test]
+fn reports_of_other_tools_are_not_taken_for_ours() {
+    for (name, text) in LOOKALIKES {
+        let name = format!("out/{name}");
+        keeps(folder().path(), "run short.toml --out out", &name, text);
+    }
+}
+
+#[test]
+fn our_own_reports_are_replaced() {
+    let dir = folder();
+    let run = "out/raftlock-short-1";
+    let gate = code(&fencepost(dir.path(), "ci --out out"));
+    assert_eq!(code(&fencepost(dir.path(), "ci --out out --resume")), gate);
+    for line in [&format!("report {run}"), "man --out man", "man --out man"] {
+        let out = fencepost(dir.path(), line);
+        assert_eq!(code(&out), 0, "{line}: {}", told(&out));
+    }
+    // The first release had another heading.
+    let old = "## ✓ short: as expected\n\nraftlock\n\n### Verdicts\n\n\
+               | Check | Answer | Expected | Reason | Evidence (event indexes) |\n";
+    put(dir.path(), &format!("{run}/summary.md"), old);
+    assert_eq!(code(&fencepost(dir.path(), &format!("report {run}"))), 0);
+
+    let summary = fs::read_to_string(dir.path().join("out/summary.md")).unwrap();
+    assert_eq!(code(&fencepost(dir.path(), "report out")), 2);
+    assert_eq!(
+        fs::read_to_string(dir.path().join("out/summary.md")).unwrap(),
+        summary
+    );
+    keeps(dir.path(), "ci --out out --resume", "out/junit.xml", "mine");
+}
+
+#[test]
+fn shrink_deletes_no_folder_of_the_users() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(dir.path(), "run kleppmann-pause --seed 1 --out run");
+    assert!(
+        dir.path().join("run/verdict.json").exists(),
+        "{}",
+        told(&out)
+    );
+    for name in ["tries", "shown"] {
+        let line = format!("shrink run --out {name}-out");
+        keeps(
+            dir.path(),
+            &line,
+            &format!("{name}-out/{name}/notes"),
+            "mine",
+        );
+    }
+}
+
+#[test]
+fn a_folder_that_is_in_use_is_refused() {
+    let dir = folder();
+    fs::create_dir(dir.path().join("out")).unwrap();
+    let held = fs::File::open(dir.path().join("out")).unwrap();
+    held.lock().unwrap();
+    for line in [
+        "run short.toml --out",
+        "test --system raftlock --out",
+        "ci --out",
+        "check",
+        "report",
+    ] {
+        let out = fencepost(dir.path(), &format!("{line} out"));
+        assert_eq!(code(&out), 2, "{line}: {}", told(&out));
+        assert!(stderr(&out).contains("in use"), "{}", told(&out));
+    }
+}
+
+#[test]
+fn one_of_several_runs_gets_the_folder() {
+    let dir = folder();
+    let runs = [(); 4].map(|()| start(dir.path(), "run short.toml --out out"));
+    let codes = runs.map(|run| code(&run.wait_with_output().unwrap()));
+    assert_eq!(codes.iter().filter(|c| **c == 2).count(), 3, "{codes:?}");
+    let events = history(&dir.path().join("out"));
+    assert!(events.iter().enumerate().all(|(n, e)| e["index"] == n));
+}
+
+#[test]
+fn a_name_is_neither_a_path_nor_a_command() {
+    let dir = folder();
+    let named = |name: &str| {
+        put(
+            dir.path(),
+            "short.toml",
+            &format!("name = {name:?}\n{SHORT}"),
+        )
+    };
+    named("../escaped");
+    put(dir.path(), "runs/latest", "mine");
+    fencepost(dir.path(), "run short.toml");
+    let count = |path: &Path| fs::read_dir(path).unwrap().count();
+    assert_eq!((count(dir.path()), count(&dir.path().join("runs"))), (3, 2));
+    assert_eq!(
+        fs::read_to_string(dir.path().join("runs/latest")).unwrap(),
+        "mine"
+    );
+
+    for name in [
+        "a\n::error::injected",
+        "::error::injected",
+        "a ##[error]injected",
+    ] {
+        named(name);
+        let text = told(&fencepost(dir.path(), "run short.toml --plan"));
+        let is_command = |line: &str| line.trim_start().starts_with("::") || line.contains("##[");
+        assert!(
+            text.contains("injected") && !text.lines().any(is_command),
+            "{text}"
+        );
+    }
+}
+
+/// Sends SIGHUP to a run that `wrapper` starts, and returns the status in its `run.json`.
+fn status_after_hangup(wrapper: &[&str], duration: &str) -> serde_json::Value {
+    let dir = folder();
+    let mut child = Command::new(wrapper[0])
+        .args(&wrapper[1..])
+        .args([
+            PROGRAM,
+            "run",
+            "short.toml",
+            "--out",
+            "out",
+            "--duration",
+            duration,
+        ])
+        .current_dir(dir.path())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let run = dir.path().join("out");
+    wait_for_load(&run);
+    kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGHUP).unwrap();
+    child.wait().unwrap();
+    assert!(run.join("verdict.json").is_file());
+    json(&run.join("run.json"))["status"].take()
+}
+
+#[test]
+fn a_hangup_ends_a_run_with_a_verdict_unless_it_is_ignored() {
+    let status = status_after_hangup(&["env", "--default-signal=HUP"], "2min");
+    assert_eq!(status, "interrupted");
+    assert_eq!(status_after_hangup(&["nohup"], "3s"), "complete");
+}

@@ -1,0 +1,45 @@
+//! The proof of the detector, as far as nothing has to be installed. `fencepost selftest` has all
+//! of it.
+
+use crate::common::*;
+
+fn rows(out: &std::process::Output) -> Vec<serde_json::Value> {
+    let file: serde_json::Value = serde_json::from_str(&stdout(out)).unwrap();
+    file["rows"].as_array().unwrap().clone()
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_mistake_is_flagged_and_its_twin_is_not() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line = "selftest --quick --only get-then-set,random-fence --format json --out proof";
+    let out = fencepost(dir.path(), line);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let rows = rows(&out);
+    assert_eq!(rows.len(), 2);
+    for row in &rows {
+        assert_eq!(row["state"], "proven", "{row}");
+        assert_eq!((&row["caught"], &row["clean"]), (&1.into(), &1.into()));
+        assert!(row["found"]["operations"].as_u64().unwrap() > 0, "{row}");
+    }
+    for file in [
+        "selftest.json",
+        "selftest.md",
+        "selftest.html",
+        "controls/mistakes.py",
+    ] {
+        assert!(dir.path().join("proof").join(file).is_file(), "{file}");
+    }
+    // What is there already is not run into.
+    let again = fencepost(dir.path(), line);
+    assert_eq!(code(&again), 2, "{}", told(&again));
+}
+
+#[test]
+fn an_unknown_control_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(dir.path(), "selftest --only A999");
+    assert_eq!(code(&out), 2, "{}", told(&out));
+    assert!(stderr(&out).contains("there is no self-test case `A999`"));
+}

@@ -1,0 +1,151 @@
+//! `fencepost init`, and the projects that it writes.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+use super::runner::{scripts, step, tarball, tool};
+use crate::common::*;
+
+const WORKFLOW: &str = ".github/workflows/fencepost.yml";
+
+/// A new project, and the commands that `init` printed.
+fn project(language: &str, system: &str) -> (TempDir, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(
+        dir.path(),
+        &format!("init --lang {language} --system {system}"),
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    // A test must not install anything, whatever this machine lacks.
+    tool(dir.path(), "sudo", "exit 99");
+    let text = stdout(&out);
+    let commands: Vec<&str> = text
+        .lines()
+        .filter_map(|l| l.strip_prefix("    "))
+        .collect();
+    (dir, commands.join("\n"))
+}
+
+fn passes_as_generated(language: &str, system: &str, needs: &[&str]) {
+    require(needs);
+    let (dir, commands) = project(language, system);
+    symlink(PROGRAM, dir.path().join("bin/fencepost")).unwrap();
+    let out = step(dir.path(), &commands).output().unwrap();
+    assert_eq!(code(&out), 0, "{language}, {system}: {}", told(&out));
+    assert!(dir.path().join("runs/ci/junit.xml").exists());
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let walk = walkdir::WalkDir::new(dir).sort_by_file_name().into_iter();
+    walk.map(|entry| entry.unwrap().into_path()).collect()
+}
+
+#[test]
+#[ignore = "needs python3, redis-server, etcd and psql"]
+fn the_python_projects_pass() {
+    passes_as_generated("python", "redis", &["python3", "redis-server"]);
+    passes_as_generated("python", "etcd", &["python3", "etcd"]);
+    passes_as_generated("python", "postgres", &["python3", "psql"]);
+}
+
+#[test]
+#[ignore = "needs python3, kube-apiserver and etcd"]
+fn the_kubernetes_elector_passes() {
+    passes_as_generated(
+        "python",
+        "kubernetes",
+        &["python3", "kube-apiserver", "etcd"],
+    );
+}
+
+#[test]
+#[ignore = "needs go, redis-server and etcd"]
+fn the_go_projects_pass() {
+    passes_as_generated("go", "redis", &["go", "redis-server"]);
+    passes_as_generated("go", "etcd", &["go", "etcd"]);
+    passes_as_generated("go", "raftlock", &["go"]);
+}
+
+#[test]
+#[ignore = "needs javac, redis-server and etcd"]
+fn the_java_projects_pass() {
+    passes_as_generated("java", "redis", &["javac", "redis-server"]);
+    passes_as_generated("java", "etcd", &["javac", "etcd"]);
+    passes_as_generated("java", "raftlock", &["javac"]);
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn the_workflow_runs_the_gate_once_it_has_a_tarball() {
+    require(&["python3"]);
+    let (dir, _) = project("python", "raftlock");
+    let dir = dir.path();
+    let steps = scripts(&fs::read_to_string(dir.join(WORKFLOW)).unwrap());
+    let out = step(dir, &steps[0]).output().unwrap();
+    assert!(code(&out) == 1 && stdout(&out).starts_with("::error::Set FENCEPOST_TARBALL"));
+    tarball(dir, PROGRAM);
+    for script in &steps {
+        let mut step = step(dir, script);
+        let out = step
+            .env("FENCEPOST_TARBALL", "fencepost.tar.gz")
+            .output()
+            .unwrap();
+        assert_eq!(code(&out), 0, "{script}\n{}", told(&out));
+    }
+    assert!(
+        fs::read_to_string(dir.join("summary"))
+            .unwrap()
+            .starts_with("# ✅")
+    );
+}
+
+#[test]
+fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
+    for language in ["python", "go", "java"] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = fencepost(
+            dir.path(),
+            &format!("init --lang {language} --system common"),
+        );
+        assert_eq!((code(&out), files(dir.path()).len()), (2, 1));
+        let error = stderr(&out);
+        let offered = error.split_once("use one of ").unwrap().1;
+        for system in offered.split_once(", or").unwrap().0.split(", ") {
+            let (dir, _) = project(language, system);
+            let out = fencepost(dir.path(), "ci --missing-packages");
+            assert_eq!(code(&out), 0, "{}", told(&out));
+            for file in files(dir.path()).iter().filter(|path| path.is_file()) {
+                let text = fs::read_to_string(file).unwrap();
+                for banned in ["docs/guides", "docs/reference", "workloads/", "examples/"] {
+                    assert!(!text.contains(banned), "{}: {banned}", file.display());
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn nothing_is_written_if_a_file_is_in_the_way() {
+    let kit = "lock-test/fencepost_worker/lock.py";
+    for name in ["gate.toml", WORKFLOW, kit, "lock-test", ".github"] {
+        for is_dangling_link in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            if is_dangling_link {
+                symlink("absent", &path).unwrap();
+            } else {
+                fs::write(&path, "mine").unwrap();
+            }
+            let before = files(dir.path());
+            let out = fencepost(dir.path(), "init --lang python --system redis");
+            assert_eq!(code(&out), 2, "{}", told(&out));
+            assert!(stderr(&out).contains(&format!("{name} already exists")));
+            assert_eq!(files(dir.path()), before);
+            assert!(is_dangling_link || fs::read_to_string(path).unwrap() == "mine");
+        }
+    }
+}

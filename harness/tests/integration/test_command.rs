@@ -1,0 +1,213 @@
+//! `fencepost test`, from the command line.
+
+use std::path::Path;
+use std::process::Output;
+
+use serde_json::Value;
+
+use crate::common::*;
+
+/// Runs `fencepost test OPTIONS` on one of the locks of workers/locks.py, with the results in
+/// `out`.
+fn test(dir: &Path, options: &str, lock: &str) -> Output {
+    command(dir, &format!("test --out out {options} -- python3 -B"))
+        .arg(repo("harness/tests/workers/locks.py"))
+        .arg(lock)
+        .env("PYTHONPATH", repo("workloads/kits/python"))
+        .output()
+        .unwrap()
+}
+
+fn ids(results: &Value, status: &str) -> Vec<String> {
+    let cases = results["cases"].as_array().unwrap().iter();
+    let cases = cases.filter(|case| case["status"] == status);
+    cases
+        .map(|case| case["id"].as_str().unwrap().into())
+        .collect()
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_bug_is_found_at_its_request_and_again_from_the_folder() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis", "get-then-delete");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let text = stdout(&out);
+    assert!(text.contains("FAIL  release/2/delay-past-lease"), "{text}");
+    assert!(
+        text.lines()
+            .any(|l| l.contains("DEL fp") && l.contains("delayed")),
+        "{text}"
+    );
+    let results = json(&dir.path().join("out/test.json"));
+    let failed = ids(&results, "failed");
+    assert!(
+        failed.iter().all(|id| id.starts_with("release/")),
+        "{failed:?}"
+    );
+    assert!(ids(&results, "passed").len() > 30, "{text}");
+    let again = fencepost(dir.path(), "check out");
+    assert_eq!((code(&again), stdout(&again)), (1, text));
+    let case = dir.path().join("out/cases/release-2-delay-past-lease");
+    assert_eq!(code(&fencepost(&case, "check .")), 1);
+    nothing_left(&case);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn each_kind_of_bug_fails_its_case_and_a_correct_lock_passes_it() {
+    require(&["python3", "redis-server"]);
+    for (bug, case) in [
+        ("get-then-set", "acquire/2/interleave"),
+        ("separate-expire", "acquire/2/kill-before"),
+        ("cleanup-after-error", "acquire/1/drop-request"),
+        ("swallowed-renewal-error", "renew/1/outage"),
+        ("get-then-expire", "renew/2/delay-past-lease"),
+        ("unchecked-renewal", "stale-renew"),
+        ("whole-seconds", "fractional-lease"),
+        ("owner-per-process", "two-callers"),
+    ] {
+        let options = format!("--system redis --case {case}");
+        let out = test(tempfile::tempdir().unwrap().path(), &options, bug);
+        assert_eq!(code(&out), 1, "{bug}: {}", told(&out));
+        assert!(
+            stdout(&out).contains(&format!("FAIL  {case}")),
+            "{}",
+            told(&out)
+        );
+    }
+    let out = test(
+        tempfile::tempdir().unwrap().path(),
+        "--system redis",
+        "correct",
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn correct_locks_with_quirks_pass() {
+    require(&["python3", "redis-server"]);
+    for (lock, case) in [
+        ("lease-from-init", "renew/1/delay-past-lease"),
+        ("first-call-fails", "release"),
+        ("slow-try", "acquire"),
+    ] {
+        let options = format!("--system redis --case {case}");
+        let out = test(tempfile::tempdir().unwrap().path(), &options, lock);
+        assert_eq!(code(&out), 0, "{lock}: {}", told(&out));
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_call_that_hangs_is_blamed_on_its_own_method() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis --case long-hold", "oversleeps");
+    let results = json(&dir.path().join("out/test.json"));
+    let failure = &results["cases"][0]["failure"];
+    assert_eq!(failure["check"], "returns-in-time", "{}", told(&out));
+    assert_eq!(failure["method"], "acquire", "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_token_from_a_separate_request_is_not_blamed_on_the_holder() {
+    require(&["python3", "redis-server"]);
+    let options = "--system redis --case acquire/2/delay-past-lease";
+    let out = test(
+        tempfile::tempdir().unwrap().path(),
+        options,
+        "separate-token",
+    );
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(!stdout(&out).contains("did not hold"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_file_lock_is_tested_without_a_server() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system none", "flock");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let results = json(&dir.path().join("out/test.json"));
+    assert!(ids(&results, "passed").contains(&"dead-holder-waiters".into()));
+    assert!(ids(&results, "not-applicable").contains(&"stale-release".into()));
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(
+        dir.path(),
+        "--system none --case dead-holder-waiters",
+        "lock-file",
+    );
+    assert_eq!(code(&out), 1, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_worker_that_cannot_be_tested_gets_an_error() {
+    require(&["python3", "redis-server"]);
+    for (options, lock, exit, words) in [
+        ("--system redis", "no-such-lock", 3, "KeyError"),
+        (
+            "--system redis",
+            "flock",
+            3,
+            "sent nothing to the addresses",
+        ),
+        (
+            "--system redis --case release/9/outage",
+            "correct",
+            2,
+            "has no case",
+        ),
+        (
+            "--system redis --case relase/1/outage",
+            "correct",
+            2,
+            "did you mean release",
+        ),
+        ("--system redis --ttl 1ms", "correct", 2, "--ttl"),
+    ] {
+        let out = test(tempfile::tempdir().unwrap().path(), options, lock);
+        assert_eq!(code(&out), exit, "{}", told(&out));
+        assert!(stderr(&out).contains(words), "{}", told(&out));
+    }
+}
+
+#[test]
+fn a_folder_with_files_in_it_is_not_written_to() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("out")).unwrap();
+    std::fs::write(dir.path().join("out/summary.md"), "mine").unwrap();
+    let out = fencepost(dir.path(), "test --system raftlock --out out");
+    assert_eq!(code(&out), 2, "{}", told(&out));
+    assert_eq!(
+        std::fs::read_dir(dir.path().join("out")).unwrap().count(),
+        1
+    );
+}
+
+/// These clients learn a server's address from another server.
+fn stays_on_the_proxy(system: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(
+        dir.path(),
+        &format!("test --system {system} --case release/1/drop-response"),
+    );
+    assert_eq!(code(&out), 0, "{system}: {}", told(&out));
+}
+
+#[test]
+fn redirected_clients_stay_on_the_proxy() {
+    stays_on_the_proxy("raftlock --param nodes=3");
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-sentinel"]
+fn sentinel_clients_stay_on_the_proxy() {
+    require(&["redis-server", "redis-sentinel"]);
+    stays_on_the_proxy("redis-failover");
+}

@@ -1,0 +1,80 @@
+//! Follows docs/guides/testing-a-lock.md, one fenced block after another.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::common::{PROGRAM, code, repo, require, stdout, told};
+
+/// The file that the page's `diff` block changes.
+const LIBRARY: &str = "locklib.py";
+
+/// The language and the text of each fenced block, in order.
+fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    let fenced = page.split("```").skip(1).step_by(2);
+    fenced.map(|block| block.split_once('\n').unwrap())
+}
+
+/// Runs a script with `fencepost` and the Python kit available, as the page's setup arranges.
+fn shell(dir: &Path, script: &str) -> Output {
+    let bin = Path::new(PROGRAM).parent().unwrap();
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    Command::new("bash")
+        .args(["-e", "-c", script])
+        .env("PATH", path)
+        .env("PYTHONPATH", repo("workloads/kits/python"))
+        .current_dir(dir)
+        .output()
+        .unwrap()
+}
+
+/// Applies a diff that has one hunk and no header.
+fn patch(file: &Path, diff: &str) {
+    let without = |sign: char| -> String {
+        let kept = diff.lines().filter(|line| !line.starts_with(sign));
+        kept.map(|line| &line[1..]).collect::<Vec<_>>().join("\n")
+    };
+    let (before, after) = (without('+'), without('-'));
+    let text = fs::read_to_string(file).unwrap();
+    assert!(text.contains(&before), "the diff does not apply:\n{diff}");
+    fs::write(file, text.replace(&before, &after)).unwrap();
+}
+
+#[test]
+#[ignore = "needs redis-server and python3"]
+fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
+    require(&["redis-server", "python3"]);
+    let page = fs::read_to_string(repo("docs/guides/testing-a-lock.md")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut expected = 1;
+    let mut printed = String::new();
+    let mut codes = Vec::new();
+    for (language, text) in blocks(&page) {
+        match language {
+            "python" => {
+                let name = text.lines().next().unwrap().strip_prefix("# ").unwrap();
+                fs::write(dir.path().join(name), text).unwrap();
+            }
+            "diff" => {
+                patch(&dir.path().join(LIBRARY), text);
+                expected = 0;
+            }
+            "sh" => {
+                let out = shell(dir.path(), text);
+                assert_eq!(code(&out), expected, "{text}\n{}", told(&out));
+                codes.push(expected);
+                printed = stdout(&out);
+            }
+            // Names and times vary between runs, so only the finding and its command are compared.
+            "text" => {
+                let is_stable =
+                    |line: &&str| line.starts_with("FAIL  release/") || line.starts_with("Repeat:");
+                for line in text.lines().filter(is_stable) {
+                    assert!(printed.contains(line), "{line:?} is not in:\n{printed}");
+                }
+            }
+            other => panic!("this test cannot follow a block of {other:?}"),
+        }
+    }
+    assert_eq!(codes, [1, 1, 0, 0]);
+}

@@ -1,0 +1,52 @@
+//! What `worker-check` must accept.
+
+use crate::common::*;
+
+#[test]
+#[ignore = "needs python3"]
+fn an_acquire_that_blocks_until_the_lock_is_free_is_not_wrong() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = "
+import dataclasses, runpy, sys
+import fencepost_worker as kit
+run = kit.run
+def blocking(lock):
+    class Blocking(lock):
+        promises = {'shared': False, 'semaphore': False}
+        def acquire(self, ask):
+            while not (held := super().acquire(dataclasses.replace(ask, wait=1.0))):
+                ask.stamp()
+            return held
+    run(Blocking)
+kit.run = blocking
+runpy.run_path(sys.argv[1], run_name='__main__')
+";
+    std::fs::write(dir.path().join("lock.py"), worker).unwrap();
+    let kit = repo("workloads/kits/python");
+    let out = command(
+        dir.path(),
+        "worker-check --timeout 3s -- python3 -B lock.py",
+    )
+    .arg(kit.join("raftlock_http.py"))
+    .env("PYTHONPATH", kit)
+    .output()
+    .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("skipped  busy"), "{}", told(&out));
+}
+
+#[test]
+fn a_worker_for_another_service_is_stopped_at_its_first_acquire() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = command(dir.path(), "worker-check -- sh")
+        .arg(repo("harness/tests/workers/odd.sh"))
+        .arg("elsewhere")
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let text = stdout(&out);
+    assert!(text.starts_with("Started raftlock "), "{text}");
+    assert_eq!(text.matches("WRONG").count(), 1, "{text}");
+    assert!(text.contains("`--system NAME`"), "{text}");
+}

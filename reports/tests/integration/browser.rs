@@ -1,0 +1,164 @@
+//! The report in a real browser: read, walked through by keyboard, followed, printed. Without
+//! Chromium in PATH these tests say so and pass; where all tests are demanded they fail.
+
+use std::path::Path;
+
+use crate::chromium::Page;
+use crate::example::Example;
+use crate::{chromium, example};
+
+fn reported(lock: &str) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    Example::kleppmann(lock).write(folder.path());
+    fencepost_reports::render(folder.path()).unwrap();
+    folder
+}
+
+/// Keeps a picture where FENCEPOST_PICTURES names a folder.
+fn keep(name: &str, png: &[u8]) {
+    if let Some(dir) = std::env::var_os("FENCEPOST_PICTURES") {
+        std::fs::write(Path::new(&dir).join(name), png).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_report_is_walked_followed_and_printed() {
+    let program = chromium::program();
+    let folder = reported("L0");
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+
+    // Along the run by keyboard: the window moves over the strip, and Enter tells the next
+    // operation.
+    page.eval("document.querySelector('.stage').focus()");
+    let frame = "document.querySelector('.strip .frame').style.left";
+    let before = page.eval(frame);
+    page.key("ArrowRight");
+    page.until(&format!("{frame} !== {before}"));
+    page.key("0");
+    page.until("parseFloat(document.querySelector('.strip .frame').style.width) > 90");
+    page.key("Enter");
+    page.until("document.querySelector('.detail').textContent.includes('acquire')");
+
+    // To a violation: its event is opened and on the screen.
+    page.eval("document.querySelector('.steps li:last-child a.ev').click()");
+    page.until("location.hash.startsWith('#e')");
+    let seen = "(() => { const box = document.querySelector(location.hash).getBoundingClientRect(); \
+                return box.height > 0 && box.top >= 0 && box.bottom <= innerHeight; })()";
+    page.until(seen);
+
+    let back = "getComputedStyle(document.body).backgroundColor";
+    page.theme("light");
+    let light = page.eval(back);
+    page.theme("dark");
+    page.until(&format!("{back} !== {light}"));
+    page.theme("light");
+
+    // What was not asked for is not printed.
+    page.go(&folder.path().join("report.html"));
+    let pdf = page.pdf();
+    let pages = String::from_utf8_lossy(&pdf)
+        .matches("/Type /Page\n")
+        .count();
+    assert!((1..=4).contains(&pages), "{pages} pages");
+
+    assert_eq!(page.complaints(), [""; 0]);
+    assert_eq!(page.files(), 2, "each visit asks for one file");
+}
+
+/// What decides is on the first screen, and nothing is wider than it.
+#[test]
+#[ignore = "needs chromium"]
+fn the_first_screen_decides_on_a_desk_and_on_a_phone() {
+    let program = chromium::program();
+    let folder = reported("L0");
+    let mut page = Page::open(program);
+    for (width, height) in [(1280, 800), (390, 844)] {
+        page.size(width, height);
+        page.go(&folder.path().join("report.html"));
+        keep(&format!("report-{width}.png"), &page.picture());
+        // A scroll bar takes some of the width.
+        let fits = "document.documentElement.scrollWidth <= innerWidth";
+        assert_eq!(page.eval(fits), true, "it scrolls sideways");
+        for part in ["h1", ".how", ".remedy", ".outcome"] {
+            let bottom = page.eval(&format!(
+                "document.querySelector('{part}').getBoundingClientRect().bottom"
+            ));
+            assert!(
+                bottom.as_f64().unwrap() <= f64::from(height),
+                "{part} ends at {bottom} of {height}"
+            );
+        }
+        // Open everything: still nothing is wider.
+        page.eval("document.querySelectorAll('details').forEach((d) => { d.open = true; })");
+        assert_eq!(page.eval(fits), true, "opened, it scrolls sideways");
+    }
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
+/// Over a plot the pointer tells the moment, the value and the faults in force.
+#[test]
+#[ignore = "needs chromium"]
+fn plots_tell_what_is_under_the_pointer() {
+    let program = chromium::program();
+    let folder = reported("L0");
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+    let tip = "(() => { document.querySelector('#performance details').open = true; \
+               const svg = document.querySelector('#performance svg.plot'); svg.scrollIntoView(); \
+               const box = svg.getBoundingClientRect(); \
+               svg.dispatchEvent(new PointerEvent('pointermove', { bubbles: true, clientX: box.left + box.width * 0.62, clientY: box.top + 40 })); \
+               return svg.closest('.plots').querySelector('.hover').textContent; })()";
+    let said = page.eval(tip);
+    let said = said.as_str().unwrap();
+    assert!(
+        said.contains(" s: granted") && said.contains("pause of worker 0"),
+        "{said}"
+    );
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn hostile_names_run_nothing_and_break_no_layout() {
+    let program = chromium::program();
+    let name = format!(
+        "</script><script>alert(1)</script><img src=x onerror=alert(1)>{}\u{202e}",
+        "long".repeat(400)
+    );
+    let folder = reported(&name);
+    let mut page = Page::open(program);
+    page.size(390, 844);
+    page.go(&folder.path().join("report.html"));
+    page.eval("document.querySelectorAll('details').forEach((d) => { d.open = true; })");
+    assert_eq!(page.eval("document.documentElement.scrollWidth"), 390);
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
+/// How long a long run takes to open is printed; speed fails no test. `cargo test --release -p
+/// fencepost-reports --test integration browser:: -- --ignored --nocapture`
+#[test]
+#[ignore = "takes a minute, and is for measuring"]
+fn a_million_events_open() {
+    let program = chromium::program();
+    let folder = tempfile::tempdir().unwrap();
+    example::crowd::write(folder.path(), 1_000_000);
+    let begun = std::time::Instant::now();
+    fencepost_reports::render(folder.path()).unwrap();
+    eprintln!("rendered in {:?}", begun.elapsed());
+    let report = folder.path().join("report.html");
+    let size = report.metadata().unwrap().len();
+    eprintln!("{:.1} MB", size as f64 / 1e6);
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    for _ in 0..3 {
+        page.go(&report);
+        let ready = page.eval("performance.getEntriesByName('ready')[0]?.startTime");
+        eprintln!("ready after {ready} ms");
+    }
+    assert!(size < 10_000_000, "{size} bytes");
+    assert_eq!(page.complaints(), [""; 0]);
+}

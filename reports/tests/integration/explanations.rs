@@ -1,0 +1,469 @@
+//! Headlines, remedies and diagrams for small histories, with verdicts from the real checker.
+
+use std::path::Path;
+
+use fencepost_reports::{Lines, Pass};
+use serde_json::{Value, json};
+
+use crate::example;
+
+/// A history of lock "L" on Redis with a 10 s lease. Events are 10 ms apart.
+#[derive(Default)]
+struct History {
+    events: Vec<Value>,
+    ms: u64,
+}
+
+struct Report {
+    lines: Lines,
+    html: String,
+}
+
+fn owner(worker: u64) -> Value {
+    json!({"worker": worker, "owner": format!("w{worker}"), "fence": worker + 1})
+}
+
+impl History {
+    fn push(mut self, mut event: Value) -> Self {
+        self.ms += 10;
+        (event["index"], event["time"]) = (json!(self.events.len()), json!(self.ms * 1_000_000));
+        self.events.push(event);
+        self
+    }
+
+    fn wait(mut self, ms: u64) -> Self {
+        self.ms += ms;
+        self
+    }
+
+    fn event(self, worker: u64, kind: &str, f: &str, value: Value) -> Self {
+        self.push(json!({"process": worker, "type": kind, "f": f, "key": "L", "value": value}))
+    }
+
+    fn request(self, worker: u64) -> Self {
+        self.event(
+            worker,
+            "invoke",
+            "acquire",
+            json!({"worker": worker, "ttl_ms": 10_000}),
+        )
+    }
+
+    fn grant(self, worker: u64) -> Self {
+        let mut grant = owner(worker);
+        grant["ttl_ms"] = json!(10_000);
+        self.event(worker, "ok", "acquire", grant)
+    }
+
+    fn acquire(self, worker: u64) -> Self {
+        self.request(worker).grant(worker)
+    }
+
+    fn release(self, worker: u64) -> Self {
+        self.event(worker, "invoke", "release", owner(worker))
+            .event(worker, "ok", "release", json!({"held": true}))
+    }
+
+    /// A renewal that the worker makes by itself.
+    fn renew(self, worker: u64) -> Self {
+        let last = self.events.last().unwrap();
+        let mut value = owner(worker);
+        value["after"] = json!({"index": last["index"], "time": last["time"]});
+        (value["ok"], value["ttl_ms"]) = (json!(true), json!(10_000));
+        self.push(json!({"process": format!("w{worker}"), "type": "info", "f": "renew", "key": "L", "value": value}))
+    }
+
+    fn fault_event(
+        self,
+        kind: &str,
+        affects: &[&str],
+        (action, status): (&str, &str),
+        receipt: Value,
+    ) -> Self {
+        let value = json!({"id": kind, "fault": kind, "kind": kind, "action": action,
+            "targets": [affects[0]], "affects": affects, "status": status, "receipt": receipt});
+        self.push(json!({"process": "nemesis", "type": "info", "f": "fault", "value": value}))
+    }
+
+    fn inject(self, kind: &str, affects: &[&str], receipt: Value) -> Self {
+        self.fault_event(kind, affects, ("install", "started"), json!({}))
+            .fault_event(kind, affects, ("install", "installed"), receipt)
+    }
+
+    fn restart_server(self) -> Self {
+        self.inject("kill", &["node:0"], json!({}))
+            .fault_event("kill", &["node:0"], ("heal", "started"), json!({}))
+            .fault_event("kill", &["node:0"], ("heal", "healed"), json!({}))
+    }
+
+    fn partition(self, worker: &str) -> Self {
+        self.inject("cut", &[worker, "node:0"], json!({}))
+    }
+
+    /// Worker 1 is refused the lock for 40 s.
+    fn refusals(self) -> Self {
+        let busy =
+            json!({"process": 1, "type": "fail", "f": "acquire", "key": "L", "error": "busy"});
+        (0..8).fold(self, |h, _| h.wait(5_000).request(1).push(busy.clone()))
+    }
+
+    /// Removes the fencing tokens.
+    fn tokenless(mut self) -> Self {
+        for value in self
+            .events
+            .iter_mut()
+            .filter_map(|e| e["value"].as_object_mut())
+        {
+            value.remove("fence");
+        }
+        self
+    }
+
+    fn report(self) -> Report {
+        self.report_with(json!({}))
+    }
+
+    /// With these additional fields in `run.json`.
+    fn report_with(self, fields: Value) -> Report {
+        let folder = tempfile::tempdir().unwrap();
+        let mut run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
+            "system": {"name": "redis", "lease": true, "fence": true}});
+        run.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        let history: String = self.events.iter().map(|e| format!("{e}\n")).collect();
+        std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
+        std::fs::write(folder.path().join("history.jsonl"), history).unwrap();
+        check_and_render(folder.path())
+    }
+}
+
+fn check_and_render(folder: &Path) -> Report {
+    let (verdict, _) = Pass::judge(folder).unwrap();
+    std::fs::write(folder.join("verdict.json"), verdict.to_json()).unwrap();
+    render(folder)
+}
+
+fn render(folder: &Path) -> Report {
+    let lines = fencepost_reports::render(folder).unwrap();
+    let html = std::fs::read_to_string(folder.join("report.html")).unwrap();
+    Report { lines, html }
+}
+
+impl Report {
+    /// The labels of the marked rows in the wide diagram.
+    fn marked(&self) -> Vec<&str> {
+        let (_, svg) = self.html.split_once("class=\"sq wide\"").unwrap();
+        let (svg, _) = svg.split_once("</svg>").unwrap();
+        let rows = svg.split("class=\"bad\">").skip(1);
+        let labels = rows.map(|row| row.split_once("class=\"label\"").unwrap().1);
+        labels
+            .map(|label| label.split(['>', '<']).nth(1).unwrap())
+            .collect()
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{text:?} lacks {part:?}");
+}
+
+fn start() -> History {
+    History::default()
+}
+
+#[test]
+fn a_fault_is_not_named_unless_it_preceded_the_violation_and_touched_its_processes() {
+    for (case, history) in [
+        (
+            "later partition",
+            start().acquire(0).acquire(1).partition("worker:0"),
+        ),
+        (
+            "later restart",
+            start().acquire(0).acquire(1).restart_server(),
+        ),
+        (
+            "earlier restart",
+            start().restart_server().acquire(0).acquire(1),
+        ),
+        (
+            "restart during the wait",
+            start().request(0).restart_server().grant(0).acquire(1),
+        ),
+        (
+            "another worker",
+            start().acquire(0).partition("worker:2").acquire(1),
+        ),
+    ] {
+        let Lines { what, remedy, .. } = history.report().lines;
+        assert_eq!(
+            what, "Two clients held one lock at once: redis granted it twice.",
+            "{case}"
+        );
+        assert_eq!(remedy, "", "{case}");
+    }
+}
+
+#[test]
+fn a_restart_between_the_grants_is_named_and_has_a_remedy() {
+    let lines = start()
+        .acquire(0)
+        .restart_server()
+        .acquire(1)
+        .report()
+        .lines;
+    assert_has(&lines.what, "after a crash of node 0");
+    assert_has(&lines.how, "worker 1 acquired lock \"L\"");
+    assert_has(&lines.remedy, "Sync each grant to disk");
+}
+
+#[test]
+fn a_monotonic_clock_is_advised_only_if_the_wall_clock_alone_jumped_ahead() {
+    const HOUR: f64 = 3_600_000.0;
+    for (wall, monotonic, direction, advised) in [
+        (HOUR, 1.5, "ahead", true),
+        (-HOUR, 1.5, "back", false),
+        (HOUR, HOUR, "ahead", false),
+    ] {
+        let receipt = json!({"node:0": {"4711": {"wall_ms": wall, "monotonic_ms": monotonic}}});
+        let history = start()
+            .acquire(0)
+            .inject("clock", &["node:0"], receipt)
+            .acquire(1);
+        let lines = history.report().lines;
+        assert_has(
+            &lines.what,
+            &format!("a clock set {direction} by 60 min at node 0"),
+        );
+        assert_eq!(
+            lines.remedy.contains("monotonic clock"),
+            advised,
+            "{lines:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stray_release_is_named_and_marked() {
+    let report = start()
+        .acquire(0)
+        .wait(11_000)
+        .acquire(1)
+        .release(0)
+        .acquire(2)
+        .report();
+    assert_has(
+        &report.lines.what,
+        "after a release by a client that no longer held it",
+    );
+    assert_has(&report.lines.how, "worker 0 had sent a release");
+    assert_has(&report.lines.remedy, "Check the owner and release");
+    assert_has(
+        &report.html,
+        "worker 0 releases the lock, which it no longer holds",
+    );
+    assert_eq!(report.marked(), ["release: ok (not the holder)"]);
+}
+
+#[test]
+fn a_stray_renewal_is_marked_and_does_not_get_the_remedy_for_releases() {
+    let report = start().acquire(0).wait(11_000).acquire(1).renew(0).report();
+    assert_has(
+        &report.lines.what,
+        "after a renewal by a client that no longer held it",
+    );
+    assert_has(
+        &report.lines.how,
+        "worker 0 renewed lock \"L\", which worker 1 had acquired",
+    );
+    assert_eq!(
+        report.lines.remedy,
+        "Check the owner and extend the lease in one atomic step on the server."
+    );
+    assert_eq!(report.marked(), ["renew: ok (not the holder)"]);
+}
+
+#[test]
+fn a_renewal_that_did_not_keep_the_lock_is_named_and_marked() {
+    let report = start()
+        .acquire(0)
+        .request(1)
+        .wait(3_000)
+        .renew(0)
+        .grant(1)
+        .report();
+    assert_has(&report.lines.what, "despite a successful renewal");
+    assert_has(&report.lines.remedy, "by the full TTL");
+    assert_eq!(report.marked(), ["renew: ok (the lock was not kept)"]);
+}
+
+#[test]
+fn setting_a_lease_is_not_advised_to_a_client_that_was_granted_one() {
+    let crash = |h: History| {
+        h.inject("kill", &["worker:0"], json!({}))
+        .push(json!({"process": "w0", "type": "info", "f": "exit", "value": {"reason": "killed", "expected": true}}))
+    };
+    let granted = crash(start().acquire(0)).refusals().report().lines;
+    assert_has(
+        &granted.how,
+        "Worker 0 acquired lock \"L\" at 0.020 s and was killed",
+    );
+    assert_eq!(granted.remedy, "");
+    let unanswered = crash(start().request(0)).event(0, "info", "acquire", Value::Null);
+    assert_has(
+        &unanswered.refusals().report().lines.remedy,
+        "Set the lease in the same request",
+    );
+}
+
+#[test]
+fn a_leak_is_attributed_to_the_last_holder() {
+    let released = start().acquire(0).release(0).acquire(2).release(2);
+    let how = released.refusals().report().lines.how;
+    assert_has(&how, "Worker 2 had released lock \"L\"");
+    assert_has(&how, "or a later unsuccessful acquire");
+}
+
+#[test]
+fn the_end_of_a_lease_is_presented_as_a_bound_with_old_and_new_verdict_files() {
+    let folder = tempfile::tempdir().unwrap();
+    example::Example::kleppmann("L0").write(folder.path());
+    let (old, new) = (render(folder.path()), check_and_render(folder.path()));
+    for report in [&old, &new] {
+        assert_has(&report.lines.what, "paused for 2.5 s overwrote newer data");
+        assert_has(
+            &report.lines.how,
+            "earliest possible expiry of the writer's lease was 8.004 s",
+        );
+        assert_has(&report.html, "earliest possible expiry for client A");
+        assert!(!report.html.contains("had ended at"));
+    }
+    assert_eq!(
+        new.marked(),
+        ["write, token 33: accepted after token 34 (too late)"]
+    );
+}
+
+#[test]
+fn a_semaphore_is_not_described_as_a_mutex_and_its_violation_has_the_time_of_the_last_grant() {
+    let semaphore = |mut history: History| {
+        for event in history.events.iter_mut().filter(|e| e["f"] == "acquire") {
+            (event["value"]["mode"], event["value"]["permits"]) = (json!("semaphore"), json!(2));
+        }
+        history
+            .report_with(json!({"mode": "semaphore", "permits": 2}))
+            .lines
+    };
+    let lines = semaphore(start().acquire(0).acquire(1).acquire(2));
+    assert_eq!(lines.what, "A semaphore had more holders than permits.");
+    assert_has(&lines.how, "At 0.060 s");
+}
+
+#[test]
+fn a_release_that_only_reports_success_is_not_said_to_have_freed_the_lock() {
+    let history = start().acquire(0).wait(11_000).acquire(1).release(1);
+    let lines = history.release(0).report().lines;
+    assert_has(&lines.what, "A release reported success");
+    assert_has(&lines.remedy, "return null");
+}
+
+#[test]
+fn a_missing_token_is_not_described_as_a_token_that_did_not_increase() {
+    let history = start().acquire(0).release(0).tokenless();
+    let report = history.report_with(json!({"foreign_worker": true, "fence_declared": true}));
+    assert_has(&report.lines.what, "A grant had no fencing token");
+}
+
+#[test]
+fn the_first_lines_name_the_worker_and_say_that_it_has_no_token() {
+    let history = start().acquire(0).release(0).acquire(1).release(1);
+    let report = history.tokenless().report_with(json!({
+        "foreign_worker": true, "store": {"kind": "witness", "fenced": true},
+        "command": ["fencepost", "run", "x", "--worker", "python3 lock.py"]}));
+    assert_has(&report.lines.what, "The lock has no fencing token.");
+    assert_has(
+        &report.html,
+        "worker python3 lock.py, store that has no fencing tokens to check",
+    );
+    assert_has(&report.html, "checks did not apply.");
+}
+
+#[test]
+fn a_waived_lost_update_is_explained_in_the_headline() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = example::Example::kleppmann("L0");
+    run.write(folder.path());
+    let mut verdict = run.verdict();
+    let no_token = fencepost_checker::judge::NO_TOKEN;
+    verdict["warnings"] = json!([format!("{no_token}, so lost-update is waived")]);
+    std::fs::write(folder.path().join("verdict.json"), verdict.to_string()).unwrap();
+    assert_has(&render(folder.path()).lines.how, "lost-update is waived");
+}
+
+#[test]
+fn a_double_grant_to_a_users_worker_names_the_library_too_and_its_trace_has_the_pause() {
+    let history = start().acquire(0).inject("pause", &["worker:0"], json!({}));
+    let report = history
+        .acquire(1)
+        .report_with(json!({"foreign_worker": true}));
+    assert_has(&report.lines.what, "the lock (library or service) granted");
+    assert_has(&report.html, "pause of worker 0 takes effect");
+}
+
+#[test]
+fn an_unreleased_grant_is_the_cause_rather_than_a_pending_acquire_of_the_same_worker() {
+    let exit = json!({"process": "w0", "type": "info", "f": "exit", "value": {"reason": "killed", "expected": true}});
+    let history = start()
+        .acquire(0)
+        .event(
+            7,
+            "invoke",
+            "acquire",
+            json!({"worker": 0, "ttl_ms": 10_000}),
+        )
+        .inject("kill", &["worker:0"], json!({}))
+        .push(exit)
+        .event(7, "info", "acquire", Value::Null);
+    let how = history.refusals().report().lines.how;
+    assert_has(
+        &how,
+        "Worker 0 acquired lock \"L\" at 0.020 s and was killed",
+    );
+}
+
+#[test]
+fn only_an_election_reports_its_leaders() {
+    let history = || {
+        let first = start().acquire(0).release(0).wait(2_000).acquire(1);
+        first.acquire(2).wait(500).release(2).release(1)
+    };
+    assert!(!history().report().html.contains("id=\"leaders\""));
+    let election = json!({"scenario": {"story": {"lock": "L", "election": true}}});
+    let html = history().report_with(election).html;
+    assert_has(
+        &html,
+        "had two leaders for 510 ms. It had no leader for 2.04 s in total (longest: 2.03 s), and still did at the end.",
+    );
+    assert_has(
+        &html,
+        "<title>two leaders: proven, 2.080 s to 2.590 s</title>",
+    );
+}
+
+#[test]
+fn a_leader_that_does_not_step_down_is_the_headline_of_an_election() {
+    let mut write = owner(0);
+    write["value"] = json!(1);
+    let elected = start().acquire(0).wait(11_000).acquire(1).wait(500);
+    let history = (elected.event(0, "invoke", "write", write))
+        .event(0, "ok", "write", json!(null))
+        .release(1);
+    let report =
+        history.report_with(json!({"scenario": {"story": {"lock": "L", "election": true}}}));
+    assert_has(
+        &report.lines.what,
+        "A leader kept leading after its successor",
+    );
+    assert_has(&report.html, "Step down before the lease can expire");
+}

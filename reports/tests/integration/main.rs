@@ -1,0 +1,13 @@
+//! The integration tests of the reports.
+#![allow(clippy::unwrap_used)]
+
+mod browser;
+mod chromium;
+mod custom_model;
+mod example;
+mod explanations;
+mod figures;
+mod hostile;
+mod plots;
+mod render;
+mod test_report;
