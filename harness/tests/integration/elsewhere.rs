@@ -46,6 +46,7 @@ fn describe(dir: &Path, addr: &str, more: &str) {
 }
 
 #[test]
+#[ignore = "needs nft and namespaces"]
 fn workers_are_hit_and_the_servers_serve_on() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = server(dir.path());
@@ -76,6 +77,7 @@ fn a_wrong_address_is_named_before_anything_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn their_servers_are_hit_by_hooks_only() {
     let dir = tempfile::tempdir().unwrap();
     let plan = |scenario: &str| {

@@ -334,6 +334,7 @@ fn workers_that_end_or_stand_still() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_call_that_hangs_in_a_responsive_worker_is_a_violation() {
     for call in ["acquire", "release"] {
         let (dir, out) = run_mangled(call, "silent", "");

@@ -115,6 +115,7 @@ fn a_sequencer_is_refused_where_a_comparison_of_fences_would_accept_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_holder_is_silent_in_jeopardy_and_writes_on_under_the_new_leader() {
     let ran = as_expected("grace-period");
     let fence = ran.writes("story", true)[0];

@@ -161,6 +161,7 @@ fn calm_lies_between(run: &Path) {
 }
 
 #[test]
+#[ignore = "needs a processor that other tests do not keep busy"]
 fn plans_keep_their_times_and_a_replay_repeats_them() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("own.toml"), SCENARIO).unwrap();

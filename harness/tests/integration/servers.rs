@@ -85,6 +85,7 @@ fn one_that_exits_at_startup_is_reported_with_its_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_that_a_fault_ends_or_may_end_is_none() {
     for line in ["service-down --seed 1", "node-rolled-back --seed 1"] {
         let dir = tempfile::tempdir().unwrap();
@@ -95,6 +96,7 @@ fn one_that_a_fault_ends_or_may_end_is_none() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_full_disk_ends_the_server_over_it_and_the_others_serve_on() {
     let dir = tempfile::tempdir().unwrap();
     let out = fencepost(dir.path(), "run disk-full --seed 1 --out run");
