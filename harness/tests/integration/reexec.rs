@@ -21,7 +21,7 @@ static BEFORE_MAIN: extern "C" fn() = before_main;
 extern "C" fn before_main() {
     let args: Vec<_> = std::env::args_os().collect();
     // The path tells the subcommand from a test filter, as in `cargo test disk`.
-    if let [_, command, path, ..] = &args[..]
+    if let [_, command, .., path] = &args[..]
         && command == "disk"
         && std::path::Path::new(path).is_absolute()
     {
