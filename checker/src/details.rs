@@ -26,6 +26,10 @@ pub struct Details {
     /// this, and it has it even if it is not violated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leadership: Vec<Leadership>,
+    /// Only their fencing tokens order the grants, so tokens that were issued out of order would
+    /// explain the history too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumes_token_order: bool,
 }
 
 impl Details {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_history::{Event, EventType, Process, Value};
+use fencepost_history::{Event, EventType, Process, Strange, Value};
 
 use crate::error::CheckError;
 
@@ -60,6 +60,26 @@ impl std::str::FromStr for OwnerBy {
 pub struct Unjudged {
     pub what: String,
     pub count: u64,
+}
+
+/// The parts of the events' values that a model did not read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unread {
+    /// The names of fields.
+    pub fields: Vec<String>,
+    /// Whether some value was not a map, so that it had no fields to read.
+    pub has_bare_values: bool,
+}
+
+impl Unread {
+    pub(crate) fn new(strange: &Strange, has_bare_values: bool) -> Unread {
+        let fields = strange.unread().into_iter().map(|(name, _)| name);
+        Unread {
+            fields: fields.collect(),
+            has_bare_values,
+        }
+    }
 }
 
 /// Reads events as an [`Intake`] says.

@@ -51,7 +51,7 @@ mod vocabulary;
 
 pub use self::engine::{check, check_events, check_history, check_model, check_records};
 pub use self::error::CheckError;
-pub use self::intake::{Intake, OwnerBy, Unjudged};
+pub use self::intake::{Intake, OwnerBy, Unjudged, Unread};
 pub use self::kind::ModelKind;
 pub use self::leases::{Leases, check_leases};
 pub use self::model::Model;

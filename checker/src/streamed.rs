@@ -1,9 +1,12 @@
 //! Checks the records of a reader in one pass, and notes whether they have leases.
 
+use std::cell::Cell;
+
 use fencepost_history::{ReadError, Reader, Value};
 
-use crate::engine::check_records;
+use crate::engine::ranked;
 use crate::error::CheckError;
+use crate::intake::Unread;
 use crate::kind::ModelKind;
 use crate::leases::Leases;
 use crate::options::Options;
@@ -18,13 +21,10 @@ pub struct Streamed {
     pub read_error: Option<ReadError>,
     /// Whether [`Leases::are_in`] held for any event. Only `fenced-mutex-leased` looks for them.
     pub has_leases: bool,
+    pub unread: Unread,
 }
 
-/// Applies [`check_records`] to everything that `reader` yields.
-///
-/// This function is not generic, so that its per-event loop is compiled in this crate. The release
-/// profile optimises this crate, but not the harness that calls it.
-#[inline(never)]
+/// Applies [`check_records`](crate::check_records) to everything that `reader` yields.
 pub fn check_stream(
     reader: &mut Reader,
     model: &str,
@@ -36,17 +36,19 @@ pub fn check_stream(
     let records = std::iter::from_fn(|| match reader.next()? {
         Ok(record) => {
             has_leases = has_leases || leased && Leases::are_in(&record.event);
-            Some(record)
+            Some((record.event, record.rank, record.line))
         }
         Err(error) => {
             read_error = Some(error);
             None
         }
     });
-    let report = check_records(records, model, initial, options);
+    let unread = Cell::default();
+    let report = ranked(records, model, initial, options, &unread);
     Streamed {
         report,
         read_error,
         has_leases,
+        unread: unread.take(),
     }
 }

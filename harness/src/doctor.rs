@@ -186,7 +186,7 @@ fn systems_in_files() -> Vec<Finding> {
     let examine = |name: &str| {
         let system = system::open(name, Params::new()).ok()?;
         let requirements = system::requirements(&*system).into_iter();
-        let (present, missing): (Vec<_>, Vec<_>) = requirements.partition(|r| r.installed);
+        let (present, missing): (Vec<_>, Vec<_>) = requirements.partition(|r| r.missing.is_none());
         let programs = |list: &[system::Requirement]| {
             let programs: Vec<&str> = list.iter().map(|r| r.program.as_str()).collect();
             programs.join(", ")

@@ -24,4 +24,5 @@ mod selftest;
 mod serve;
 mod suite;
 pub mod system;
+mod testbed;
 mod worker;

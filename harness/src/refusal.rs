@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytesize::ByteSize;
+use fencepost_history::read::from_utf16;
 use serde::de::DeserializeOwned;
 
 /// The parser needs many times a file's size in memory.
@@ -57,15 +58,9 @@ pub(crate) fn load(path: impl AsRef<Path>) -> io::Result<String> {
         let what = format!("it is larger than {MAX_SIZE}, the limit for a TOML file");
         return Err(invalid(what));
     }
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| invalid("it is not valid UTF-16; save it as UTF-8".into()))
-    };
     match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [first @ 0xff, 0xfe, ..] | [first @ 0xfe, 0xff, ..] => from_utf16(&bytes, *first == 0xfe)
+            .map_err(|e| invalid(format!("{e}; save it as UTF-8"))),
         all => std::str::from_utf8(all).map(str::to_owned).map_err(|e| {
             let line = all[..e.valid_up_to()].split(|b| *b == b'\n').count();
             invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))

@@ -19,6 +19,21 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
+/// The text without a terminal's colour and cursor codes, such as `ESC [ 3 1 m`.
+pub fn without_colours(text: Cow<'_, str>) -> Cow<'_, str> {
+    if !text.contains('\u{1b}') {
+        return text;
+    }
+    let mut parts = text.split("\u{1b}[");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit() || ";?".contains(c));
+        let after = rest.strip_prefix(|c: char| c.is_ascii_alphabetic());
+        plain += after.unwrap_or(part);
+    }
+    plain.into()
+}
+
 /// Whether a character does more than show itself.
 pub fn hostile(c: char) -> bool {
     c.is_control()

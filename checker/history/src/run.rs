@@ -248,6 +248,11 @@ impl RunFile {
         salvage(RunFile::default(), &json)
     }
 
+    /// Whether this is one case of `fencepost test`, and not the run of a scenario.
+    pub fn is_test_case(&self) -> bool {
+        self.command.get(1).is_some_and(|word| word == "test")
+    }
+
     /// Part of a lease that is not counted on, in nanoseconds: 1 % of the TTL + 5 ms + the server's
     /// granularity.
     pub fn margin(&self, ttl_ns: i64) -> i64 {

@@ -24,17 +24,29 @@ pub enum UnitError {
 /// If the text has no unit or an unknown one.
 pub fn duration(text: &str) -> Result<Duration, UnitError> {
     let trimmed = text.trim();
-    let lower = (trimmed.to_lowercase())
-        .replace("milliseconds", "ms")
-        .replace("millisecond", "ms")
-        .replace("microseconds", "us")
-        .replace("microsecond", "us")
-        .replace('\u{3bc}', "u");
-    (humantime::parse_duration(trimmed).ok())
-        .or_else(|| humantime::parse_duration(&lower).ok())
+    if let Ok(time) = humantime::parse_duration(trimmed) {
+        return Ok(time);
+    }
+    let respell = |text: String, (long, short): &(&str, &str)| text.replace(long, short);
+    let lower = SPELLINGS.iter().fold(trimmed.to_lowercase(), respell);
+    (humantime::parse_duration(&lower).ok())
         .or_else(|| decimal_duration(&lower))
         .ok_or_else(|| UnitError::Duration(text.into()))
 }
+
+/// Units that `humantime` knows only by a shorter name. A longer spelling comes first.
+const SPELLINGS: [(&str, &str); 10] = [
+    ("milliseconds", "ms"),
+    ("millisecond", "ms"),
+    ("microseconds", "us"),
+    ("microsecond", "us"),
+    ("micros", "us"),
+    ("nanoseconds", "ns"),
+    ("nanosecond", "ns"),
+    ("nanos", "ns"),
+    ("nano", "ns"),
+    ("\u{3bc}", "u"),
+];
 
 /// The decimals that `humantime` refuses: `.5s`, `5.s`, and fractions of a nanosecond.
 fn decimal_duration(text: &str) -> Option<Duration> {

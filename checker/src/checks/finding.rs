@@ -105,12 +105,12 @@ impl Finding {
             None => String::new(),
         };
         let token = with_token(g.fence);
-        let words = format!("{} acquires lock {:?}{lease}{token}", g.who, g.name);
+        let words = format!("{} acquires lock {:?}{lease}{token}", g.who(), g.name);
         let told = self.involving(g).cite(g.acquire).tell(g.ok, words);
         match (g.renewed, g.earliest_expiry()) {
             (Some((_, answer)), Some(p)) => told.tell(
                 answer,
-                format!("{} renews its lease until at least {}", g.who, seconds(p)),
+                format!("{} renews its lease until at least {}", g.who(), seconds(p)),
             ),
             _ => told,
         }
@@ -124,7 +124,7 @@ impl Finding {
         self = self.at(at, faults).hidden_from(g, faults);
         let before = |s: &Stamp| s.index < at.index;
         if let Some(fault) = faults.hid_expiry(g).filter(|f| before(&f.start)) {
-            let hit = g.who.whole();
+            let hit = g.naming.name(g.who.whole());
             let begin = fault.sure.filter(before).unwrap_or(fault.start);
             self = self.tell(begin, format!("fault {:?} begins on {hit}", fault.fault));
             if let Some(heal) = fault.heal.filter(before) {

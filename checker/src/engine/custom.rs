@@ -46,6 +46,7 @@ fn report<M: Model>(
         },
         started,
         index: &original,
+        unread: &Default::default(),
     };
     let heard = Heard {
         unknown: ops.iter().filter(|op| op.is_optional()).count() as u64,

@@ -1,5 +1,6 @@
 //! From decisions, key by key, to a report.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -10,7 +11,7 @@ use crate::error::CheckError;
 use crate::explain::tell::{Tell, TellState};
 use crate::explain::{self, Evidence, picture};
 use crate::fast::prefix::NearLinear;
-use crate::intake::Unjudged;
+use crate::intake::{Unjudged, Unread};
 use crate::model::Model;
 use crate::ops::Timed;
 use crate::options::Options;
@@ -44,6 +45,8 @@ pub(super) struct Job<'a> {
     pub started: Instant,
     /// From a stamp to its event's index.
     pub index: &'a dyn Fn(u64) -> u64,
+    /// Receives what the model did not read.
+    pub unread: &'a Cell<Unread>,
 }
 
 /// What a report says beside its verdict.
@@ -271,6 +274,7 @@ mod tests {
             options: &options,
             started: Instant::now(),
             index: &|stamp| stamp,
+            unread: &Cell::default(),
         };
         let parts = [Keyed {
             key: Some("k".into()),

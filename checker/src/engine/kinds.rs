@@ -11,7 +11,7 @@ use super::stream::Feed;
 use crate::error::CheckError;
 use crate::explain::tell::{Elements, Locks, Registers, Strings, Tell, TellState, Txns};
 use crate::fast::{Fast, cores, counting, fenced, fenced_register, reentrant, zones};
-use crate::intake::Unjudged;
+use crate::intake::{Unjudged, Unread};
 use crate::kind::ModelKind;
 use crate::memory::SOON;
 use crate::models::collections::{Queue, QueueFamily, Set, SetFamily, contents};
@@ -175,6 +175,8 @@ impl Job<'_> {
         let mut heard = p.heard;
         heard.notes.extend(p.family.notes());
         heard.unjudged.extend(p.family.unjudged());
+        self.unread
+            .set(Unread::new(&p.family.strange, p.family.has_bare_values));
         let parts = &p.parts;
         let shifted = |stamp: u64| (self.index)(stamp.saturating_sub(holders::STAMPS));
         let job = Job {
@@ -256,6 +258,7 @@ impl Job<'_> {
         let family = RegFamily::new(view, initial, &self.options.intake);
         let mut p = self.pair(family, feed, self.options.partition)?;
         p.heard.unjudged.extend(p.family.unjudged());
+        self.unread.set(Unread::new(&p.family.strange, false));
         for part in &mut p.parts {
             p.family
                 .drop_empty_answers(&mut part.ops, &mut p.heard.notes);

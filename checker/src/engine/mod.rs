@@ -20,7 +20,7 @@ pub(crate) use self::kinds::view;
 use self::stream::{Feed, Sink};
 pub(crate) use self::stream::{Indexes, Stamps};
 use crate::error::CheckError;
-use crate::intake::Words;
+use crate::intake::{Unread, Words};
 use crate::kind::ModelKind;
 use crate::options::Options;
 use crate::report::{Outcome, Report, Spent};
@@ -76,7 +76,14 @@ where
         }
         Ok(())
     };
-    run(Box::new(feed), model, initial, options, None)
+    run(
+        Box::new(feed),
+        model,
+        initial,
+        options,
+        None,
+        &Cell::default(),
+    )
 }
 
 /// As [`check_events`], from records, whose ranks may be equal: such events
@@ -94,7 +101,7 @@ where
     I: IntoIterator<Item = Record>,
 {
     let records = records.into_iter().map(|r| (r.event, r.rank, r.line));
-    ranked(records, model, initial, options)
+    ranked(records, model, initial, options, &Cell::default())
 }
 
 /// As [`check_records`], for a history in memory.
@@ -114,14 +121,15 @@ pub fn check_history(
             history.lines.get(i).copied().unwrap_or(0),
         )
     });
-    ranked(ranked_events, model, initial, options)
+    ranked(ranked_events, model, initial, options, &Cell::default())
 }
 
-fn ranked<E: Borrow<Event>>(
+pub(crate) fn ranked<E: Borrow<Event>>(
     events: impl Iterator<Item = (E, u64, u64)>,
     model: &str,
     initial: Option<&Value>,
     options: &Options,
+    unread: &Cell<Unread>,
 ) -> Result<Report, CheckError> {
     let indexes = RefCell::new(Indexes::default());
     let forced = Cell::new(0);
@@ -138,7 +146,14 @@ fn ranked<E: Borrow<Event>>(
         forced.set(stamps.forced);
         Ok(())
     };
-    let mut report = run(Box::new(feed), model, initial, options, Some(&indexes))?;
+    let mut report = run(
+        Box::new(feed),
+        model,
+        initial,
+        options,
+        Some(&indexes),
+        unread,
+    )?;
     if forced.get() > 0
         && let Outcome::Violated(why) = &report.outcome
     {
@@ -162,6 +177,7 @@ fn run(
     initial: Option<&Value>,
     options: &Options,
     indexes: Option<&RefCell<Indexes>>,
+    unread: &Cell<Unread>,
 ) -> Result<Report, CheckError> {
     let kind: ModelKind = model.parse()?;
     let started = Instant::now();
@@ -171,6 +187,7 @@ fn run(
         options,
         started,
         index: &index,
+        unread,
     };
     let words = Words::new(&options.intake);
     let feed: Feed = match options.intake.is_plain() {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use fencepost_history::RunFile;
+
 /// A caller: its process, the worker that carries it, and which of the worker's clients it is,
 /// where there are several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -18,6 +20,42 @@ impl Who {
             client: None,
             ..self
         }
+    }
+
+    /// Its name in a case of `fencepost test`: `A` for worker 0, and `B2` for the second client of
+    /// worker 1.
+    pub fn actor(self) -> Option<String> {
+        let letter = ('A'..='Z').nth(self.worker? as usize)?;
+        Some(match self.client {
+            None | Some(0) => letter.to_string(),
+            Some(n) => format!("{letter}{}", u64::from(n) + 1),
+        })
+    }
+}
+
+/// How a sentence refers to a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Naming {
+    /// `worker 1, client 0`.
+    #[default]
+    Numbers,
+    /// `client B`, as in the trace of a test case.
+    Actors,
+}
+
+impl Naming {
+    pub fn of(run: &RunFile) -> Naming {
+        if run.is_test_case() {
+            Naming::Actors
+        } else {
+            Naming::Numbers
+        }
+    }
+
+    pub fn name(self, who: Who) -> String {
+        let actor = who.actor().filter(|_| self == Naming::Actors);
+        actor.map_or_else(|| who.to_string(), |actor| format!("client {actor}"))
     }
 }
 
@@ -75,6 +113,19 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clients_of_a_test_case_have_the_names_of_its_trace() {
+        let run = RunFile {
+            command: vec!["fencepost".into(), "test".into()],
+            ..RunFile::default()
+        };
+        let who = Clients::new(&[2, 2]).who(3, Some(1));
+        assert_eq!(Naming::of(&run).name(who), "client B2");
+        assert_eq!(Naming::of(&run).name(who.whole()), "client B");
+        let numbered = Naming::of(&RunFile::default()).name(who);
+        assert_eq!(numbered, "worker 1, client 1");
+    }
 
     #[test]
     fn clients_of_one_worker_are_told_apart() {

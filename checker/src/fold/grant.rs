@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_history::{Mode, Stamp, Value};
 
-use super::client::Who;
+use super::client::{Naming, Who};
 use super::lease::LeaseBounds;
 
 /// A lock of this history: `0..`[`Fold::keys`](super::Fold::keys).
@@ -40,6 +40,7 @@ pub struct Grant {
     pub process: u64,
     pub worker: Option<u32>,
     pub who: Who,
+    pub(crate) naming: Naming,
     /// The client that has it; `None` where locks are re-entrant, and whoever goes by the owner's
     /// name may enter.
     pub(super) caller: Option<u64>,
@@ -238,7 +239,7 @@ impl Grant {
 
     /// Who it is, for a story.
     pub fn who(&self) -> String {
-        self.who.to_string()
+        self.naming.name(self.who)
     }
 
     /// When its worker reported that it had lost it, if that was before its lease had passed.

@@ -59,7 +59,7 @@ pub use fencepost_history::{F, Mode, Stamp};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-pub use self::client::{Clients, Who};
+pub use self::client::{Clients, Naming, Who};
 pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
 pub use self::lease::{Basis, Bound, LeaseBounds};
@@ -153,6 +153,7 @@ pub struct Fold {
     reentrant: bool,
     self_renewing: bool,
     clients: Clients,
+    pub(crate) naming: Naming,
     ends_with_connection: bool,
     /// Nanoseconds of silence after which the server ends a session.
     idle_limit: Option<i64>,
@@ -197,6 +198,7 @@ impl Fold {
             reentrant: run.system.reentrant,
             self_renewing: run.system.self_renewing,
             clients: Clients::new(&run.slots),
+            naming: Naming::of(run),
             ends_with_connection: run.system.ends_with_connection,
             idle_limit: run.system.idle_limit_ms.map(millis),
             margin: Box::new(move |ttl| margins.margin(ttl)),

@@ -102,6 +102,7 @@ pub(crate) struct LockFamily {
     pub strange: Strange,
     /// What only other models heed, and what says nothing to any.
     passed_over: BTreeMap<&'static str, u64>,
+    pub has_bare_values: bool,
 }
 
 impl LockFamily {
@@ -125,6 +126,7 @@ impl LockFamily {
             named_by: None,
             not_granted: 0,
             passed_over: BTreeMap::new(),
+            has_bare_values: false,
         }
     }
 
@@ -205,6 +207,7 @@ impl LockFamily {
             _ => {
                 let what = "values that are no maps: an owner is {\"owner\": \"a\"}, a fence {\"fence\": 7}";
                 *self.passed_over.entry(what).or_default() += 1;
+                self.has_bare_values = true;
             }
         }
     }

@@ -129,7 +129,7 @@ pub(crate) struct RegFamily {
     fences: Fences,
     /// Writes that name no fence, where fences are looked at.
     fenceless: u64,
-    strange: Strange,
+    pub strange: Strange,
 }
 
 /// Members beside `value` of a register's values: of them only the fence is looked at.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::execute;
 use super::results::{Results, put_aside};
-use crate::run::signals::interrupted;
+use crate::testbed::signals::interrupted;
 
 /// A run that takes so much longer than its load hangs.
 const SLACK: Duration = Duration::from_secs(600);

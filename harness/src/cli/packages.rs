@@ -39,6 +39,6 @@ pub(super) fn missing_for_run(run: &Planned) -> Result<Vec<Requirement>, String>
 
 fn missing(system: &dyn System) -> Vec<Requirement> {
     let mut requirements = system::requirements(system);
-    requirements.retain(|requirement| !requirement.installed);
+    requirements.retain(|requirement| requirement.missing.is_some());
     requirements
 }

@@ -22,3 +22,14 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, ExitCode
     runtime.shutdown_background();
     Ok(out)
 }
+
+/// Parses the arguments of a subcommand. `command` begins with its name.
+pub(crate) fn parse<T: clap::Args>(command: &[String]) -> Result<T, String> {
+    let matches = T::augment_args(clap::Command::new("fencepost")).try_get_matches_from(command);
+    let parsed = matches.and_then(|matches| T::from_arg_matches(&matches));
+    parsed.map_err(|e| {
+        let text = e.to_string();
+        let line = text.lines().next().unwrap_or_default();
+        line.trim_start_matches("error: ").to_owned()
+    })
+}

@@ -1,24 +1,22 @@
 //! `fencepost run`.
 
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_workloads::{locks, stores};
 use serde_json::{Number, Value};
 
-use super::process::{block_on, fail};
+use super::process::{block_on, fail, parse};
 use super::{progress, show};
-use crate::heal;
-use crate::host::{self, Running};
+use crate::host::Running;
 use crate::out::raw;
 use crate::run::core::Progress;
 use crate::run::{self, Options};
 use crate::scenario::{self, HostKind, Scenario};
 use crate::system::{self, System, Which};
+use crate::testbed::{RunError, network, promises};
 
 /// Run one scenario, check its history and write a report
 #[derive(clap::Args)]
@@ -118,17 +116,9 @@ pub(crate) fn main(args: Args) -> ExitCode {
         };
     }
     let s = &options.scenario;
-    let running = s
-        .system
-        .open(s.params.clone())
-        .ok()
-        .and_then(|system| system.running());
-    if let Err(e) = reach_servers(running) {
+    let system = s.system.open(s.params.clone()).ok();
+    if let Err(e) = network::enter(system.and_then(|system| system.running()), s.host) {
         return fail(exit::HARNESS, format!("{}: {e}", s.system));
-    }
-    if options.scenario.host == HostKind::Local {
-        // Before there is a second thread.
-        host::namespace::enter_run_namespace();
     }
     let progress = Arc::new(Progress::default());
     let result = block_on(async {
@@ -151,7 +141,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
     }
 }
 
-fn refuse(e: &run::RunError, json: bool) -> ExitCode {
+fn refuse(e: &RunError, json: bool) -> ExitCode {
     if json && e.is_unfit() {
         raw(serde_json::json!({ "not_applicable": e.to_string() }));
     }
@@ -242,7 +232,7 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     if *own == s.system {
         return Vec::new();
     }
-    let facts = s.promises.over(system.facts());
+    let facts = promises::merged(&system.facts(), &[&s.promises]);
     let mut undemanded = run::fits::undemand(s, &facts);
     undemanded.extend(run::fits::undelay(s, &facts, own_delay_ms));
     undemanded
@@ -253,50 +243,9 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
 /// # Errors
 /// Its own words.
 pub(crate) fn check(command: &[String]) -> Result<(), String> {
-    let parser = <Args as clap::Args>::augment_args(clap::Command::new("run"));
-    let matches = parser.try_get_matches_from(command).map_err(|e| {
-        let text = e.to_string();
-        let line = text.lines().next().unwrap_or_default();
-        line.trim_start_matches("error: ").to_owned()
-    })?;
-    let args =
-        <Args as clap::FromArgMatches>::from_arg_matches(&matches).map_err(|e| e.to_string())?;
-    let s = options(args)?.scenario;
+    let s = options(parse(command)?)?.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;
     s.system.open(s.params).map_err(|e| e.to_string())?;
-    Ok(())
-}
-
-/// Longest time for a server elsewhere to accept a connection.
-const REACHED: Duration = Duration::from_secs(5);
-
-/// Checks that external servers respond, and starts the relay through which a run reaches them from
-/// its own network namespace. Call it before entering that namespace.
-pub(super) fn reach_servers(running: Option<Running>) -> Result<(), String> {
-    let external = match running {
-        Some(Running::Endpoints(all)) => all,
-        _ => Vec::new(),
-    };
-    answer(&external)?;
-    if external.is_empty() && !heal::owes() {
-        return Ok(());
-    }
-    host::relay::start().map_err(|e| format!("cannot start the relay to external servers: {e}"))
-}
-
-/// Servers that nobody will start have to be there already.
-fn answer(servers: &[String]) -> Result<(), String> {
-    for server in servers {
-        let why = |e: std::io::Error| format!("{server}: {e}: is it up, and is this its port?");
-        let mut tried = Ok(());
-        for at in server.to_socket_addrs().map_err(why)? {
-            tried = TcpStream::connect_timeout(&at, REACHED).map(drop);
-            if tried.is_ok() {
-                break;
-            }
-        }
-        tried.map_err(why)?;
-    }
     Ok(())
 }
 

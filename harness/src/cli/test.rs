@@ -14,14 +14,15 @@ use fencepost_reports::suite::{self as pages, Results};
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use super::process::{block_on, fail};
-use super::run::{On, parameters, reach_servers};
+use super::process::{block_on, fail, parse};
+use super::run::{On, parameters};
 use super::show;
-use crate::host::{self, HostKind};
+use crate::host::HostKind;
 use crate::out::raw;
 use crate::outputs;
 use crate::suite::{self, NO_SYSTEM, Options};
 use crate::system::{System, Which};
+use crate::testbed::network;
 
 /// The shortest and the longest lease that --ttl accepts.
 const LEASES: std::ops::RangeInclusive<Duration> =
@@ -93,13 +94,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     // A lock without a server may use any service of this machine, so it keeps the machine's
     // network.
-    if let Some(system) = &system {
-        if let Err(e) = reach_servers(system.running()) {
-            return fail(exit::HARNESS, format!("{}: {e}", args.system));
-        }
-        if options.host == HostKind::Local {
-            host::namespace::enter_run_namespace();
-        }
+    if let Some(system) = &system
+        && let Err(e) = network::enter(system.running(), options.host)
+    {
+        return fail(exit::HARNESS, format!("{}: {e}", args.system));
     }
     // Each connection through a proxy takes two descriptors.
     if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
@@ -133,22 +131,10 @@ pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
 /// The message that its command would print.
 pub(super) fn check_planned(planned: &Planned) -> Result<(), String> {
     if planned.test.is_some() {
-        check(&planned.command())
+        options(&parse(&planned.command())?).map(drop)
     } else {
         super::run::check(&planned.command())
     }
-}
-
-/// Validates the arguments of a test without running it. `command` begins with `test`.
-///
-/// # Errors
-/// The message that `fencepost test` would print.
-fn check(command: &[String]) -> Result<(), String> {
-    let parser = <Args as clap::Args>::augment_args(clap::Command::new("test"));
-    let args = (parser.try_get_matches_from(command))
-        .and_then(|matches| clap::FromArgMatches::from_arg_matches(&matches))
-        .map_err(|e| e.to_string().trim_start_matches("error: ").to_owned())?;
-    options(&args).map(drop)
 }
 
 fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {

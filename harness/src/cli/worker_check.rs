@@ -1,32 +1,27 @@
 //! `fencepost worker-check`.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::terminal::wrap_column;
 use fencepost_workloads::protocol::{self, Init, StoreConf};
-use fencepost_workloads::stores::witness;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::process::{block_on, fail};
 use super::run::{On, parameters};
 use super::show;
-use crate::host::{self, Host, HostKind, HostOptions, Process, ProcessSpec, Running, UnitId};
+use crate::host::{Host, HostOptions, Process, ProcessSpec, UnitId};
 use crate::out::raw;
 use crate::record::{LogLimiter, RunFolder};
 use crate::scenario::longest;
 use crate::system::{System, Which};
+use crate::testbed::{self, Testbed, network};
 use crate::worker::Link;
 use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
-const WITNESS_PORT: u16 = 7400;
-const READY: Duration = Duration::from_secs(60);
 /// Of the locks that are held: no step lasts as long.
 const TTL: Duration = Duration::from_secs(30);
 /// Last lines of a standard error that are told.
@@ -67,17 +62,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(system) => system,
         Err(e) => return fail(exit::USAGE, e),
     };
-    // Before there is a second thread.
-    if matches!(system.running(), Some(Running::Endpoints(_)))
-        && let Err(e) = host::relay::start()
-    {
-        return fail(
-            exit::HARNESS,
-            format!("cannot start the relay to external servers: {e}"),
-        );
-    }
-    if args.on.host(&*system) == HostKind::Local {
-        host::namespace::enter_run_namespace();
+    if let Err(e) = network::enter(system.running(), args.on.host(&*system)) {
+        return fail(exit::HARNESS, format!("{}: {e}", args.system));
     }
     match block_on(examine(args, system)) {
         Err(code) => code,
@@ -99,16 +85,16 @@ async fn examine(args: &Args, system: Box<dyn System>) -> Result<usize, String> 
         tempfile::tempdir().map_err(|e| format!("cannot create a folder for the logs: {e}"))?;
     let folder = RunFolder::at(&dir.path().join("run")).map_err(|e| e.to_string())?;
     let options = HostOptions {
-        run_id: format!("{:08x}", rand::random::<u32>()),
+        run_id: testbed::new_run_id(),
         run_dir: folder.dir.clone(),
         running: system.running(),
         ..HostOptions::default()
     };
-    let host = host::open(args.on.host(&*system), options).await;
-    let host = host.map_err(|e| e.to_string())?;
+    let testbed = Testbed::open(args.on.host(&*system), options).await;
+    let mut testbed = testbed.map_err(|e| e.to_string())?;
     let logs = LogLimiter::start(folder.file("logs"));
-    let wrong = with_service(args, &*system, &host, &folder).await;
-    let stopped = host.stop().await.map_err(|e| e.to_string());
+    let wrong = with_service(args, &*system, &mut testbed, &folder).await;
+    let stopped = testbed.host.stop().await.map_err(|e| e.to_string());
     for warning in logs.stop().await {
         eprintln!("warning: {warning}");
     }
@@ -118,13 +104,11 @@ async fn examine(args: &Args, system: Box<dyn System>) -> Result<usize, String> 
 async fn with_service(
     args: &Args,
     system: &dyn System,
-    host: &Arc<dyn Host>,
+    testbed: &mut Testbed,
     folder: &RunFolder,
 ) -> Result<usize, String> {
-    let nodes = crate::system::start_servers(&**host, system, system.nodes(host.site())).await;
-    let _nodes = nodes.map_err(|e| e.to_string())?;
-    let ready = system.join(host, READY).await;
-    let version = ready.map_err(|e| e.to_string())?.version;
+    (testbed.start_servers(system).await).map_err(|e| e.to_string())?;
+    let (host, version) = (&testbed.host, &testbed.service.version);
     if !args.json {
         let verb = if system.running().is_some() {
             "Connected to"
@@ -135,8 +119,8 @@ async fn with_service(
         println!("{verb} {} for the worker.", service.trim_end());
     }
     let store_log = folder.file("store.jsonl");
-    let store = format!("{}:{WITNESS_PORT}", host.site().addr(UnitId::Witness));
-    let _witness = start_witness(&**host, &store, &store_log).await?;
+    let store = testbed.start_store(&store_log, Vec::new()).await;
+    let (_witness, store) = store.map_err(|e| e.to_string())?;
     let terms = terms(args, system, &**host, store, store_log);
     let mut report = Report {
         json: args.json,
@@ -150,14 +134,16 @@ async fn with_service(
     let runtime = tokio::runtime::Handle::current();
     let mut start = |worker: usize| {
         started.set(worker);
-        let spec = ProcessSpec {
-            id: UnitId::Worker(worker),
-            program: PathBuf::from(&args.command[0]),
-            args: args.command[1..].to_vec(),
-            env: BTreeMap::new(),
-        };
+        let spec = ProcessSpec::of(UnitId::Worker(worker), &args.command);
         let process = tokio::task::block_in_place(|| runtime.block_on(host.start_process(spec)));
-        linked(process.map_err(|e| e.to_string())?).map_err(|e| format!("worker:{worker}: {e}"))
+        let Process {
+            stdin,
+            stdout,
+            exit,
+            ..
+        } = process.map_err(|e| e.to_string())?;
+        let link = Link::of_pipes(stdin, stdout).map_err(|e| format!("worker:{worker}: {e}"))?;
+        Ok(Started { link, exit })
     };
     let reached_service = check::check(&terms, &mut start, &mut |name, found| {
         report.started = started.get();
@@ -175,42 +161,11 @@ async fn with_service(
     Ok(report.end())
 }
 
-fn linked(process: Process) -> std::io::Result<Started> {
-    let (stdin, stdout) = (
-        process.stdin.into_owned_fd()?,
-        process.stdout.into_owned_fd()?,
-    );
-    Ok(Started {
-        link: Link::new(stdin, stdout)?,
-        exit: process.exit,
-    })
-}
-
-async fn start_witness(host: &dyn Host, listen: &str, log: &Path) -> Result<Process, String> {
-    let program = std::env::current_exe().map_err(|e| format!("this program's own path: {e}"))?;
-    let log = log.display().to_string();
-    let spec = ProcessSpec {
-        id: UnitId::Witness,
-        program,
-        args: ["witness", "--listen", listen, "--log", &log]
-            .map(String::from)
-            .into(),
-        env: BTreeMap::new(),
-    };
-    let mut process = host.start_process(spec).await.map_err(|e| e.to_string())?;
-    let mut line = String::new();
-    let mut stdout = BufReader::new(&mut process.stdout);
-    match tokio::time::timeout(READY, stdout.read_line(&mut line)).await {
-        Ok(Ok(n)) if n > 0 => Ok(process),
-        _ => Err(format!("the store did not start at {listen}")),
-    }
-}
-
 fn terms(
     args: &Args,
     system: &dyn System,
     host: &dyn Host,
-    store: String,
+    store: StoreConf,
     store_log: PathBuf,
 ) -> Terms {
     let facts = system.facts();
@@ -220,12 +175,7 @@ fn terms(
         clients: 2,
         seed: 1,
         system: system.client(host.site()),
-        store: StoreConf {
-            kind: witness::KIND.name.into(),
-            addr: store,
-            fenced: true,
-            params: protocol::Params::new(),
-        },
+        store,
         ttl_ms: facts.lease.then_some(TTL.as_millis() as u64),
         timeout_ms: 2_000,
     };

@@ -3,6 +3,8 @@
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
+use fencepost_history::without_colours;
+
 /// Lines of a log that are told, and characters of each.
 const LINES: usize = 3;
 const WIDTH: usize = 300;
@@ -20,6 +22,12 @@ pub(crate) fn excerpt(path: &Path) -> String {
         }
         _ => format!("its log ends: {end}"),
     }
+}
+
+/// How a worker's standard error ends, unless it is empty.
+pub(crate) fn last_words(path: &Path) -> Option<String> {
+    let lines = last_lines(path);
+    (!lines.is_empty()).then(|| format!("its standard error ends: {}", lines.join(" | ")))
 }
 
 fn first_line(path: &Path) -> Option<String> {
@@ -50,16 +58,7 @@ pub(crate) fn last_lines(path: &Path) -> Vec<String> {
 
 /// A line without colours and other control sequences.
 fn plain(line: &str) -> String {
-    let mut chars = line.chars();
-    let mut text = String::new();
-    while let Some(c) = chars.next() {
-        if c == '\u{1b}' {
-            // `ESC [ … letter`.
-            chars.by_ref().find(char::is_ascii_alphabetic);
-        } else if !c.is_control() {
-            text.push(c);
-        }
-    }
+    let text = without_colours(line.into()).replace(char::is_control, "");
     text.trim().chars().take(WIDTH).collect()
 }
 

@@ -145,3 +145,15 @@ pub struct ProcessSpec {
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
 }
+
+impl ProcessSpec {
+    /// `command` is the program, followed by its arguments.
+    pub(crate) fn of(id: UnitId, command: &[String]) -> ProcessSpec {
+        ProcessSpec {
+            id,
+            program: command.first().cloned().unwrap_or_default().into(),
+            args: command.iter().skip(1).cloned().collect(),
+            env: BTreeMap::new(),
+        }
+    }
+}

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 
 /// Random aliases to try before the proxy settles for an ordinary port.
 const ATTEMPTS: usize = 20;
@@ -45,18 +46,26 @@ impl Aliases {
     /// Replaces each server address in `bytes` by its alias.
     pub(super) fn rewrite(&self, bytes: &mut [u8]) {
         for (real, alias) in &self.0 {
-            let found: Vec<usize> = memchr::memmem::find_iter(bytes, real).collect();
-            for start in found {
-                let end = start + real.len();
-                let is_digit = |at: Option<usize>| {
-                    at.and_then(|at| bytes.get(at))
-                        .is_some_and(u8::is_ascii_digit)
-                };
-                if !is_digit(start.checked_sub(1)) && !is_digit(Some(end)) {
-                    bytes[start..end].copy_from_slice(alias.as_bytes());
-                }
+            for range in occurrences(bytes, real) {
+                bytes[range].copy_from_slice(alias.as_bytes());
             }
         }
+    }
+}
+
+/// Where `address` occurs in `bytes`, except as part of a longer address.
+fn occurrences(bytes: &[u8], address: &str) -> Vec<Range<usize>> {
+    let is_digit = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
+    memchr::memmem::find_iter(bytes, address)
+        .map(|start| start..start + address.len())
+        .filter(|at| !is_digit(bytes[..at.start].last()) && !is_digit(bytes.get(at.end)))
+        .collect()
+}
+
+/// Replaces the address `old` in a text by one of any length.
+pub(crate) fn replace_address(text: &mut String, old: &str, new: &str) {
+    for range in occurrences(text.as_bytes(), old).into_iter().rev() {
+        text.replace_range(range, new);
     }
 }
 
@@ -87,6 +96,14 @@ mod tests {
             assert_eq!(alias.to_string().len(), length);
         }
         assert_eq!(loopback_of_length("10.0.0.2".len()), None);
+    }
+
+    #[test]
+    fn only_whole_addresses_lead_to_the_proxy() {
+        let mut text = "https://10.0.0.1:80/ 10.0.0.1:8080 110.0.0.1:80 10.0.0.1:80".to_owned();
+        replace_address(&mut text, "10.0.0.1:80", "127.0.0.1:9");
+        let wanted = "https://127.0.0.1:9/ 10.0.0.1:8080 110.0.0.1:80 127.0.0.1:9";
+        assert_eq!(text, wanted);
     }
 
     #[test]

@@ -35,9 +35,10 @@ pub(crate) struct RequestId {
 }
 
 /// Where the traffic stops once a request has been seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum StopAt {
     /// The server does not get the request.
+    #[default]
     Request,
     /// The server gets the request, and the client does not get the response.
     Response,
@@ -77,17 +78,13 @@ pub(crate) struct Capture {
 }
 
 impl Capture {
-    pub(super) fn set_trap(&mut self, request: RequestId, stop_at: StopAt) {
+    pub(super) fn set_trap(&mut self, at: Option<(RequestId, StopAt)>) {
         self.trapped = None;
-        self.trap = Some(Trap {
+        self.trap = at.map(|(request, stop_at)| Trap {
             request,
             stop_at,
             counter: Counter::default(),
         });
-    }
-
-    pub(super) fn remove_trap(&mut self) {
-        self.trap = None;
     }
 
     /// Adds an exchange. Returns its position, and where to stop if it is the awaited request.

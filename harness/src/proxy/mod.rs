@@ -21,6 +21,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use self::alias::Aliases;
+pub(crate) use self::alias::replace_address;
 pub(crate) use self::capture::{Capture, Exchange, RequestId, StopAt};
 use self::connection::{Gate, Route, Shared};
 pub(crate) use self::decode::{Purpose, UNDECODED};
@@ -94,15 +95,10 @@ impl Proxy {
         self.shared.capture.lock()
     }
 
-    /// Stops the traffic when the client sends this request, counting from now.
-    pub(crate) fn set_trap(&self, request: RequestId, stop_at: StopAt) {
-        self.capture().set_trap(request, stop_at);
-    }
-
-    /// Removes a trap that has not stopped anything, and lets all traffic pass.
-    pub(crate) fn remove_trap(&self) {
-        self.capture().remove_trap();
-        self.resume();
+    /// Stops the traffic when the client sends this request, counting from now. `None` removes the
+    /// trap.
+    pub(crate) fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
+        self.capture().set_trap(at);
     }
 
     /// Holds the traffic in both directions.

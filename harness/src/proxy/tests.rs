@@ -37,13 +37,13 @@ impl Wired {
 
     fn trap(&self, occurrence: usize, stop_at: StopAt) {
         let command = UNDECODED.into();
-        self.proxy.set_trap(
+        self.proxy.set_trap(Some((
             RequestId {
                 command,
                 occurrence,
             },
             stop_at,
-        );
+        )));
     }
 
     async fn until(&self, condition: impl Fn(&Capture) -> bool) {
@@ -112,7 +112,7 @@ fn first_put() -> RequestId {
 #[tokio::test]
 async fn the_head_of_a_held_request_does_not_reach_the_server() {
     let mut w = Wired::new().await;
-    w.proxy.set_trap(first_put(), StopAt::Request);
+    w.proxy.set_trap(Some((first_put(), StopAt::Request)));
     w.client.write_all(HEAD).await.unwrap();
     w.until(|capture| capture.trapped.is_some()).await;
     w.proxy.reset(Vec::new());
@@ -122,7 +122,7 @@ async fn the_head_of_a_held_request_does_not_reach_the_server() {
 #[tokio::test]
 async fn a_response_is_held_only_after_the_body_was_sent() {
     let mut w = Wired::new().await;
-    w.proxy.set_trap(first_put(), StopAt::Response);
+    w.proxy.set_trap(Some((first_put(), StopAt::Response)));
     send(&mut w.client, &mut w.server, HEAD).await;
     send(
         &mut w.server,

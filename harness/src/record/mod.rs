@@ -1,5 +1,6 @@
 //! The one writer of `history.jsonl`: it gives index and stamp together.
 
+pub(crate) mod events;
 mod folder;
 mod logs;
 mod runfile;

@@ -28,8 +28,6 @@ pub(crate) struct RunEnv {
     pub ttl: Duration,
     pub host: Arc<dyn Host>,
     pub nodes: Vec<Arc<Unit>>,
-    /// Where the nodes' output goes.
-    pub logs: PathBuf,
     /// TCP port of each node.
     pub ports: Vec<Option<u16>>,
     pub workers: Arc<Launcher>,

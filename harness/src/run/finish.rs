@@ -12,11 +12,10 @@ use fencepost_workloads::protocol::Item;
 use fencepost_workloads::stores::store::{Home, StoreAdmin};
 
 use super::core::Ending;
-use super::error::RunError;
-use super::events;
 use super::options::{Options, Report};
-use super::testbed::Testbed;
-use crate::record::RunFolder;
+use super::setup::Setup;
+use crate::record::{RunFolder, events};
+use crate::testbed::RunError;
 
 /// Longest time that one final read may take.
 const READ: Duration = Duration::from_secs(5);
@@ -26,7 +25,7 @@ const READ: Duration = Duration::from_secs(5);
 /// # Errors
 /// When the folder cannot be judged at all.
 pub(crate) async fn finish(
-    mut testbed: Testbed,
+    mut setup: Setup,
     mut ending: Ending,
     options: &Options,
 ) -> Result<Report, RunError> {
@@ -36,7 +35,7 @@ pub(crate) async fn finish(
         warnings.push(text);
     }
     ending.recorder.record(events::phase(body::Phase::Final));
-    if let Err(e) = final_state(&testbed, options, &mut ending).await {
+    if let Err(e) = final_state(&setup, options, &mut ending).await {
         warnings.push(e);
     }
     ending.recorder.record(events::phase(body::Phase::End));
@@ -44,29 +43,29 @@ pub(crate) async fn finish(
         ending.early.failure.get_or_insert(e.to_string());
     }
     let figures = ending.figures;
-    testbed.file.achieved_rate = Some(figures.achieved());
-    testbed.file.versions.extend(
+    setup.file.achieved_rate = Some(figures.achieved());
+    setup.file.versions.extend(
         ending
             .names
             .iter()
             .enumerate()
             .map(|(n, name)| (format!("worker:{n}"), name.clone())),
     );
-    testbed.file.failure = ending.early.failure.clone();
+    setup.file.failure = ending.early.failure.clone();
     let status = match (&ending.early.failure, ending.early.interrupted) {
         (Some(_), _) => Status::Failed,
         (None, true) => Status::Interrupted,
         (None, false) => Status::Complete,
     };
-    testbed.close(status).await;
+    setup.close(status).await;
     let latency =
         serde_json::to_vec_pretty(&figures.to_json(options.scenario.load.rate)).unwrap_or_default();
     note(
         &mut warnings,
         "latency.json",
-        fs::write(testbed.folder.file("latency.json"), latency),
+        fs::write(setup.folder.file("latency.json"), latency),
     );
-    let (verdict, pass) = judge(&testbed.folder)?;
+    let (verdict, pass) = judge(&setup.folder)?;
     if verdict.exit_code != 0
         && let Some((error, n)) = figures.most_frequent_error()
         && !verdict.reason.contains(error)
@@ -77,20 +76,20 @@ pub(crate) async fn finish(
     note(
         &mut warnings,
         "verdict.json",
-        fs::write(testbed.folder.file("verdict.json"), verdict.to_json()),
+        fs::write(setup.folder.file("verdict.json"), verdict.to_json()),
     );
-    let said = Digest::render(&testbed.folder.dir, pass);
+    let said = Digest::render(&setup.folder.dir, pass);
     note(&mut warnings, "report", said.as_ref().map(|_| ()));
     Ok(Report {
-        dir: testbed.folder.dir.clone(),
+        dir: setup.folder.dir.clone(),
         digest: said.unwrap_or_default(),
         verdict,
         figures,
         target_rate: options.scenario.load.rate,
         warnings,
         undemanded: options.undemanded.clone(),
-        failure: testbed.file.failure,
-        machines: testbed.file.machines,
+        failure: setup.file.failure,
+        machines: setup.file.machines,
     })
 }
 
@@ -112,18 +111,14 @@ fn judge(folder: &RunFolder) -> Result<(fencepost_checker::verdict::VerdictFile,
 }
 
 /// Records what every register and set holds at the end, and fetches the store's log.
-async fn final_state(
-    testbed: &Testbed,
-    options: &Options,
-    ending: &mut Ending,
-) -> Result<(), String> {
-    if testbed.store_kind.home == Home::Nowhere {
+async fn final_state(setup: &Setup, options: &Options, ending: &mut Ending) -> Result<(), String> {
+    if setup.store_kind.home == Home::Nowhere {
         return Ok(());
     }
-    let admin = testbed.store_admin(READ).map_err(|e| e.to_string())?;
+    let admin = setup.store_admin(READ).map_err(|e| e.to_string())?;
     let story = &options.scenario.story.lock;
     let story = (!story.is_empty()).then(|| story.as_str().into());
-    for key in testbed.holders.locks().iter().cloned().chain(story) {
+    for key in setup.holders.locks().iter().cloned().chain(story) {
         let process = ending.next_process;
         ending.next_process += 1;
         let read = |kind, body| events::of_client(process, kind, F::Read, &key, body);
@@ -150,16 +145,16 @@ async fn final_state(
         };
         ending.recorder.record(completion);
     }
-    export_log(testbed, admin.as_ref()).await
+    export_log(setup, admin.as_ref()).await
 }
 
-async fn export_log(testbed: &Testbed, admin: &dyn StoreAdmin) -> Result<(), String> {
+async fn export_log(setup: &Setup, admin: &dyn StoreAdmin) -> Result<(), String> {
     let lines = admin
         .export_log()
         .await
         .map_err(|e| format!("the store's log: {e}"))?;
     let Some(lines) = lines else { return Ok(()) };
-    let path = testbed.folder.file("store.jsonl");
+    let path = setup.folder.file("store.jsonl");
     let write = || -> std::io::Result<()> {
         let mut out = std::io::BufWriter::new(fs::File::create(&path)?);
         for line in lines {

@@ -10,11 +10,11 @@ use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::witness::SEQUENCER;
 use fencepost_workloads::stores::{self};
 
-use super::error::RunError;
 use super::reach;
 use crate::host::Running;
 use crate::scenario::{Mode, Scenario, shortest};
 use crate::system::{Facts, Which};
+use crate::testbed::RunError;
 
 /// Refuses faults on servers that are somebody else's, where no hook does them.
 pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), RunError> {

@@ -1,7 +1,5 @@
 //! Starting workers, and starting them again after a fault killed them.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use fencepost_nemesis::Proc;
@@ -12,24 +10,22 @@ use super::core::{Command, CoreHandle};
 use crate::host::{Host, HostKind, Process, ProcessSpec, Unit, UnitId};
 use crate::worker::Link;
 
-/// What a worker's process is made from.
-#[derive(Clone, Debug)]
-pub(crate) struct Program {
-    pub program: PathBuf,
-    pub args: Vec<String>,
-}
-
 /// Starts workers, and knows those that run.
 pub(crate) struct Launcher {
     host: Arc<dyn Host>,
-    program: Program,
+    program: Vec<String>,
     /// `worker` is filled in for each.
     init: Init,
     units: Mutex<Vec<Option<Arc<Unit>>>>,
 }
 
 impl Launcher {
-    pub(crate) fn new(host: Arc<dyn Host>, program: Program, init: Init, workers: usize) -> Self {
+    pub(crate) fn new(
+        host: Arc<dyn Host>,
+        program: Vec<String>,
+        init: Init,
+        workers: usize,
+    ) -> Self {
         Launcher {
             host,
             program,
@@ -49,27 +45,15 @@ impl Launcher {
     /// # Errors
     /// When the host cannot start it.
     pub(crate) async fn start(&self, worker: usize, core: &CoreHandle) -> Result<(), String> {
-        let spec = ProcessSpec {
-            id: UnitId::Worker(worker),
-            program: self.program.program.clone(),
-            args: self.program.args.clone(),
-            env: BTreeMap::new(),
-        };
+        let spec = ProcessSpec::of(UnitId::Worker(worker), &self.program);
+        let started = self.host.start_process(spec).await;
         let Process {
             unit,
             stdin,
             stdout,
             mut exit,
-        } = self
-            .host
-            .start_process(spec)
-            .await
-            .map_err(|e| e.to_string())?;
-        let pipes = stdin
-            .into_owned_fd()
-            .and_then(|i| Ok((i, stdout.into_owned_fd()?)));
-        let link = pipes
-            .and_then(|(i, o)| Link::new(i, o))
+        } = started.map_err(|e| e.to_string())?;
+        let link = Link::of_pipes(stdin, stdout)
             .map_err(|e| format!("worker:{worker}: {e}"))?
             .relayed(self.host.site().kind == HostKind::Swarm);
         if let Some(place) = self.units.lock().get_mut(worker) {

@@ -1,14 +1,11 @@
 //! One run, from a scenario to a verdict.
 //!
-//! [`run`] sets up nodes, store and workers ([`testbed`]), lets the [`core`] drive the load while
+//! [`run`] sets up nodes, store and workers ([`setup`]), lets the [`core`] drive the load while
 //! [`nemesis`] acts on its behalf, and then reads the final state, stops everything and judges
 //! ([`finish`]). Whatever goes wrong on the way, what was recorded is kept and judged.
 
 pub(crate) mod core;
-pub(crate) mod ended;
 mod env;
-mod error;
-pub(crate) mod events;
 mod fail_fast;
 mod finish;
 pub(crate) mod fits;
@@ -20,8 +17,7 @@ mod promised;
 mod reach;
 mod releases;
 mod settings;
-pub(crate) mod signals;
-mod testbed;
+mod setup;
 mod watch;
 
 use std::sync::Arc;
@@ -31,12 +27,11 @@ use fencepost_nemesis::schedule::{Scheduler, read_lines};
 use tokio::sync::mpsc;
 
 use self::core::{Command, Ending, Progress};
-pub(crate) use self::error::RunError;
 pub(crate) use self::options::{Options, Report};
 pub(crate) use self::outline::outline;
-use self::testbed::Testbed;
-pub(crate) use self::testbed::clean_up;
+use self::setup::Setup;
 use crate::record::LogLimiter;
+use crate::testbed::{RunError, signals};
 
 /// Carries a scenario out and judges it.
 ///
@@ -44,26 +39,26 @@ use crate::record::LogLimiter;
 /// When the run did not get as far as its load, or its folder cannot be judged. Everything that
 /// was started is stopped in any case.
 pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
-    let mut testbed = Testbed::open(&options).await?;
+    let mut setup = Setup::open(&options).await?;
     let mut signals = signals::listen();
-    let logs = LogLimiter::start(testbed.folder.file("logs"));
+    let logs = LogLimiter::start(setup.folder.file("logs"));
     let started = tokio::select! {
-        started = testbed.start(&options, progress.clone()) => started,
+        started = setup.start(&options, progress.clone()) => started,
         Some(()) = signals.recv() => Err(RunError::Interrupted),
     };
     let result = match started {
-        Ok(()) => drive(&mut testbed, &options, progress, signals).await,
+        Ok(()) => drive(&mut setup, &options, progress, signals).await,
         Err(e) => Err(e),
     };
     match result {
         Ok(ending) => {
-            let mut report = finish::finish(testbed, ending, &options).await?;
+            let mut report = finish::finish(setup, ending, &options).await?;
             report.warnings.extend(logs.stop().await);
             Ok(report)
         }
         Err(e) => {
-            testbed.file.failure = Some(e.to_string());
-            testbed.close(Status::Failed).await;
+            setup.file.failure = Some(e.to_string());
+            setup.close(Status::Failed).await;
             for warning in logs.stop().await {
                 eprintln!("warning: {warning}");
             }
@@ -74,18 +69,18 @@ pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Rep
 
 /// The part between the first worker's start and the last one's end.
 async fn drive(
-    testbed: &mut Testbed,
+    setup: &mut Setup,
     options: &Options,
     progress: Arc<Progress>,
-    signals: mpsc::UnboundedReceiver<()>,
+    mut signals: mpsc::UnboundedReceiver<()>,
 ) -> Result<Ending, RunError> {
-    let scheduler = scheduler(options, testbed)?;
-    let mut wiring = testbed.core(options, scheduler, progress)?;
+    let scheduler = scheduler(options, setup)?;
+    let mut wiring = setup.core(options, scheduler, progress)?;
     let handle = wiring.handle;
     if options.scenario.fail_fast {
-        wiring.core.show_to(testbed.observer(handle.clone())?);
+        wiring.core.show_to(setup.observer(handle.clone())?);
     }
-    let workers = testbed.launcher(options)?;
+    let workers = setup.launcher(options)?;
     let core = wiring.core;
     let thread = std::thread::Builder::new()
         .name("core".into())
@@ -97,18 +92,22 @@ async fn drive(
             break;
         }
     }
-    let env = testbed.env(options, workers, handle.clone());
+    let env = setup.env(options, workers, handle.clone());
     let nemesis = tokio::spawn(nemesis::work(env.clone(), handle.clone(), wiring.actions));
     let watch = tokio::spawn(watch::nodes(env.clone(), handle.clone()));
     let leader = tokio::spawn(watch::leader(env, handle.clone()));
-    let interrupts = tokio::spawn(signals::forward(signals, handle));
+    let interrupts = tokio::spawn(async move {
+        while signals.recv().await.is_some() {
+            handle.tell(Command::Interrupt);
+        }
+    });
     let ending = tokio::task::spawn_blocking(move || thread.join()).await;
     watch.abort();
     leader.abort();
     interrupts.abort();
     // Ends by itself once no more actions can come; faults that still hold are healed there.
     let _ = nemesis.await;
-    if let Some(why) = testbed.promised.refusal() {
+    if let Some(why) = setup.promised.refusal() {
         return Err(RunError::Unfit(why));
     }
     match ending {
@@ -119,10 +118,10 @@ async fn drive(
     }
 }
 
-fn scheduler(options: &Options, testbed: &Testbed) -> Result<Scheduler, RunError> {
+fn scheduler(options: &Options, setup: &Setup) -> Result<Scheduler, RunError> {
     let s = &options.scenario;
     let Some(path) = &options.replay else {
-        return Scheduler::new(testbed.possible(&s.faults)?, options.seed, s.ttl())
+        return Scheduler::new(setup.possible(&s.faults)?, options.seed, s.ttl())
             .map_err(|e| RunError::Wrong(e.to_string()));
     };
     let text = std::fs::read_to_string(path).map_err(RunError::io(path.display().to_string()))?;

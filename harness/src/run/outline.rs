@@ -15,6 +15,7 @@ use crate::host::{NodeSpec, OwnImage, Running, Site};
 use crate::images;
 use crate::scenario::{HostKind, Scenario};
 use crate::system::{System, Which};
+use crate::testbed::promises::merged;
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]
@@ -64,7 +65,7 @@ pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
     let system = s.system.open(s.params.clone())?;
     // What a worker of somebody's own promises is known once it runs.
     if options.worker.is_none() {
-        fits::fits(s, &s.promises.over(system.facts()))?;
+        fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
     }
     fits::may_touch(s, system.running().as_ref())?;
     let mut outline = Outline {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::fits::fits;
 use crate::scenario::{Mode, Scenario};
 use crate::system::Facts;
+use crate::testbed::promises::merged;
 
 #[derive(Debug)]
 pub(crate) struct Promised {
@@ -27,7 +28,7 @@ pub(crate) struct Promised {
 impl Promised {
     pub(crate) fn new(scenario: &Scenario, service: Facts) -> Self {
         Promised {
-            known: scenario.promises.over(service.clone()),
+            known: merged(&service, &[&scenario.promises]),
             scenario: scenario.clone(),
             service,
             told: OnceLock::new(),
@@ -55,7 +56,7 @@ impl Promised {
     /// The scenario asks for something that the lock does not have; or another worker said
     /// otherwise.
     pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
-        let facts = self.scenario.promises.over(said.over(self.service.clone()));
+        let facts = merged(&self.service, &[said, &self.scenario.promises]);
         if *self.told.get_or_init(|| facts.clone()) != facts {
             return Err("its lock declares different promises from another worker's".into());
         }
@@ -121,6 +122,24 @@ mod tests {
         lock.put_into(&mut file);
         assert!(file.system.shared && file.lease.ttl_ms.is_none());
         assert_eq!(file.system.version, "7.0");
+    }
+
+    #[test]
+    fn a_lease_on_a_service_without_leases_outlives_its_connection() {
+        let ends_with_connection = |worker: &str| {
+            let sessions = Facts {
+                ends_with_connection: true,
+                ..Facts::default()
+            };
+            let lock = Promised::new(&Scenario::default(), sessions);
+            lock.hear(&serde_json::from_str(worker).unwrap()).unwrap();
+            lock.facts().ends_with_connection
+        };
+        assert!(ends_with_connection("{}"));
+        assert!(!ends_with_connection(r#"{"lease":true}"#));
+        assert!(ends_with_connection(
+            r#"{"lease":true,"ends_with_connection":true}"#
+        ));
     }
 
     #[test]

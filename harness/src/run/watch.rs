@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use fencepost_nemesis::Env;
 
 use super::core::{Command, CoreHandle};
-use super::ended::Ended;
 use super::env::RunEnv;
 use crate::host::log::last_lines;
+use crate::record::events::Ended;
 
 const EVERY: Duration = Duration::from_millis(100);
 /// How long its host is asked how a server ended, before nobody knows.
@@ -61,7 +61,7 @@ pub(crate) async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
 async fn ended(env: &RunEnv, n: usize) -> Ended {
     let how = env.host.node_exit_within(n, ASKED).await;
     let node = format!("node:{n}");
-    let log = env.logs.join(format!("node-{n}.log"));
+    let log = env.host.logs().join(format!("node-{n}.log"));
     Ended {
         name: env
             .nodes

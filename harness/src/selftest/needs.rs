@@ -4,10 +4,10 @@ use std::path::Path;
 
 use crate::batch::Planned;
 use crate::doctor::{self, Finding};
+use crate::host::HostKind;
 use crate::host::spawn::find_program;
-use crate::host::{HostKind, Site};
 use crate::scenario::{self, Scenario};
-use crate::system::Which;
+use crate::system::{Requirement, Which, requirements};
 
 /// Programs that are there wherever the controls can run at all.
 const BROUGHT: [&str; 2] = ["fencepost", "python3"];
@@ -30,7 +30,7 @@ impl Machine {
     /// Whether nothing has to be installed for the run.
     pub(super) fn brings(&self, run: &Planned) -> bool {
         let programs = read(run).and_then(|s| programs(&s, run));
-        programs.is_ok_and(|all| all.iter().all(|(p, _)| BROUGHT.contains(&p.as_str())))
+        programs.is_ok_and(|all| all.iter().all(|r| BROUGHT.contains(&&*r.program)))
     }
 
     /// Why the run cannot be made here.
@@ -53,7 +53,9 @@ impl Machine {
             if let Some(why) = ["docker", "docker workers"].iter().find_map(missing) {
                 return Some(why);
             }
-        } else if let Some(why) = programs(&s, run).map_or_else(Some, |all| absent(&all)) {
+        } else if let Some(why) =
+            programs(&s, run).map_or_else(Some, |all| all.into_iter().find_map(|r| r.missing))
+        {
             return Some(why);
         }
         let faults = s.faults.iter().flat_map(|plan| plan.faults());
@@ -71,8 +73,8 @@ fn read(run: &Planned) -> Result<Scenario, String> {
     scenario::find(&run.found_by).map_err(|e| e.to_string())
 }
 
-/// What its servers are started with, and the files that each cannot do without.
-fn programs(s: &Scenario, run: &Planned) -> Result<Vec<(String, Vec<String>)>, String> {
+/// The programs that the servers of a run need.
+fn programs(s: &Scenario, run: &Planned) -> Result<Vec<Requirement>, String> {
     let mut params = s.params.clone();
     let mut which = s.system.clone();
     if run.system != which.name() {
@@ -80,18 +82,7 @@ fn programs(s: &Scenario, run: &Planned) -> Result<Vec<(String, Vec<String>)>, S
         which = Which::find(&run.system, Path::new("")).map_err(|e| e.to_string())?;
     }
     let system = which.open(params).map_err(|e| e.to_string())?;
-    let nodes = system.nodes(&Site::planned(HostKind::Local));
-    Ok(nodes.into_iter().map(|n| (n.program, n.needs)).collect())
-}
-
-fn absent(programs: &[(String, Vec<String>)]) -> Option<String> {
-    programs.iter().find_map(|(program, needs)| {
-        if find_program(program).is_none() {
-            return Some(format!("{program} is not on PATH"));
-        }
-        let gone = needs.iter().find(|path| !Path::new(path).exists());
-        gone.map(|path| format!("{path} is not there"))
-    })
+    Ok(requirements(&*system))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use fencepost_checker::checks;
@@ -14,14 +15,15 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE};
 use super::cluster::{Cluster, NO_SYSTEM, WorkerSpec};
 use super::history::Actor;
 use super::lock::Lock;
+use super::operation::Operation;
 use super::options::Options;
-use super::plan::{Case, Operation, Script};
+use super::plan::{Case, Script};
 use super::rivals::Rivals;
 use super::stage::{Stage, Stop};
 use super::{disturb, scripts, trace, verdict};
 use crate::proxy::RequestId;
 use crate::record;
-use crate::run::events;
+use crate::record::events;
 use crate::scenario::Scenario;
 
 /// Checks whose violations are notes. They are inherent to leases, or cost only time.
@@ -36,9 +38,6 @@ const NOT_FAILURES: [&str; 8] = [
     checks::COVERAGE,
 ];
 
-/// Checks that a slow machine can violate.
-const DEADLINES: [&str; 2] = [checks::FREED_IN_TIME, checks::RETURNS_IN_TIME];
-
 /// B's lease in the cases that need a long one, in ordinary leases.
 const LONG_LEASE: u32 = 6;
 
@@ -49,6 +48,8 @@ pub(super) struct Context {
     pub lock: Lock,
     pub rivals: Rivals,
     pub dir: PathBuf,
+    /// How many attempts have started.
+    pub started: AtomicUsize,
 }
 
 /// One run of a case.
@@ -58,52 +59,30 @@ pub(super) struct Attempt {
     pub requests: Vec<RequestId>,
     /// The script ran to its end.
     pub reached: bool,
-    /// Undisturbed clients were so slow, or timed out, that the machine may have caused the
-    /// result.
-    pub overloaded: bool,
 }
 
 impl Attempt {
-    /// Whether another attempt may give a result that this one could not. A safety violation is
-    /// proof on any machine.
-    pub(super) fn is_inconclusive(&self, case: &Case) -> bool {
-        // Clients that compete for a majority can split the vote for a while, by chance.
-        let competes = matches!(
-            case,
-            Case::Script(Script::DeadHolderWaiters | Script::Contention)
-        );
-        let is_about_time = |check: &str| DEADLINES.iter().any(|name| check.starts_with(name));
-        match (&self.result.failure, self.result.status) {
-            // Its deadline is half a lease, which a slow service misses without being overloaded.
-            (Some(failure), _) if failure.check == checks::FAIR => true,
-            (Some(failure), _) => (self.overloaded || competes) && is_about_time(&failure.check),
-            (None, CaseStatus::Unknown | CaseStatus::Error) => self.overloaded,
-            // Timeouts change which requests a client sends, so the recording may be misleading.
-            (None, CaseStatus::Passed) if self.overloaded => {
-                matches!(case, Case::Operation(_, steps) if steps.is_empty())
-            }
-            (None, status) => status == CaseStatus::NotReached,
+    pub(super) fn without_run(cx: &Context, case: &Case, status: CaseStatus, why: String) -> Self {
+        let mut result = planned(cx, case);
+        (result.status, result.reason) = (status, why);
+        Attempt {
+            result,
+            requests: Vec::new(),
+            reached: false,
         }
     }
 }
 
 /// Runs a case under a lock name of its own.
-pub(super) async fn run(cx: &Context, case: &Case, lock_name: &str) -> Attempt {
+pub(super) async fn run(cx: &Context, case: &Case) -> Attempt {
     let mut result = planned(cx, case);
     let folder = format!("cases/{}", case.id().replace('/', "-"));
     let dir = cx.dir.join(&folder);
-    let mut stage = match open(cx, case, lock_name, &dir).await {
+    let number = cx.started.fetch_add(1, Ordering::Relaxed) + 1;
+    let lock_name = format!("fp{}-{number:04}", cx.cluster.run_id);
+    let mut stage = match open(cx, case, &lock_name, &dir).await {
         Ok(stage) => stage,
-        Err(why) => {
-            (result.status, result.reason) = (CaseStatus::Error, why);
-            // The same worker has started before, so the machine is the likely cause.
-            return Attempt {
-                result,
-                requests: Vec::new(),
-                reached: false,
-                overloaded: true,
-            };
-        }
+        Err(why) => return Attempt::without_run(cx, case, CaseStatus::Error, why),
     };
     stage.history.record(events::phase(Phase::Load));
     let played = play(&mut stage, case).await;
@@ -128,19 +107,24 @@ pub(super) async fn run(cx: &Context, case: &Case, lock_name: &str) -> Attempt {
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
-    let undecided = matches!(result.status, CaseStatus::NotReached | CaseStatus::Unknown);
-    let state = stage.history.state();
-    let overloaded = state.slowest > cx.lock.lease / 5 || (undecided && state.errors > 0);
     Attempt {
         result,
         reached: played.is_ok(),
         requests: played.unwrap_or_default(),
-        overloaded,
     }
 }
 
-/// The result of a case that has not run.
-pub(super) fn planned(cx: &Context, case: &Case) -> CaseResult {
+/// Renames the folder of an attempt, so that the next attempt does not replace it.
+pub(super) fn set_aside(cx: &Context, result: &mut CaseResult) {
+    if let Some(folder) = &mut result.folder
+        && let aside = format!("{folder}-first")
+        && std::fs::rename(cx.dir.join(&folder), cx.dir.join(&aside)).is_ok()
+    {
+        *folder = aside;
+    }
+}
+
+fn planned(cx: &Context, case: &Case) -> CaseResult {
     let id = case.id();
     let mut result = CaseResult::new(&id, case.describe(), case.method());
     result.repeat = cx.options.command(Some(&id));
@@ -217,7 +201,7 @@ fn scenario(cx: &Context, case: &Case) -> Scenario {
     s.lease.ttl = Span::Fixed(cx.lock.lease);
     (s.load.rate, s.load.locks) = (0.0, 1);
     (s.load.duration, s.load.calm) = (Span::Fixed(Duration::ZERO), Span::Fixed(Duration::ZERO));
-    if *case != Case::Script(Script::KleppmannPause) {
+    if !matches!(case, Case::Script(Script::KleppmannPause)) {
         s.load.workload = Workload::Lock;
     }
     s.allow.recovery = Span::Fixed(cx.lock.expiry() * 2);

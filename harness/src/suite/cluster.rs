@@ -9,21 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_workloads::protocol::{self, Hello, Init, StoreConf, SystemConf};
-use fencepost_workloads::stores::witness;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
 
 use super::options::Options;
 use super::worker::Worker;
-use crate::host::{Host, Unit, UnitId, spawn};
-use crate::proxy::{Proxy, Server};
-use crate::run::RunError;
-use crate::system::{Facts, System, start_servers};
-
-/// How long a service may take to become ready.
-const READY: Duration = Duration::from_secs(60);
+use crate::host::{Unit, UnitId, spawn};
+use crate::proxy::{Proxy, Server, replace_address};
+use crate::system::{Facts, System};
+use crate::testbed::{RunError, Testbed, programs};
 
 /// The name under which `--system` accepts a lock without a server.
 pub(crate) const NO_SYSTEM: &str = "none";
@@ -50,7 +45,6 @@ pub(super) struct Cluster {
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
-    pub nodes: Vec<Arc<Unit>>,
     store: StoreConf,
     worker: Vec<String>,
     start_timeout: Duration,
@@ -64,13 +58,12 @@ impl Cluster {
     pub(super) async fn start(
         options: &Options,
         system: Option<&dyn System>,
-        host: &Arc<dyn Host>,
+        testbed: &mut Testbed,
         run_id: &str,
         dir: &Path,
     ) -> Result<Cluster, RunError> {
-        let own = std::env::current_exe().map_err(RunError::io("this program's path"))?;
         let store_log = dir.join("logs/store.jsonl");
-        let (witness, store) = start_witness(&own, run_id, &store_log).await?;
+        let (witness, store) = testbed.start_store_on_loopback(&store_log, run_id).await?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut cluster = Cluster {
             run_id: run_id.into(),
@@ -83,7 +76,6 @@ impl Cluster {
                 params: options.params.clone(),
             },
             servers: Vec::new(),
-            nodes: Vec::new(),
             store,
             worker: options.worker.clone(),
             start_timeout: options.start_timeout,
@@ -93,28 +85,18 @@ impl Cluster {
         let Some(system) = system else {
             return Ok(cluster);
         };
-        cluster.nodes = start_servers(&**host, system, system.nodes(host.site())).await?;
-        let service = system.join(host, READY).await?;
+        testbed.start_servers(system).await?;
         cluster.facts = Facts {
-            version: service.version,
+            version: testbed.service.version.clone(),
             ..system.facts()
         };
-        cluster.system = system.client(host.site());
-        cluster.servers = servers(&cluster.system, &cluster.nodes, system)?;
+        cluster.system = system.client(testbed.host.site());
+        cluster.servers = servers(&cluster.system, &testbed.nodes, system)?;
         if cluster.worker.is_empty() {
             let brought = system.worker(&dir.join("worker"));
             let brought = brought.map_err(RunError::io("the system's worker"))?;
             cluster.foreign_worker = brought.is_some();
-            cluster.worker = match brought {
-                Some(line) => shlex::split(&line)
-                    .filter(|words| !words.is_empty())
-                    .ok_or_else(|| {
-                        RunError::Wrong(format!(
-                            "the system's worker {line:?} is not a command line"
-                        ))
-                    })?,
-                None => vec![own.display().to_string(), "worker".into()],
-            };
+            cluster.worker = programs::worker(brought.as_deref())?;
         }
         Ok(cluster)
     }
@@ -141,7 +123,7 @@ impl Cluster {
             // A parameter such as a kubeconfig must lead to the proxy too.
             for value in system.params.values_mut() {
                 if let Value::String(text) = value {
-                    *text = replace_address(text, &real, &endpoint.addr);
+                    replace_address(text, &real, &endpoint.addr);
                 }
             }
         }
@@ -191,68 +173,4 @@ fn servers(
         tls: encrypted.contains(&address),
     };
     Ok(servers.into_iter().map(server).collect())
-}
-
-/// Replaces `old`, except where it is part of a longer address.
-fn replace_address(text: &str, old: &str, new: &str) -> String {
-    let mut replaced = text.to_owned();
-    for (start, _) in text.rmatch_indices(old) {
-        let end = start + old.len();
-        let is_digit = |c: char| c.is_ascii_digit();
-        if !text[..start].ends_with(is_digit) && !text[end..].starts_with(is_digit) {
-            replaced.replace_range(start..end, new);
-        }
-    }
-    replaced
-}
-
-async fn start_witness(
-    own: &Path,
-    run_id: &str,
-    log: &Path,
-) -> Result<(Child, StoreConf), RunError> {
-    #[derive(serde::Deserialize)]
-    struct Ready {
-        listening: String,
-    }
-    let (own, store_log) = (own.display().to_string(), log.display().to_string());
-    let command = [
-        &own,
-        witness::KIND.name,
-        "--listen",
-        "127.0.0.1:0",
-        "--log",
-        &store_log,
-    ]
-    .map(String::from);
-    let errors = log.with_file_name("witness.log");
-    let mut child = spawn::beside_controller(UnitId::Witness, run_id, &command, &errors).await?;
-    let mut line = String::new();
-    if let Some(stdout) = child.stdout.as_mut() {
-        let _ = tokio::time::timeout(READY, BufReader::new(stdout).read_line(&mut line)).await;
-    }
-    let ready: Ready = serde_json::from_str(&line).map_err(|_| {
-        RunError::Setup(format!("the store did not start; see {}", errors.display()))
-    })?;
-    let store = StoreConf {
-        kind: witness::KIND.name.into(),
-        addr: ready.listening,
-        fenced: true,
-        params: protocol::Params::new(),
-    };
-    Ok((child, store))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::replace_address;
-
-    #[test]
-    fn only_whole_addresses_lead_to_the_proxy() {
-        let text = "https://10.0.0.1:80/ 10.0.0.1:8080 110.0.0.1:80 10.0.0.1:80";
-        assert_eq!(
-            replace_address(text, "10.0.0.1:80", "127.0.0.1:9"),
-            "https://127.0.0.1:9/ 10.0.0.1:8080 110.0.0.1:80 127.0.0.1:9"
-        );
-    }
 }

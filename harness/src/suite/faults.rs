@@ -8,7 +8,7 @@ use fencepost_nemesis::{ProcId, Report};
 
 use super::history::Actor::{self, A};
 use super::stage::{Stage, Stop};
-use crate::run::events;
+use crate::record::events;
 
 /// A fault that has started and is not healed yet.
 #[must_use]

@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{Event, F, Refusal, Stamp};
+use fencepost_history::{Event, F, Stamp};
 use fencepost_workloads::protocol::{Answer, Claim, Hold, Op, WorkerEvent};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use crate::run::events;
+use crate::record::events::{self, worker_name};
 
 /// A client's role in a case. A is the client under test, B and C are its rivals, and D is a holder
 /// that crashes. A2, B2 and C2 are second callers in the processes of A, B and C.
@@ -34,10 +34,6 @@ impl Actor {
 
     pub(super) fn worker(self) -> usize {
         self as usize / 2
-    }
-
-    fn is_rival(self) -> bool {
-        !matches!(self, Actor::A | Actor::A2 | Actor::D)
     }
 
     /// The actor behind a process number of the history.
@@ -92,11 +88,6 @@ pub(super) struct State {
     clients: [Client; Actor::ALL.len()],
     /// A worker died or broke the protocol.
     pub failure: Option<String>,
-    /// The longest time that an undisturbed rival took to answer a ping or to release the lock.
-    pub slowest: Duration,
-    /// Operations of the rivals, and warm-ups of A, that ended in an error although nothing
-    /// disturbed them.
-    pub errors: u32,
 }
 
 /// The workers write into a case's history, and its script reads from it.
@@ -128,8 +119,6 @@ impl History {
                 events: Vec::new(),
                 clients,
                 failure: None,
-                slowest: Duration::ZERO,
-                errors: 0,
             }),
         }
     }
@@ -201,13 +190,6 @@ impl History {
         let after = after.map(|at| self.stamp(at));
         let event = events::completion(process, call.f, &call.key, &answer, after);
         self.record_and(event, |state| {
-            if actor.is_rival() && call.f == F::Release {
-                state.slowest = state.slowest.max(call.invoked.elapsed());
-            }
-            if let Answer::Fail(why) | Answer::Info(why) = &answer {
-                let undisturbed = actor.is_rival() || call.key != self.lock;
-                state.errors += u32::from(undisturbed && !Refusal::Busy.is(why));
-            }
             let client = &mut state.clients[actor as usize];
             match &answer {
                 Answer::Granted(granted) => {
@@ -238,21 +220,19 @@ impl History {
         worker: usize,
         told: &WorkerEvent,
         after: Instant,
-        output_empty: Instant,
+        output_empty: Option<Instant>,
     ) {
         let (WorkerEvent::Renew { key, owner, .. } | WorkerEvent::Lost { key, owner, .. }) = told
         else {
             return;
         };
-        let event = key
-            .starts_with(&*self.lock)
-            .then(|| events::grant_event(&worker_name(worker), told, self.stamp(after)));
-        let Some(mut event) = event.flatten() else {
+        if !key.starts_with(&*self.lock) {
+            return;
+        }
+        let (after, empty) = (self.stamp(after), output_empty.map(|at| self.stamp(at)));
+        let Some(event) = events::grant_event(&worker_name(worker), told, after, empty) else {
             return;
         };
-        if matches!(told, WorkerEvent::Lost { .. }) {
-            event.set_output_empty(self.stamp(output_empty));
-        }
         self.record_and(event, |state| {
             let clients = state.clients.iter_mut().skip(2 * worker).take(2);
             for client in clients.filter(|c| c.grant.as_ref().is_some_and(|g| g.owner == *owner)) {
@@ -272,15 +252,12 @@ impl History {
     /// Records an event about a client's open operation.
     pub(super) fn call_event(&self, actor: Actor, told: &WorkerEvent) {
         let process = self.state().client(actor).process;
-        let (worker, key) = (&worker_name(actor.worker()), &self.lock);
-        match told {
-            WorkerEvent::Queued { .. } => self.record(events::queued(worker, key, process)),
-            WorkerEvent::Woken { .. } => self.record(events::woken(worker, key, process)),
-            WorkerEvent::Point { name, .. } => {
-                let event = events::point(worker, key, name, process, false);
-                self.record_and(event, |state| state.clients[actor as usize].at_point = true);
-            }
-            WorkerEvent::Renew { .. } | WorkerEvent::Lost { .. } => {}
+        let worker = worker_name(actor.worker());
+        if let Some(event) = events::call_event(&worker, &self.lock, process, told) {
+            let at_point = matches!(told, WorkerEvent::Point { .. });
+            self.record_and(event, |state| {
+                state.clients[actor as usize].at_point |= at_point
+            });
         }
     }
 
@@ -301,12 +278,11 @@ impl History {
     pub(super) fn claims(&self, worker: usize, claims: &[Claim], pinged: Instant) {
         let mut claims = claims.to_vec();
         claims.retain(|claim| claim.key.starts_with(&*self.lock));
-        let event = events::claims(&worker_name(worker), &claims, self.stamp(pinged));
-        self.record_and(event, |state| {
-            if Actor::ALL[2 * worker].is_rival() {
-                state.slowest = state.slowest.max(pinged.elapsed());
-            }
-        });
+        self.record(events::claims(
+            &worker_name(worker),
+            &claims,
+            self.stamp(pinged),
+        ));
     }
 
     /// Records the end of a worker, whose clients then hold nothing.
@@ -317,10 +293,6 @@ impl History {
             }
         });
     }
-}
-
-fn worker_name(worker: usize) -> Arc<str> {
-    format!("w{worker}").into()
 }
 
 /// The end of a lease that starts now. A lease too long to represent never ends.

@@ -6,11 +6,24 @@ use std::time::Duration;
 
 use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
 
-use super::plan::{Case, Disturbance, Operation, Script};
 use crate::system::Facts;
+use crate::testbed::promises::merged;
 
 /// The lease that is requested unless the service needs a longer one. A case lasts a few leases.
 const DEFAULT_TTL: Duration = Duration::from_secs(1);
+
+/// Something without which a case does not apply to a lock.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Need {
+    Lease,
+    Renewal,
+    RenewalOnRequest,
+    Server,
+    ThreeServers,
+    Crash,
+    Cancellation,
+    TwoClients,
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct Lock {
@@ -50,12 +63,7 @@ impl Lock {
 
     /// With what the worker declares.
     pub(super) fn declared(&self, hello: &Hello, ttl: Option<Duration>) -> Lock {
-        let mut facts = hello.promises.over(self.facts.clone());
-        // A lease that a worker adds to a service without leases, such as a row with an expiry
-        // time, outlives its connection.
-        if facts.lease && !self.facts.lease {
-            facts.ends_with_connection = hello.promises.ends_with_connection.unwrap_or(false);
-        }
+        let facts = merged(&self.facts, &[&hello.promises]);
         Lock {
             fence_declared: hello.promises.fence == Some(true),
             clients: hello.clients,
@@ -75,57 +83,23 @@ impl Lock {
         self.lease + Duration::from_millis(self.facts.lock_delay_ms + self.facts.granularity_ms)
     }
 
-    /// Why a case does not apply to this lock.
-    pub(super) fn excludes(&self, case: &Case) -> Option<&'static str> {
+    /// Why the lock does not meet `need`, if it does not.
+    pub(super) fn lacks(&self, need: Need) -> Option<&'static str> {
         let facts = &self.facts;
-        let unless = |given: bool, why| (!given).then_some(why);
-        let lease = unless(facts.lease, "the lock has no lease");
-        let renewal = lease.or(unless(self.renews, "the lock does not renew its lease"));
-        let proxy = unless(self.endpoints > 0, "the lock has no server");
-        let crash = unless(
-            facts.lease || facts.ends_with_connection,
-            "the lock does not promise to outlive a crashed holder",
-        );
-        let cancel = unless(facts.cancellable, "the worker cannot cancel an acquire");
-        let of_operation = |operation: &Operation| match operation {
-            Operation::Renew => renewal,
-            Operation::Takeover => crash,
-            _ => None,
+        let (is_met, why) = match need {
+            Need::Lease | Need::Renewal if !facts.lease => (false, "the lock has no lease"),
+            Need::Lease => return None,
+            Need::Renewal => (self.renews, "the lock does not renew its lease"),
+            Need::RenewalOnRequest => (!facts.self_renewing, "the library renews by itself"),
+            Need::Server => (self.endpoints > 0, "the lock has no server"),
+            Need::ThreeServers => (self.endpoints >= 3, "there are fewer than three servers"),
+            Need::Crash => (
+                facts.lease || facts.ends_with_connection,
+                "the lock does not promise to outlive a crashed holder",
+            ),
+            Need::Cancellation => (facts.cancellable, "the worker cannot cancel an acquire"),
+            Need::TwoClients => (self.clients > 1, "the worker has only one client"),
         };
-        match case {
-            Case::Operation(operation, steps) => of_operation(operation).or_else(|| {
-                steps.iter().find_map(|step| match step.disturbance {
-                    Disturbance::DelayPastLease | Disturbance::DelayResponse => lease,
-                    Disturbance::KillBefore | Disturbance::KillAfter => crash,
-                    Disturbance::Cancel => cancel,
-                    _ => None,
-                })
-            }),
-            Case::Quorum(operation, _) => proxy
-                .or(unless(
-                    self.endpoints >= 3,
-                    "there are fewer than three servers",
-                ))
-                .or(of_operation(operation)),
-            Case::Script(script) => match script {
-                Script::FractionalLease
-                | Script::ExpiredWaiter
-                | Script::StaleRelease
-                | Script::KleppmannPause => lease,
-                Script::StaleRenew => {
-                    renewal.or(unless(!facts.self_renewing, "the library renews by itself"))
-                }
-                Script::CrashAfterRenewal => renewal,
-                Script::OutageAfterRenewal => proxy.or(renewal),
-                Script::DeadHolderWaiters => crash,
-                Script::TwoCallers => unless(self.clients > 1, "the worker has only one client"),
-                Script::CancelAtHandoff => cancel,
-                Script::LongHold
-                | Script::WaiterGivesUp
-                | Script::ReleaseTwice
-                | Script::TimeoutAtHandoff
-                | Script::Contention => None,
-            },
-        }
+        (!is_met).then_some(why)
     }
 }

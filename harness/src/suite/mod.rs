@@ -7,11 +7,14 @@
 
 mod case;
 mod cluster;
+mod confirm;
 mod discover;
 mod disturb;
+mod disturbances;
 mod faults;
 mod history;
 mod lock;
+mod operation;
 mod options;
 mod plan;
 mod rivals;
@@ -35,11 +38,11 @@ pub(crate) use self::cluster::NO_SYSTEM;
 pub(crate) use self::options::Options;
 use self::rivals::Rivals;
 use self::schedule::Schedule;
-use crate::host::{self, Host, HostOptions};
+use crate::host::HostOptions;
 use crate::images::Say;
 use crate::record::{FolderError, RunFolder};
-use crate::run::{RunError, signals};
 use crate::system::System;
+use crate::testbed::{self, RunError, Testbed, signals};
 
 /// Runs a test. Returns its folder, to which the results have not been written yet.
 ///
@@ -50,7 +53,7 @@ pub(crate) async fn run(
     system: Option<&dyn System>,
     bar: &ProgressBar,
 ) -> Result<(PathBuf, Results), RunError> {
-    let run_id = format!("{:08x}", rand::random::<u32>());
+    let run_id = testbed::new_run_id();
     let folder = match &options.out {
         Some(dir)
             if dir
@@ -74,10 +77,9 @@ pub(crate) async fn run(
         say: Say::new(move |text| progress.set_message(text.to_owned())),
         ..HostOptions::default()
     };
-    crate::run::clean_up(&host_options.say).await;
-    let host = host::open(options.host, host_options).await?;
-    let results = test(options, system, &host, &run_id, &folder.dir, bar).await;
-    let stopped = host.stop().await;
+    let mut testbed = Testbed::open(options.host, host_options).await?;
+    let results = test(options, system, &mut testbed, &run_id, &folder.dir, bar).await;
+    let stopped = testbed.host.stop().await;
     let mut results = results?;
     if let Err(e) = stopped {
         results
@@ -90,7 +92,7 @@ pub(crate) async fn run(
 async fn test(
     options: Options,
     system: Option<&dyn System>,
-    host: &Arc<dyn Host>,
+    testbed: &mut Testbed,
     run_id: &str,
     dir: &Path,
     bar: &ProgressBar,
@@ -99,7 +101,7 @@ async fn test(
     let mut interrupts = signals::listen();
     let preparing = async {
         bar.set_message("starting the servers");
-        let cluster = Cluster::start(&options, system, host, run_id, dir).await?;
+        let cluster = Cluster::start(&options, system, testbed, run_id, dir).await?;
         bar.set_message("starting the worker");
         let lock = discover::discover(&cluster, options.ttl, dir).await;
         Ok::<_, RunError>((lock.map_err(RunError::Setup)?, cluster))
@@ -123,6 +125,7 @@ async fn test(
         lock,
         rivals: Rivals::new(dir.join("logs")),
         dir: dir.into(),
+        started: Default::default(),
     });
     bar.set_message("cases");
     let mut schedule = Schedule::new(cx.clone());
@@ -131,8 +134,8 @@ async fn test(
         Some(()) = interrupts.recv() => results.interrupted = true,
     }
     schedule.stop().await;
-    for node in 0..cx.cluster.nodes.len() {
-        if let Some(how) = host.node_exit(node).await {
+    for node in 0..testbed.nodes.len() {
+        if let Some(how) = testbed.host.node_exit(node).await {
             results.failure = Some(format!(
                 "server {node} exited ({how}); see its log in logs/"
             ));

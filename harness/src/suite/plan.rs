@@ -2,39 +2,10 @@
 
 use fencepost_history::words;
 
-use crate::proxy::{RequestId, StopAt};
-
-words! {
-    /// A lock operation together with the state that it starts from.
-    #[derive(PartialOrd, Ord)]
-    Operation {
-        Acquire = "acquire",
-        AcquireHeld = "acquire-held",
-        Takeover = "takeover",
-        Wait = "wait",
-        WaitTimeout = "wait-timeout",
-        Renew = "renew",
-        Release = "release",
-    }
-}
-
-words! {
-    /// What happens to a request. The simplest to understand comes first.
-    #[derive(PartialOrd, Ord)]
-    Disturbance {
-        Interleave = "interleave",
-        InterleaveCycle = "interleave-cycle",
-        Cancel = "cancel",
-        KillBefore = "kill-before",
-        KillAfter = "kill-after",
-        DelayPastLease = "delay-past-lease",
-        DelayResponse = "delay-response",
-        DropRequest = "drop-request",
-        DropResponse = "drop-response",
-        Outage = "outage",
-        NoResponse = "no-response",
-    }
-}
+use super::disturbances::{self, Disturbance, Position};
+use super::lock::Need;
+use super::operation::Operation;
+use crate::proxy::RequestId;
 
 words! {
     /// How many of the servers the client can reach.
@@ -71,79 +42,21 @@ const POLLING: usize = 4;
 const MOST_OCCURRENCES: usize = 8;
 
 /// One disturbance of one request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Step {
+#[derive(Clone)]
+pub(super) struct Injection {
     /// The request's position in its operation, from 1.
     pub number: usize,
     pub request: RequestId,
-    pub disturbance: Disturbance,
+    pub disturbance: &'static dyn Disturbance,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Case {
-    /// Without steps the operation runs undisturbed, and its requests are recorded. A second step
-    /// disturbs a request with which the client reacts to the first.
-    Operation(Operation, Vec<Step>),
+#[derive(Clone)]
+pub(super) enum Case {
+    /// Without injections the operation runs undisturbed, and its requests are recorded. A second
+    /// one disturbs a request with which the client reacts to the first.
+    Operation(Operation, Vec<Injection>),
     Quorum(Operation, Quorum),
     Script(Script),
-}
-
-impl Operation {
-    fn describe(self) -> &'static str {
-        match self {
-            Operation::Acquire => "A acquires a free lock",
-            Operation::AcquireHeld => "A tries a lock that B holds",
-            Operation::Takeover => "A takes over the lock of a crashed holder",
-            Operation::Wait => "A waits for a lock that B releases",
-            Operation::WaitTimeout => "A waits for a lock until its wait times out",
-            Operation::Renew => "A renews its lease",
-            Operation::Release => "A releases its lock",
-        }
-    }
-
-    /// The method of the lock that it calls.
-    pub(crate) fn method(self) -> &'static str {
-        match self {
-            Operation::Renew | Operation::Release => self.name(),
-            _ => Operation::Acquire.name(),
-        }
-    }
-
-    /// The simpler operation whose cases already cover the requests that both start with.
-    pub(crate) fn baseline(self) -> Option<Operation> {
-        match self {
-            Operation::Takeover => Some(Operation::Acquire),
-            Operation::Wait | Operation::WaitTimeout => Some(Operation::AcquireHeld),
-            _ => None,
-        }
-    }
-}
-
-impl Disturbance {
-    pub(crate) fn stop_at(self) -> StopAt {
-        match self {
-            Self::Cancel | Self::KillAfter | Self::DelayResponse | Self::DropResponse => {
-                StopAt::Response
-            }
-            _ => StopAt::Request,
-        }
-    }
-
-    fn describe(self) -> &'static str {
-        match self {
-            Self::Interleave => "is held while a rival acts",
-            Self::InterleaveCycle => "is held while a rival acquires and releases the lock",
-            Self::Cancel => "is applied, and the acquire is cancelled before the response",
-            Self::KillBefore => "never arrives, because A is killed",
-            Self::KillAfter => "is applied, and then A is killed",
-            Self::DelayPastLease => "is delayed past the lease",
-            Self::DelayResponse => "is applied, and its response is delayed past the lease",
-            Self::DropRequest => "is dropped, and the connection is reset",
-            Self::DropResponse => "is applied, but the connection is reset before the response",
-            Self::Outage => "fails, and so does every later request for a whole lease",
-            Self::NoResponse => "gets no response, and the connection stays open",
-        }
-    }
 }
 
 impl Script {
@@ -172,12 +85,12 @@ impl Script {
 
 impl Case {
     /// The name that `--case` takes, such as `release/2/delay-past-lease`.
-    pub(crate) fn id(&self) -> String {
+    pub(super) fn id(&self) -> String {
         match self {
             Case::Operation(operation, steps) => {
                 let steps = steps
                     .iter()
-                    .map(|s| format!("/{}/{}", s.number, s.disturbance));
+                    .map(|s| format!("/{}/{}", s.number, s.disturbance.about().name));
                 format!("{operation}{}", steps.collect::<String>())
             }
             Case::Quorum(operation, quorum) => format!("{operation}/{quorum}"),
@@ -185,7 +98,7 @@ impl Case {
         }
     }
 
-    pub(crate) fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         match self {
             Case::Operation(operation, steps) => {
                 let steps = steps.iter().enumerate().map(|(nth, step)| {
@@ -198,7 +111,7 @@ impl Case {
                         },
                         step.number,
                         step.request.command,
-                        step.disturbance.describe()
+                        step.disturbance.about().description
                     )
                 });
                 format!("{}.{}", operation.describe(), steps.collect::<String>())
@@ -221,7 +134,7 @@ impl Case {
     }
 
     /// The method of the lock that the case is about.
-    pub(crate) fn method(&self) -> &'static str {
+    pub(super) fn method(&self) -> &'static str {
         match self {
             Case::Operation(operation, _) | Case::Quorum(operation, _) => operation.method(),
             Case::Script(Script::StaleRelease | Script::ReleaseTwice) => {
@@ -237,29 +150,59 @@ impl Case {
         }
     }
 
-    /// Whether B holds the lock with a longer lease than A's. A late renewal that cuts B's lease
-    /// down to A's shows only then, and so does a waiter that sleeps until the holder's lease
-    /// would end.
-    pub(crate) fn needs_long_lease(&self) -> bool {
-        let Case::Operation(operation, steps) = self else {
-            return false;
-        };
-        steps.iter().any(|step| {
-            matches!(
-                (operation, step.disturbance),
-                (Operation::Renew, Disturbance::DelayPastLease)
-                    | (Operation::Wait, Disturbance::Interleave)
-            )
-        })
+    pub(super) fn needs(&self) -> Vec<Need> {
+        use Need::*;
+        match self {
+            Case::Operation(operation, steps) => {
+                let of_steps = steps.iter().flat_map(|s| s.disturbance.about().needs);
+                operation.needs().iter().chain(of_steps).copied().collect()
+            }
+            Case::Quorum(operation, _) => [&[Server, ThreeServers], operation.needs()].concat(),
+            Case::Script(script) => match script {
+                Script::FractionalLease
+                | Script::ExpiredWaiter
+                | Script::StaleRelease
+                | Script::KleppmannPause => vec![Lease],
+                Script::StaleRenew => vec![Renewal, RenewalOnRequest],
+                Script::CrashAfterRenewal => vec![Renewal],
+                Script::OutageAfterRenewal => vec![Server, Renewal],
+                Script::DeadHolderWaiters => vec![Crash],
+                Script::TwoCallers => vec![TwoClients],
+                Script::CancelAtHandoff => vec![Cancellation],
+                _ => Vec::new(),
+            },
+        }
+    }
+
+    /// The operation whose requests it records, if it is an undisturbed one.
+    pub(super) fn records(&self) -> Option<Operation> {
+        match self {
+            Case::Operation(operation, steps) if steps.is_empty() => Some(*operation),
+            _ => None,
+        }
+    }
+
+    /// Whether B holds the lock with a longer lease than A's.
+    pub(super) fn needs_long_lease(&self) -> bool {
+        matches!(self, Case::Operation(operation, steps)
+            if steps.iter().any(|s| s.disturbance.about().long_lease_in == Some(*operation)))
     }
 
     /// Orders cases from the simplest to understand. A case that names a request comes before a
     /// script, because it points at a line of the client. A wrong quorum also fails such cases
     /// whenever servers time out, so the quorum cases come before them.
-    pub(crate) fn rank(&self) -> impl Ord + use<> {
+    pub(super) fn rank(&self) -> impl Ord + use<> {
         match self {
             Case::Operation(operation, steps) => {
-                let order: Vec<_> = steps.iter().map(|s| (s.disturbance, s.number)).collect();
+                let place = |name| {
+                    disturbances::ALL
+                        .iter()
+                        .position(|d| d.about().name == name)
+                };
+                let order = steps
+                    .iter()
+                    .map(|s| (place(s.disturbance.about().name), s.number));
+                let order: Vec<_> = order.collect();
                 (2 * steps.len(), order, Some(*operation), None, None)
             }
             Case::Quorum(operation, quorum) => (1, vec![], Some(*operation), None, Some(*quorum)),
@@ -268,7 +211,7 @@ impl Case {
     }
 
     /// Whether this is the case `id`, or must run to discover it.
-    pub(crate) fn leads_to(&self, id: &str) -> bool {
+    pub(super) fn leads_to(&self, id: &str) -> bool {
         let own = self.id();
         let needed_as_baseline = |operation: Operation| {
             let wanted = id.split('/').next().and_then(Operation::of);
@@ -276,12 +219,12 @@ impl Case {
         };
         id == own
             || id.starts_with(&format!("{own}/"))
-            || matches!(self, Case::Operation(op, steps) if steps.is_empty() && needed_as_baseline(*op))
+            || self.records().is_some_and(needed_as_baseline)
     }
 }
 
 /// The cases that need no recorded requests.
-pub(crate) fn first_cases() -> Vec<Case> {
+pub(super) fn first_cases() -> Vec<Case> {
     use Operation::{Acquire, Release, Renew};
     let recordings = Operation::ALL
         .iter()
@@ -296,9 +239,9 @@ pub(crate) fn first_cases() -> Vec<Case> {
 }
 
 /// `id` with its misspelt words corrected, if it has any.
-pub(crate) fn corrected(id: &str) -> Option<String> {
+pub(super) fn corrected(id: &str) -> Option<String> {
     let words = (Operation::ALL.iter().map(|word| word.name()))
-        .chain(Disturbance::ALL.iter().map(|word| word.name()))
+        .chain(disturbances::ALL.iter().map(|d| d.about().name))
         .chain(Quorum::ALL.iter().map(|word| word.name()))
         .chain(Script::ALL.iter().map(|word| word.name()));
     let correct = |part| crate::refusal::nearest(part, words.clone()).unwrap_or(part);
@@ -308,7 +251,7 @@ pub(crate) fn corrected(id: &str) -> Option<String> {
 
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
 /// requests of [`Operation::baseline`].
-pub(crate) fn disturbed(
+pub(super) fn disturbed(
     operation: Operation,
     requests: &[RequestId],
     baseline: &[RequestId],
@@ -318,61 +261,36 @@ pub(crate) fn disturbed(
         .zip(baseline)
         .take_while(|(a, b)| a == b)
         .count();
-    let acquires = operation.method() == Operation::Acquire.method();
-    let useful = |step: &Step| match step.disturbance {
-        // During a wait the holder releases the lock instead, which can lose a wake-up.
-        Disturbance::Interleave if operation == Operation::Wait => true,
-        _ if step.number <= covered => false,
-        // It makes what an earlier request has read stale, although the lock is free again.
-        Disturbance::InterleaveCycle => step.number > 1 && acquires,
-        Disturbance::Cancel => acquires,
-        Disturbance::KillBefore => step.number > 1 || !acquires,
-        // After any other response, this is the same as a kill before the next request.
-        Disturbance::KillAfter => step.number == requests.len(),
-        Disturbance::Outage => step.number == 1,
-        _ => true,
+    let useful = |step: &Injection| {
+        step.disturbance.applies(&Position {
+            operation,
+            is_first: step.number == 1,
+            is_last: step.number == requests.len(),
+            is_new: step.number > covered,
+        })
     };
-    steps(operation, requests, Disturbance::ALL)
+    injections(operation, requests)
         .filter(useful)
         .map(|step| Case::Operation(operation, vec![step]))
         .collect()
 }
 
 /// The cases that add a second disturbance to `case`, given the `requests` that followed its first.
-pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
-    use Disturbance::{DelayPastLease, DropRequest, DropResponse, Interleave, KillBefore};
-    let Case::Operation(operation, first) = case else {
-        return Vec::new();
-    };
-    let [
-        Step {
-            disturbance: DropRequest | DropResponse,
-            ..
-        },
-    ] = first[..]
-    else {
-        return Vec::new();
-    };
-    steps(
-        *operation,
-        requests,
-        &[
-            Interleave,
-            KillBefore,
-            DelayPastLease,
-            DropRequest,
-            DropResponse,
-        ],
-    )
-    .map(|second| Case::Operation(*operation, vec![first[0].clone(), second]))
-    .collect()
+pub(super) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
+    match case {
+        Case::Operation(operation, first)
+            if first.len() == 1 && first[0].disturbance.about().starts_pair =>
+        {
+            injections(*operation, requests)
+                .filter(|second| second.disturbance.about().ends_pair)
+                .map(|second| Case::Operation(*operation, vec![first[0].clone(), second]))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
-fn steps<'a>(
-    operation: Operation,
-    requests: &'a [RequestId],
-    disturbances: &'a [Disturbance],
-) -> impl Iterator<Item = Step> + 'a {
+fn injections(operation: Operation, requests: &[RequestId]) -> impl Iterator<Item = Injection> {
     let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
     let repeats = move |request: &RequestId| {
         let same = requests.iter().filter(|r| r.command == request.command);
@@ -388,7 +306,7 @@ fn steps<'a>(
         .zip(requests)
         .filter(move |(_, request)| !repeats(request));
     distinct.flat_map(move |(number, request)| {
-        disturbances.iter().map(move |disturbance| Step {
+        disturbances::ALL.iter().map(move |disturbance| Injection {
             number,
             request: request.clone(),
             disturbance: *disturbance,
@@ -419,7 +337,7 @@ mod tests {
             &requests(&["GET", "DEL"]),
             &[],
         ));
-        assert_eq!(cases.len(), 2 * Disturbance::ALL.len() - 6);
+        assert_eq!(cases.len(), 2 * disturbances::ALL.len() - 6);
         assert!(cases.contains(&"release/2/delay-past-lease".into()));
         assert!(!cases.contains(&"release/1/kill-after".into()));
         assert!(!cases.contains(&"release/2/outage".into()));

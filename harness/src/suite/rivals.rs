@@ -36,6 +36,11 @@ impl Rivals {
         }
     }
 
+    /// Gives the next case new processes.
+    pub(super) async fn retire(&self) {
+        *self.last.lock().await = None;
+    }
+
     pub(super) async fn seats(&self, cluster: &Cluster, lock: &Lock) -> Result<Seats, String> {
         let clients = lock.clients.min(2);
         let capacity = lock.clients.min(CASES * clients);

@@ -8,62 +8,40 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
 use super::case::{self, Attempt, Context};
-use super::plan::{self, Case, Operation};
+use super::confirm::{self, Alone};
+use super::operation::Operation;
+use super::plan::{self, Case};
 use crate::proxy::RequestId;
 
-/// How often a case is tried before an inconclusive result stands.
+/// How often a case is tried before it counts as not reached.
 const ATTEMPTS: u32 = 3;
 
-/// The number of an attempt that runs alone.
-const DECISIVE: u32 = ATTEMPTS + 1;
+const NOT_RECURRED: &str = "A case failed beside other cases, but not when it ran alone in fresh processes. A busy machine can cause this.";
+const NEEDS_OTHERS: &str = "A safety violation did not recur when its case ran alone in fresh processes. It needs the other cases' traffic in the rivals' processes, or rare timing, so its command repeats the whole test.";
 
-/// Cases that run at once even on an overloaded machine.
-const FEWEST_JOBS: usize = 4;
-
-const REPEATED: &str = "A case missed a deadline or a waiter's turn once, but not when it was repeated. A busy machine can cause this.";
+struct Finished {
+    case: Case,
+    attempt: Attempt,
+    alone: Alone,
+}
 
 pub(super) struct Schedule {
     cx: Arc<Context>,
     /// Each with the number of its next attempt.
     waiting: VecDeque<(Case, u32)>,
-    /// Last attempts that could fail the test. They run alone at the end, so that the test's own
-    /// load cannot cause its verdict, unless the test has failed already.
-    decisive: VecDeque<Case>,
     running: JoinSet<(Case, u32, Attempt)>,
-    /// How many cases may run at once. It shrinks while the machine is overloaded.
-    jobs: usize,
-    started: usize,
-    /// Cases that were repeated after a liveness violation on an overloaded machine.
-    missed_deadline: Vec<Case>,
-    /// Cases that failed although their script did not run to its end.
-    cut_short: Vec<Case>,
-    results: Vec<(Case, CaseResult)>,
+    finished: Vec<Finished>,
     /// The requests of each undisturbed operation. One that failed or was not reached has none.
     pub recorded: BTreeMap<Operation, Vec<RequestId>>,
-}
-
-/// The attempt that follows an inconclusive one. A result that would keep the test from passing
-/// stands only after a decisive attempt.
-fn next_attempt(attempt: u32, status: CaseStatus) -> Option<u32> {
-    match status {
-        CaseStatus::NotReached | CaseStatus::Passed => (attempt < ATTEMPTS).then_some(attempt + 1),
-        _ if attempt == 1 => Some(2),
-        _ => (attempt != DECISIVE).then_some(DECISIVE),
-    }
 }
 
 impl Schedule {
     pub(super) fn new(cx: Arc<Context>) -> Schedule {
         let mut schedule = Schedule {
-            jobs: cx.options.jobs,
             cx,
             waiting: VecDeque::new(),
-            decisive: VecDeque::new(),
             running: JoinSet::new(),
-            started: 0,
-            missed_deadline: Vec::new(),
-            cut_short: Vec::new(),
-            results: Vec::new(),
+            finished: Vec::new(),
             recorded: BTreeMap::new(),
         };
         schedule.add(plan::first_cases());
@@ -75,82 +53,103 @@ impl Schedule {
             cases.retain(|case| case.leads_to(id));
         }
         for case in cases {
-            match self.cx.lock.excludes(&case) {
+            match case.needs().into_iter().find_map(|n| self.cx.lock.lacks(n)) {
                 None => self.waiting.push_back((case, 1)),
                 Some(why) => {
-                    let mut result = case::planned(&self.cx, &case);
-                    (result.status, result.reason) = (CaseStatus::NotApplicable, why.into());
-                    self.results.push((case, result));
+                    let status = CaseStatus::NotApplicable;
+                    let attempt = Attempt::without_run(&self.cx, &case, status, why.into());
+                    self.finish(case, attempt, Alone::NotTried);
                 }
             }
         }
-    }
-
-    /// The next attempt that may start now.
-    fn next(&mut self) -> Option<(Case, u32)> {
-        if self.running.len() >= self.jobs {
-            return None;
-        }
-        self.waiting.pop_front().or_else(|| {
-            let has_failed = self.results.iter().any(|(_, r)| r.failure.is_some());
-            let may_start = has_failed || self.running.is_empty();
-            Some((self.decisive.pop_front_if(|_| may_start)?, DECISIVE))
-        })
     }
 
     /// Runs until no case is left. If the future is dropped, the results so far remain.
     pub(super) async fn run(&mut self, bar: &ProgressBar) {
         loop {
-            while let Some((case, attempt)) = self.next() {
-                self.started += 1;
+            self.run_waiting(bar).await;
+            self.sort();
+            let results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
+            if let Some(at) = confirm::next(&results.collect::<Vec<_>>()) {
+                self.repeat_alone(at).await;
+                continue;
+            }
+            // An operation that did not pass has no requests to be the baseline of another.
+            let ran = self
+                .finished
+                .iter()
+                .filter(|f| f.attempt.result.folder.is_some());
+            let mut operations = ran.filter_map(|f| f.case.records());
+            match operations.find(|operation| !self.recorded.contains_key(operation)) {
+                Some(operation) => self.follow_up(&Case::Operation(operation, vec![]), vec![]),
+                None => return,
+            }
+        }
+    }
+
+    async fn run_waiting(&mut self, bar: &ProgressBar) {
+        loop {
+            while self.running.len() < self.cx.options.jobs
+                && let Some((case, number)) = self.waiting.pop_front()
+            {
                 let cx = self.cx.clone();
-                let lock_name = format!("fp{}-{:04}", cx.cluster.run_id, self.started);
                 self.running.spawn(async move {
-                    let ran = case::run(&cx, &case, &lock_name).await;
-                    (case, attempt, ran)
+                    // The case of `--case` must not depend on those that led to it.
+                    if cx.options.case == Some(case.id()) {
+                        cx.rivals.retire().await;
+                    }
+                    let attempt = case::run(&cx, &case).await;
+                    (case, number, attempt)
                 });
             }
-            let done = self.results.len();
-            let left = self.running.len() + self.waiting.len() + self.decisive.len();
-            bar.set_length((done + left) as u64);
+            let done = self.finished.len();
+            bar.set_length((done + self.running.len() + self.waiting.len()) as u64);
             bar.set_position(done as u64);
-            let (case, attempt, ran) = match self.running.join_next().await {
+            let (case, number, attempt) = match self.running.join_next().await {
                 Some(Ok(finished)) => finished,
                 Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
                 None => return,
             };
-            let jobs = if ran.overloaded {
-                self.jobs * 7 / 8
+            let result = &attempt.result;
+            if result.status == CaseStatus::NotReached && number < ATTEMPTS {
+                self.waiting.push_back((case, number + 1));
+            } else if self.cx.options.case.is_some() && confirm::is_safety_violation(result) {
+                self.finish(case, attempt, Alone::Confirmed);
             } else {
-                self.jobs + 1
-            };
-            self.jobs = jobs.max(FEWEST_JOBS).min(self.cx.options.jobs);
-            let next = next_attempt(attempt, ran.result.status);
-            if let Some(next) = next.filter(|_| ran.is_inconclusive(&case)) {
-                if ran.result.failure.is_some() {
-                    self.missed_deadline.push(case.clone());
-                }
-                match next {
-                    DECISIVE => self.decisive.push_back(case),
-                    _ => self.waiting.push_back((case, next)),
-                }
-                continue;
+                self.finish(case, attempt, Alone::NotTried);
             }
-            if !ran.reached && ran.result.failure.is_some() {
-                self.cut_short.push(case.clone());
-            }
-            let Attempt {
-                mut result,
-                requests,
-                ..
-            } = ran;
-            if result.failure.is_none() && self.missed_deadline.contains(&case) {
-                result.notes.push(REPEATED.into());
-            }
-            let passed = result.status == CaseStatus::Passed;
-            self.follow_up(&case, if passed { requests } else { Vec::new() });
-            self.results.push((case, result));
         }
+    }
+
+    /// Runs a finished case again, in fresh processes. No other case may be running.
+    async fn repeat_alone(&mut self, at: usize) {
+        let (cx, first) = (self.cx.clone(), &mut self.finished[at]);
+        let result = &mut first.attempt.result;
+        case::set_aside(&cx, result);
+        cx.rivals.retire().await;
+        let mut again = case::run(&cx, &first.case).await;
+        if confirm::is_safety_violation(result) && !confirm::is_alike(result, &again.result) {
+            result.repeat = cx.options.command(None);
+            result.notes.push(NEEDS_OTHERS.into());
+            first.alone = Alone::NotRepeated;
+            return;
+        }
+        if result.failure.is_some() && !confirm::is_bad(&again.result) {
+            again.result.notes.push(NOT_RECURRED.into());
+        }
+        let case = self.finished.remove(at).case;
+        self.finish(case, again, Alone::Confirmed);
+    }
+
+    fn finish(&mut self, case: Case, mut attempt: Attempt, alone: Alone) {
+        if attempt.result.status == CaseStatus::Passed {
+            self.follow_up(&case, std::mem::take(&mut attempt.requests));
+        }
+        self.finished.push(Finished {
+            case,
+            attempt,
+            alone,
+        });
     }
 
     fn follow_up(&mut self, case: &Case, requests: Vec<RequestId>) {
@@ -179,38 +178,36 @@ impl Schedule {
         }
     }
 
-    /// The results, with the cases that best explain a bug first. A case about the faulty method
-    /// explains it better than one that met it on the way.
-    pub(super) fn into_results(mut self) -> Vec<CaseResult> {
-        self.results.sort_by_key(|(case, result)| {
-            let failure = result.failure.as_ref();
-            let is_incidental = failure.is_some_and(|f| f.method != result.method);
-            (is_incidental, self.cut_short.contains(case), case.rank())
+    /// Puts the cases that best explain a bug first. A case about the faulty method explains it
+    /// better than one that met it on the way.
+    fn sort(&mut self) {
+        self.finished.sort_by_key(|Finished { case, attempt, .. }| {
+            let failure = attempt.result.failure.as_ref();
+            let is_incidental = failure.is_some_and(|f| f.method != attempt.result.method);
+            (
+                is_incidental,
+                failure.is_some() && !attempt.reached,
+                case.rank(),
+            )
         });
-        self.results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    /// The results. A finding begins with a case that fails alone, if it has one.
+    pub(super) fn into_results(mut self) -> Vec<CaseResult> {
+        self.sort();
+        let confirmed = self.finished.iter().filter(|f| f.alone == Alone::Confirmed);
+        let confirmed: Vec<CaseResult> = confirmed.map(|f| f.attempt.result.clone()).collect();
+        self.finished.sort_by_key(|f| {
+            f.alone == Alone::NotRepeated && confirmed.iter().any(|c| c.explains(&f.attempt.result))
+        });
+        self.finished
+            .into_iter()
+            .map(|f| f.attempt.result)
+            .collect()
     }
 
     /// Ends the cases that are still running.
     pub(super) async fn stop(&mut self) {
         self.running.shutdown().await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_inconclusive_failure_stands_only_after_a_decisive_attempt() {
-        use CaseStatus::{Failed, NotReached};
-        let attempts = |statuses: &[CaseStatus]| {
-            statuses
-                .iter()
-                .try_fold(1, |attempt, status| next_attempt(attempt, *status))
-        };
-        assert_eq!(attempts(&[Failed, Failed]), Some(DECISIVE));
-        assert_eq!(attempts(&[NotReached, NotReached, Failed]), Some(DECISIVE));
-        assert_eq!(attempts(&[Failed; 3]), None);
-        assert_eq!(attempts(&[NotReached; 3]), None);
     }
 }

@@ -205,6 +205,16 @@ impl Stage {
         self.with_grant(actor, Op::Release);
     }
 
+    /// Releases the lock if the client holds it, and returns whether it did.
+    pub(super) async fn release_if_held(&mut self, actor: Actor) -> bool {
+        let holds = self.holds(actor);
+        if holds {
+            self.release(actor);
+            self.returned(actor, SLACK).await;
+        }
+        holds
+    }
+
     /// Cancels the open acquire of A, if it has one.
     pub(super) fn cancel(&self) {
         if let Some(call) = self.client(A).call.filter(|call| call.f == F::Acquire) {

@@ -3,14 +3,12 @@
 use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
-use fencepost_checker::fold::Who;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Role, Verdict, VerdictFile};
 use fencepost_history::Reader;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 
-use super::history::Actor;
-use super::plan::Operation;
+use super::operation::Operation;
 
 /// Checks the folder, writes its `verdict.json`, and updates `result`. A violation or a harness
 /// failure overrides the status that the script gave.
@@ -72,7 +70,7 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     };
     let at = result.details.at.map(|at| at.time);
     let at = at.or(result.story.iter().map(|step| step.time).max());
-    let mut explanation = with_actor_names(&result.reason);
+    let mut explanation = result.reason.clone();
     if let Some(leadership) = verdict.leadership().first()
         && check.starts_with(checks::DOUBLE_HOLDER)
     {
@@ -82,12 +80,9 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
             explanation += &format!("; there were two leaders for at least {ms} ms");
         }
     }
-    Some(Failure::new(
-        check,
-        method,
-        explanation,
-        at.unwrap_or(i64::MAX),
-    ))
+    let mut failure = Failure::new(check, method, explanation, at.unwrap_or(i64::MAX));
+    failure.assumes_token_order = result.details.assumes_token_order;
+    Some(failure)
 }
 
 fn notes(verdict: &VerdictFile) -> Vec<String> {
@@ -111,19 +106,4 @@ fn notes(verdict: &VerdictFile) -> Vec<String> {
         return Vec::new();
     };
     vec![note.into()]
-}
-
-/// Replaces the checker's names for clients by those of the trace.
-fn with_actor_names(sentence: &str) -> String {
-    let who = |actor: Actor| Who {
-        process: 0,
-        worker: Some(actor.worker() as u32),
-        client: Some(actor as u32 % 2),
-    };
-    let clients = Actor::ALL.map(|actor| (who(actor), actor));
-    let workers = Actor::ALL.map(|actor| (who(actor).whole(), actor));
-    let names = clients.into_iter().chain(workers);
-    names.fold(sentence.into(), |text, (who, actor)| {
-        text.replace(&who.to_string(), &actor.to_string())
-    })
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{Stamp, names};
 use fencepost_nemesis::Stat;
-use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
+use fencepost_workloads::protocol::{Answer, Hello, Init, Op};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
@@ -17,10 +17,10 @@ use tokio::process::Child;
 use tokio::sync::watch;
 
 use super::history::{Actor, History};
-use crate::host::log::last_lines;
+use crate::host::log::last_words;
 use crate::proxy::Proxy;
 use crate::record::trim_log;
-use crate::worker::{Asked, Heard, Link, Reading, Session};
+use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// How often a worker is asked for its claims.
 const PING: Duration = Duration::from_millis(100);
@@ -39,16 +39,10 @@ enum Status {
 
 struct State {
     session: Session,
-    /// The case and actor of each open operation, by [`Asked::slot`].
+    /// The case and actor of each open operation, by the id of its request.
     calls: HashMap<usize, (Arc<History>, Actor)>,
-    next_slot: usize,
     /// The cases that it serves, with its worker number in each.
     cases: Vec<(Weak<History>, usize)>,
-    ping_open: bool,
-    /// When the last ping that it has responded to was sent.
-    responded_to: Option<Instant>,
-    /// When its output was last found empty.
-    output_empty: Instant,
     killed: bool,
 }
 
@@ -85,11 +79,7 @@ impl Worker {
             state: Mutex::new(State {
                 session: Session::new(init.worker as usize, link),
                 calls: HashMap::new(),
-                next_slot: 0,
                 cases: Vec::new(),
-                ping_open: false,
-                responded_to: None,
-                output_empty: Instant::now(),
                 killed: false,
             }),
             status: watch::Sender::new(Status::Starting),
@@ -111,13 +101,8 @@ impl Worker {
 
     /// A sentence about the worker, followed by the end of its standard error.
     pub(super) fn explain(&self, what: &str) -> String {
-        match &last_lines(&self.log)[..] {
-            [] => format!("the worker {what}"),
-            lines => format!(
-                "the worker {what}; its standard error ends: {}",
-                lines.join(" | ")
-            ),
-        }
+        let last = last_words(&self.log).map(|words| format!("; {words}"));
+        format!("the worker {what}{}", last.unwrap_or_default())
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -127,7 +112,7 @@ impl Worker {
     /// Whether it has responded to a ping that was sent after `time`. A worker reads its input in
     /// order, so it has then read every earlier line.
     pub(super) fn has_read(&self, time: Instant) -> bool {
-        self.state.lock().responded_to > Some(time)
+        self.state.lock().session.responsive_at > self.stamp(time).time
     }
 
     /// From now on its claims and events go into this history, as worker `number`.
@@ -143,10 +128,9 @@ impl Worker {
         if !self.is_running() {
             return;
         }
-        let slot = state.next_slot;
-        state.next_slot += 1;
+        let slot = state.session.next_id() as usize;
         state.calls.insert(slot, (history.clone(), actor));
-        history.invoke(actor, client, &op, state.session.next_id());
+        history.invoke(actor, client, &op, slot as u64);
         self.send(&mut state, op, Some(slot));
     }
 
@@ -155,8 +139,7 @@ impl Worker {
         let mut state = self.state.lock();
         let call = history.state().client(actor).call.clone();
         if let Some(call) = call {
-            let slot = state.session.asked(call.id).and_then(|asked| asked.slot);
-            state.calls.retain(|open, _| Some(*open) != slot);
+            state.calls.remove(&(call.id as usize));
             state.session.abandon_one(call.id);
             history.complete(actor, Answer::Info(why.into()), None);
         }
@@ -169,17 +152,14 @@ impl Worker {
         session.send();
     }
 
+    /// Each case derives its own index from the time.
+    fn stamp(&self, at: Instant) -> Stamp {
+        let time = at.saturating_duration_since(self.epoch).as_nanos() as i64;
+        Stamp { index: 0, time }
+    }
+
     fn send(&self, state: &mut State, op: Op, slot: Option<usize>) {
-        let asked = Asked {
-            op: op.name(),
-            slot,
-            // Each case derives its own index from the time.
-            stamp: Stamp {
-                index: 0,
-                time: self.epoch.elapsed().as_nanos() as i64,
-            },
-            budget: i64::MAX,
-        };
+        let asked = Asked::new(&op, slot, self.stamp(Instant::now()), i64::MAX);
         state.session.ask(op, asked);
         state.session.send();
     }
@@ -224,11 +204,11 @@ impl Worker {
     }
 
     fn ping(&self) {
-        let mut state = self.state.lock();
-        if self.is_running() && !std::mem::replace(&mut state.ping_open, true) {
-            self.send(&mut state, Op::Ping, None);
-        }
-        state.session.send();
+        self.tell(|session| {
+            if self.is_running() {
+                session.ping(self.stamp(Instant::now()), i64::MAX);
+            }
+        });
     }
 
     /// Handles everything that the worker has written.
@@ -237,42 +217,35 @@ impl Worker {
         let (before, mut heard) = (Instant::now(), Vec::new());
         let reading = state.session.read(|line| heard.push(line));
         for line in heard {
-            self.handle(&mut state, line)?;
+            self.handle(&mut state, line);
         }
-        if state.session.link().unfinished().is_empty() {
-            state.output_empty = before;
-        }
-        reading.map_err(|e| format!("broke the protocol: {e}"))
+        state.session.found_empty(self.stamp(before));
+        reading.map_err(|e| match e {
+            WorkerError::Greeting { why, .. } => why.to_string(),
+            e => format!("broke the protocol: {e}"),
+        })
     }
 
-    fn handle(&self, state: &mut State, heard: Heard) -> Result<(), String> {
+    fn handle(&self, state: &mut State, heard: Heard) {
         let instant = |stamp: Stamp| self.epoch + Duration::from_nanos(stamp.time.unsigned_abs());
         let cases = state.cases.iter();
         let cases = cases.filter_map(|(case, number)| Some((case.upgrade()?, *number)));
         match heard {
+            Heard::Hello(hello) => drop(self.status.send_replace(Status::Ready(hello))),
+            Heard::Claims { claims, pinged } => {
+                cases.for_each(|(case, n)| case.claims(n, &claims, instant(pinged)));
+            }
             Heard::Answer {
                 asked,
                 answer,
                 after,
-            } => match (asked.slot, answer) {
-                (Some(slot), answer) => {
-                    if let Some((history, actor)) = state.calls.remove(&slot) {
-                        history.complete(actor, answer, after.map(instant));
-                    }
+            } => {
+                if let Some((history, actor)) = asked.slot.and_then(|s| state.calls.remove(&s)) {
+                    history.complete(actor, answer, after.map(instant));
                 }
-                (None, answer) if asked.op == OpName::Init => {
-                    self.status.send_replace(Status::Ready(greeting(answer)?));
-                }
-                (None, answer) => {
-                    state.ping_open = false;
-                    state.responded_to = Some(instant(asked.stamp));
-                    if let Answer::Claims(claims) = answer {
-                        cases.for_each(|(case, n)| case.claims(n, &claims, instant(asked.stamp)));
-                    }
-                }
-            },
+            }
             Heard::Event { event, after } => {
-                let empty = state.output_empty;
+                let empty = state.session.output_empty().map(instant);
                 cases.for_each(|(case, n)| case.grant_event(n, &event, instant(after), empty));
             }
             Heard::Of { event, slot } => {
@@ -282,7 +255,6 @@ impl Worker {
             }
             Heard::Late => {}
         }
-        Ok(())
     }
 
     /// Ends its open operations, and fails its cases unless it was killed on purpose.
@@ -314,22 +286,10 @@ impl Drop for Worker {
     }
 }
 
-fn greeting(answer: Answer) -> Result<Hello, String> {
-    match answer {
-        Answer::Hello(hello) if hello.protocol != VERSION => {
-            Err(format!("speaks protocol {}, not {VERSION}", hello.protocol))
-        }
-        Answer::Hello(hello) if hello.clients == 0 => Err("offers no clients".into()),
-        Answer::Hello(hello) => Ok(hello),
-        Answer::Fail(why) | Answer::Info(why) => Err(format!("refused to start: {why}")),
-        _ => Err("gave a wrong response to `init`".into()),
-    }
-}
-
 fn pipes(child: &mut Child) -> std::io::Result<(Link, Receiver)> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (stdin, stdout) = pipes.ok_or(std::io::ErrorKind::BrokenPipe)?;
-    let link = Link::new(stdin.into_owned_fd()?, stdout.into_owned_fd()?)?;
+    let link = Link::of_pipes(stdin, stdout)?;
     let output = Receiver::from_owned_fd(link.output().try_clone_to_owned()?)?;
     Ok((link, output))
 }

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use reqwest::{Client, RequestBuilder, redirect};
+use raftlock_client::Security;
+use reqwest::RequestBuilder;
 use serde_json::Value;
 
 use super::api::cause;
@@ -10,11 +11,19 @@ use crate::certificates::authority;
 
 /// Whether a URL is answered with a 2xx; its body does not matter.
 pub(crate) async fn get(url: &str, token: Option<&str>) -> Result<(), String> {
-    let mut request = client()?.get(url);
-    if let Some(token) = token {
-        request = request.bearer_auth(token);
+    let token = token.map(Into::into);
+    let mut security = Security { token, ca: None };
+    if !url.starts_with("https:") {
+        return send(security.http(None).map_err(cause)?.get(url))
+            .await
+            .map(drop);
     }
-    send(request).await.map(drop)
+    let ca = tempfile::NamedTempFile::new().map_err(cause)?;
+    std::fs::write(&ca, authority().ca_pem()).map_err(cause)?;
+    security.ca = Some(ca.path().into());
+    send(security.http(None).map_err(cause)?.get(url))
+        .await
+        .map(drop)
 }
 
 /// Sends one request on a connection of its own and reads the JSON answer of a 2xx.
@@ -24,25 +33,16 @@ pub(crate) async fn json(
     body: Option<&Value>,
 ) -> Result<Value, String> {
     let url = format!("http://{addr}{path}");
+    let client = Security::default().http(None).map_err(cause)?;
     let request = match body {
-        None => client()?.get(url),
-        Some(body) => client()?.post(url).json(body),
+        None => client.get(url),
+        Some(body) => client.post(url).json(body),
     };
     let body = send(request).await?;
     if body.trim().is_empty() {
         return Ok(Value::Null);
     }
     serde_json::from_str(&body).map_err(|e| format!("{e} in {:?}", body.trim()))
-}
-
-fn client() -> Result<Client, String> {
-    Client::builder()
-        .tls_backend_preconfigured(authority().client_config())
-        .redirect(redirect::Policy::none())
-        .retry(reqwest::retry::never())
-        .no_proxy()
-        .build()
-        .map_err(cause)
 }
 
 /// The body of a 2xx.

@@ -1,16 +1,16 @@
 //! Which programs a system needs on the local host, and how to install them.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use super::System;
 use crate::host::spawn::find_program;
-use crate::host::{self, Host, HostError, HostKind, NodeSpec, OwnImage, Site, Unit};
+use crate::host::{HostKind, NodeSpec, OwnImage, Site};
 use crate::images::recipe_of;
 
 pub(crate) struct Requirement {
     pub program: String,
-    pub installed: bool,
+    /// What this machine lacks, if anything: the program, or a file that it needs.
+    pub missing: Option<String>,
     /// The Debian packages that provide it, if any do.
     pub packages: Vec<String>,
     /// The system file's own instructions.
@@ -35,9 +35,12 @@ pub(crate) fn requirements(system: &dyn System) -> Vec<Requirement> {
     }
     let nodes = system.nodes(&Site::planned(HostKind::Local));
     for (index, node) in nodes.into_iter().enumerate() {
+        let absent = node.needs.iter().find(|path| !Path::new(path).exists());
         let requirement = Requirement {
-            installed: find_program(&node.program).is_some()
-                && node.needs.iter().all(|path| Path::new(path).exists()),
+            missing: match find_program(&node.program) {
+                None => Some(format!("{} is not on PATH", node.program)),
+                Some(_) => absent.map(|path| format!("{path} is not there")),
+            },
             packages: packages(&node),
             program: node.program,
             install: system.server_info(index).install,
@@ -56,30 +59,4 @@ fn packages(node: &NodeSpec) -> Vec<String> {
             .map(|recipe| recipe.packages.iter().map(ToString::to_string).collect())
             .unwrap_or_default(),
     }
-}
-
-/// Starts the servers. If a program is missing, the error has the system file's instructions.
-pub(crate) async fn start_servers(
-    host: &dyn Host,
-    system: &dyn System,
-    specs: Vec<NodeSpec>,
-) -> Result<Vec<Arc<Unit>>, HostError> {
-    let has_images = specs.iter().all(|spec| spec.image.is_some());
-    let mut started = host::start_nodes(host, specs).await;
-    if let Err(HostError::Unavailable { reason, hint, .. }) = &mut started
-        && host.site().kind == HostKind::Local
-    {
-        let missing = requirements(system)
-            .into_iter()
-            .find(|r| !r.installed && reason.starts_with(&format!("{} ", r.program)));
-        if let Some(install) = missing.and_then(|r| r.install) {
-            let docker = if has_images {
-                ", or use --on docker"
-            } else {
-                ""
-            };
-            *hint = format!("{install}{docker}");
-        }
-    }
-    started
 }

@@ -32,7 +32,7 @@ pub(crate) use self::api::{addr, client_params, odd, params, servers, until_read
 pub(crate) use self::common::is_of_disk;
 pub use self::described::{Definition, Promises};
 pub(crate) use self::files::names as defined_in_files;
-pub(crate) use self::installation::{Requirement, requirements, start_servers};
+pub(crate) use self::installation::{Requirement, requirements};
 pub(crate) use self::registry::DEFAULT;
 pub use self::registry::{SYSTEMS, all, open};
 pub use self::which::{FileError, Which};

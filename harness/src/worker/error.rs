@@ -1,5 +1,8 @@
 //! What a worker can do wrong. Each ends the run in order.
 
+use std::sync::Arc;
+
+use fencepost_workloads::protocol::{Answer, Hello, VERSION};
 use thiserror::Error;
 
 /// Longest part of a line that a message shows.
@@ -59,24 +62,36 @@ pub(crate) enum WorkerError {
     },
     #[error("worker:{worker} did not answer `init` within {ms} ms (`start_timeout`)")]
     Slow { worker: usize, ms: u64 },
-    #[error("worker:{worker} speaks protocol {theirs}, this harness {ours}")]
-    Version {
-        worker: usize,
-        theirs: u32,
-        ours: u32,
-    },
-    #[error(
-        "worker:{worker} carries at most {most} clients, but the scenario wants {wanted}; set `clients` lower"
-    )]
-    TooFew {
-        worker: usize,
-        most: u32,
-        wanted: u32,
-    },
+    #[error("worker:{worker} {why}")]
+    Greeting { worker: usize, why: BadGreeting },
     #[error("worker:{worker}: {why}")]
     Promises { worker: usize, why: String },
-    #[error("worker:{worker} refused to start: {why}")]
-    Refused { worker: usize, why: String },
+}
+
+/// What is wrong with a response to `init`. The subject of each message is the worker.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(crate) enum BadGreeting {
+    #[error("speaks protocol {0}, this harness {VERSION}")]
+    Version(u32),
+    #[error("carries at most 0 clients, but needs at least one")]
+    NoClients,
+    #[error("refused to start: {0}")]
+    Refused(Arc<str>),
+}
+
+/// Validates a response to `init`.
+pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
+    match answer {
+        Answer::Hello(hello) if hello.protocol != VERSION => {
+            Err(BadGreeting::Version(hello.protocol))
+        }
+        Answer::Hello(hello) if hello.clients == 0 => Err(BadGreeting::NoClients),
+        Answer::Hello(hello) => Ok(hello),
+        Answer::Fail(why) | Answer::Info(why) => Err(BadGreeting::Refused(why)),
+        _ => Err(BadGreeting::Refused(
+            "its response is not a greeting".into(),
+        )),
+    }
 }
 
 /// A line for a message: lossy, without control characters, of bounded length.

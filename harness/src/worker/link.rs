@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use fencepost_workloads::protocol::MAX_LINE;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use tokio::process::{ChildStdin, ChildStdout};
 
 /// Bytes taken from a pipe at once; also a Linux pipe's default capacity.
 const CHUNK: usize = 64 << 10;
@@ -65,6 +66,10 @@ impl Link {
     /// Whether an empty pipe proves that every byte that the worker wrote has been handed out.
     pub(crate) fn is_caught_up(&self) -> bool {
         !self.relayed && self.unfinished().is_empty()
+    }
+
+    pub(crate) fn of_pipes(stdin: ChildStdin, stdout: ChildStdout) -> io::Result<Link> {
+        Link::new(stdin.into_owned_fd()?, stdout.into_owned_fd()?)
     }
 
     pub(crate) fn output(&self) -> BorrowedFd<'_> {

@@ -5,11 +5,11 @@ use std::io;
 
 use fencepost_history::Stamp;
 use fencepost_workloads::protocol::{
-    Answer, FromWorker, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
+    Answer, Claim, FromWorker, Hello, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
 };
 use foldhash::HashMap;
 
-use super::error::{WorkerError, shown};
+use super::error::{WorkerError, greeting, shown};
 use super::link::{Link, Reading};
 
 /// Stamps kept for `after`. One older than these counts as the run's beginning,
@@ -39,9 +39,24 @@ pub(crate) struct Asked {
     pub budget: i64,
 }
 
+impl Asked {
+    pub(crate) fn new(op: &Op, slot: Option<usize>, stamp: Stamp, budget: i64) -> Asked {
+        Asked {
+            op: op.name(),
+            slot,
+            stamp,
+            budget,
+        }
+    }
+}
+
 /// What a worker said.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Heard {
+    /// A valid response to `init`.
+    Hello(Hello),
+    /// The response to a ping that was sent at `pinged`.
+    Claims { claims: Vec<Claim>, pinged: Stamp },
     /// `after` of a grant resolved to a stamp: no earlier was the try sent that was granted.
     Answer {
         asked: Asked,
@@ -72,6 +87,9 @@ pub(crate) struct Session {
     refill: usize,
     closed: bool,
     output_empty: Option<Stamp>,
+    is_ping_open: bool,
+    /// When the last ping that the worker answered was sent.
+    pub responsive_at: i64,
 }
 
 impl Session {
@@ -94,6 +112,8 @@ impl Session {
             refill: LINES_PER_REQUEST,
             closed: false,
             output_empty: None,
+            is_ping_open: false,
+            responsive_at: 0,
         }
     }
 
@@ -133,6 +153,13 @@ impl Session {
         self.stamps.push_back(asked.stamp);
         ToWorker::Request(Request { id, op }).write_line(self.link.outbox());
         id
+    }
+
+    /// Stages a ping, unless one is open. A stopped worker's pipe must not fill with them.
+    pub(crate) fn ping(&mut self, stamp: Stamp, budget: i64) {
+        if !std::mem::replace(&mut self.is_ping_open, true) {
+            self.ask(Op::Ping, Asked::new(&Op::Ping, None, stamp, budget));
+        }
     }
 
     /// The id that the next request will get.
@@ -268,12 +295,24 @@ impl Session {
         if let Some(late) = said.filter(|id| *id >= self.next_id) {
             return Err(self.unasked(late));
         }
-        let after = said.map(|id| self.stamp(id));
-        Ok(Heard::Answer {
-            asked,
-            answer,
-            after,
-        })
+        let (worker, after) = (self.worker, said.map(|id| self.stamp(id)));
+        self.is_ping_open &= asked.op != OpName::Ping;
+        match (asked.slot, asked.op, answer) {
+            (None, OpName::Init, answer) => (greeting(answer).map(Heard::Hello))
+                .map_err(|why| WorkerError::Greeting { worker, why }),
+            (None, _, Answer::Claims(claims)) => {
+                self.responsive_at = asked.stamp.time;
+                Ok(Heard::Claims {
+                    claims,
+                    pinged: asked.stamp,
+                })
+            }
+            (.., answer) => Ok(Heard::Answer {
+                asked,
+                answer,
+                after,
+            }),
+        }
     }
 
     fn event(&mut self, event: WorkerEvent) -> Result<Heard, WorkerError> {

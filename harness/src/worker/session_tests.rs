@@ -4,7 +4,7 @@
 use std::io::{PipeReader, PipeWriter, Read, Write};
 
 use fencepost_history::Stamp;
-use fencepost_workloads::protocol::{Answer, Op, OpName, WorkerEvent};
+use fencepost_workloads::protocol::{Op, OpName, WorkerEvent};
 
 use super::*;
 
@@ -173,9 +173,7 @@ fn what_came_before_rubbish_is_kept_and_the_rest_is_abandoned() {
     f.ask(1);
     f.ask(2);
     let (heard, error) = f.hears("{\"id\":1,\"type\":\"ok\",\"value\":{\"claims\":[]}}\nrubbish\n");
-    assert!(
-        matches!(&heard[..], [Heard::Answer { answer: Answer::Claims(c), .. }] if c.is_empty())
-    );
+    assert!(matches!(&heard[..], [Heard::Claims { claims, .. }] if claims.is_empty()));
     assert!(error.is_some());
     assert_eq!(
         f.session

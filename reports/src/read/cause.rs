@@ -1,7 +1,7 @@
 //! The last acquire or release of a lock that then stayed unavailable.
 
 use fencepost_checker::checks::FREED_IN_TIME;
-use fencepost_checker::fold::{F, Fault, Scope, Stamp};
+use fencepost_checker::fold::{F, Fault, Naming, Scope, Stamp};
 use fencepost_checker::verdict::Step;
 use fencepost_history::FaultKind;
 
@@ -70,9 +70,13 @@ impl Cause<'_> {
     }
 
     /// What was observed, in one sentence.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn said(&self, naming: Naming) -> String {
         let op = &self.act.op;
-        let (who, lock, at) = (op.who.whole(), quoted(&op.name), seconds(op.invoke.time));
+        let (who, lock, at) = (
+            naming.name(op.who.whole()),
+            quoted(&op.name),
+            seconds(op.invoke.time),
+        );
         let done = seconds(self.act.answered.unwrap_or(op.invoke).time);
         let killed = self.killed.map(|(_, at)| seconds(at.time));
         let rest = match (op.f, self.act.answer == Answer::Ok, killed) {
@@ -100,7 +104,8 @@ pub(crate) fn steps(run: &Run) -> Vec<Step> {
     let Some(Cause { act, killed, .. }) = Cause::of(run) else {
         return Vec::new();
     };
-    let (who, name) = (act.op.who, quoted(&act.op.name));
+    let (who, name) = (run.naming().name(act.op.who), quoted(&act.op.name));
+    let worker = run.naming().name(act.op.who.whole());
     let (at, text) = match (act.op.f, &act.answer, act.answered) {
         (F::Release, ..) => (act.op.invoke, format!("{who} releases lock {name}")),
         (_, Answer::Ok, Some(at)) => (at, format!("{who} acquires lock {name}")),
@@ -108,7 +113,7 @@ pub(crate) fn steps(run: &Run) -> Vec<Step> {
     };
     let mut known = run.story.iter().flat_map(|s| &s.steps).map(|s| s.index);
     let told = known.any(|i| i == act.op.invoke.index || Some(i) == act.answered.map(|a| a.index));
-    let killed = killed.map(|(fault, at)| (at, format!("{} of {}", fault.fault, who.whole())));
+    let killed = killed.map(|(fault, at)| (at, format!("{} of {worker}", fault.fault)));
     let steps = [Some((at, text)).filter(|_| !told), killed];
     let steps = steps.into_iter().flatten();
     let step = |(at, text): (Stamp, String)| Step {

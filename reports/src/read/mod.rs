@@ -21,6 +21,7 @@ use std::path::Path;
 
 use fencepost_checker::Report;
 use fencepost_checker::checks::{self, is_modelled, pictured};
+use fencepost_checker::fold::Naming;
 use fencepost_checker::judge::{NO_TOKEN, history_of};
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_history::{Event, Process, RunFile, Status, names};
@@ -71,7 +72,7 @@ impl Run {
         run.story = run
             .verdicts
             .as_ref()
-            .and_then(|v| Story::tell(v, &run.scan));
+            .and_then(|v| Story::tell(v, &run.scan, run.naming()));
         let cause = cause::steps(&run);
         if let Some(story) = &mut run.story {
             story.steps.extend(cause);
@@ -83,7 +84,9 @@ impl Run {
         if let Some(story) = &mut run.story {
             trace::add_faults(story, &run.scan, &fault_starts);
         }
-        run.name_actors();
+        if !run.is_case {
+            run.shorten_names();
+        }
         run.focus = focus::choose(&run);
         run.context = run.read_context(&history);
         run.contradiction = run.contradicted(&history);
@@ -114,19 +117,23 @@ impl Run {
         self.verdicts = Some(Answers::of(file));
     }
 
-    /// Gives each client one name: in a test case, the name that it has in the trace.
-    fn name_actors(&mut self) {
+    pub(crate) fn naming(&self) -> Naming {
+        if self.is_case {
+            Naming::Actors
+        } else {
+            Naming::Numbers
+        }
+    }
+
+    /// Gives each client one name.
+    fn shorten_names(&mut self) {
         for check in self.verdicts.iter_mut().flat_map(|v| &mut v.checks) {
             let story = (self.story.iter_mut()).filter(|s| s.checks.first() == Some(&check.name));
             let steps = story
                 .flat_map(|s| &mut s.steps)
                 .chain(&mut check.result.story);
             let texts = (steps.map(|step| &mut step.text)).chain([&mut check.result.reason]);
-            if self.is_case {
-                texts.for_each(|text| *text = suite::actors::with_actor_names(text));
-            } else {
-                short_names::shorten(texts.collect());
-            }
+            short_names::shorten(texts.collect());
         }
     }
 

@@ -1,5 +1,6 @@
 //! The story that the report tells, put together from those of the checks.
 
+use fencepost_checker::fold::Naming;
 use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
 use fencepost_history::Stamp;
 
@@ -26,7 +27,7 @@ impl Story {
     /// The story of the most telling violation, with the steps that other violations
     /// add to it: the same harm seen by several checks is one story. Of a check with
     /// evidence but no story the events are told.
-    pub fn tell(verdicts: &Answers, scan: &Scan) -> Option<Story> {
+    pub fn tell(verdicts: &Answers, scan: &Scan, naming: Naming) -> Option<Story> {
         let told = verdicts.told()?;
         let mut checks = vec![told.name.clone()];
         // Several steps may rest on one event: an answer, and the lease that it began.
@@ -38,7 +39,7 @@ impl Story {
             .details
             .operation
             .as_ref()
-            .and_then(culprit_step)
+            .and_then(|op| culprit_step(op, naming))
             && steps
                 .iter()
                 .all(|s| (s.index, s.time) != (step.index, step.time))
@@ -117,7 +118,7 @@ pub(super) fn add_faults(story: &mut Story, scan: &Scan, starts: &[Stamp]) {
 }
 
 /// The step for a stale release or renewal, which may come from a client outside the trace.
-fn culprit_step(op: &Culprit) -> Option<Step> {
+fn culprit_step(op: &Culprit, naming: Naming) -> Option<Step> {
     let verb = match op.role {
         Role::StaleRelease => "releases",
         Role::StaleRenewal => "renews",
@@ -127,7 +128,10 @@ fn culprit_step(op: &Culprit) -> Option<Step> {
     Some(Step {
         index: at.index,
         time: at.time,
-        text: format!("{} {verb} the lock, which it no longer holds", op.who),
+        text: format!(
+            "{} {verb} the lock, which it no longer holds",
+            naming.name(op.who)
+        ),
     })
 }
 
@@ -161,7 +165,7 @@ mod tests {
     }
 
     fn tell(checks: Value) -> Story {
-        Story::tell(&answers(checks), &Scan::default()).unwrap()
+        Story::tell(&answers(checks), &Scan::default(), Naming::Numbers).unwrap()
     }
 
     #[test]

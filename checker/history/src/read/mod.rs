@@ -20,3 +20,4 @@ pub use self::history::{History, read_bytes, read_file, read_path};
 pub use self::order::Record;
 pub use self::shape::Shape;
 pub use self::stream::Reader;
+pub use self::utf16::from_utf16;

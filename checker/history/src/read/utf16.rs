@@ -4,6 +4,14 @@ use std::io::{self, Cursor, Read};
 
 const CHUNK: u64 = 64 << 10;
 
+/// Decodes a whole UTF-16 text, without its byte order mark.
+///
+/// # Errors
+/// If it is not valid UTF-16.
+pub fn from_utf16(bytes: &[u8], big_endian: bool) -> io::Result<String> {
+    io::read_to_string(Utf16::new(bytes, big_endian))
+}
+
 pub(super) struct Utf16<R> {
     source: R,
     big_endian: bool,

@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, GrantId, Mode, Op, Stamp, What};
+use crate::fold::{F, Fold, Grant, GrantId, Mode, Naming, Op, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "deadlock",
@@ -109,13 +109,13 @@ impl Deadlock {
         for circle in self.open.extract_if(.., part) {
             if waited && !cx.fold.faults.any_between(circle.closed.time, now.time) {
                 self.findings
-                    .add(story(&circle, op, now).at(now, &cx.fold.faults));
+                    .add(story(cx.fold.naming, &circle, op, now).at(now, &cx.fold.faults));
             }
         }
     }
 }
 
-fn story(circle: &Circle, op: &Op, now: Stamp) -> Finding {
+fn story(naming: Naming, circle: &Circle, op: &Op, now: Stamp) -> Finding {
     let words = |l: &Link| {
         format!(
             "{} holds lock {:?} and waits for lock {:?}",
@@ -128,12 +128,20 @@ fn story(circle: &Circle, op: &Op, now: Stamp) -> Finding {
     let mut f = Finding::new(format!("{}; none can proceed", all.join("; ")));
     for l in &circle.links {
         f = f.granted(&l.holds);
-        let asks = format!("{} requests lock {:?}", l.waits.who, l.waits.name);
+        let asks = format!(
+            "{} requests lock {:?}",
+            naming.name(l.waits.who),
+            l.waits.name
+        );
         f = f.tell(l.waits.invoke, asks);
     }
     f.tell(
         now,
-        format!("{} stops waiting for lock {:?}", op.who, op.name),
+        format!(
+            "{} stops waiting for lock {:?}",
+            naming.name(op.who),
+            op.name
+        ),
     )
 }
 

@@ -82,7 +82,7 @@ impl FreedInTime {
         if let Some(deadline) = v.deadline.filter(|end| waited && g.ok.time > *end) {
             let what = format!("lock {:?} was granted to a waiting client only", g.name);
             let finding = overdue(fold, &what, v, deadline, g.ok.time)
-                .tell(g.acquire, format!("{} requests lock {:?}", g.who, g.name))
+                .tell(g.acquire, format!("{} requests lock {:?}", g.who(), g.name))
                 .granted(g);
             let class = if v.orphaned {
                 &mut self.orphan
@@ -108,7 +108,7 @@ fn vacated(fold: &Fold, reason: String, v: &Vacancy) -> Finding {
     if let Some(g) = v.last_holder.and_then(|id| fold.grant(id)) {
         finding = finding.granted(g);
         if let Some(release) = g.release {
-            finding = finding.tell(release, format!("{} releases lock {:?}", g.who, g.name));
+            finding = finding.tell(release, format!("{} releases lock {:?}", g.who(), g.name));
         }
     }
     finding.tell(v.since, format!("the lock is vacant: {}", v.cause))
@@ -140,9 +140,10 @@ fn refused(fold: &Fold, name: &str, streak: &Streak) -> Finding {
     // The first refusal belongs in the trace only if it follows the hold that the trace shows.
     let first = Some(first).filter(|r| streak.count > 1 && r.vacancy.since == v.since);
     for r in first.into_iter().chain([last]) {
+        let who = fold.naming.name(r.who);
         finding = finding
-            .tell(r.invoke, format!("{} requests lock {name:?}", r.who))
-            .tell(r.response, format!("{} is refused", r.who));
+            .tell(r.invoke, format!("{who} requests lock {name:?}"))
+            .tell(r.response, format!("{who} is refused"));
     }
     complete(fold, finding, last.response)
 }

@@ -34,7 +34,8 @@ impl ReturnsInTime {
         let Some((_, pong)) = ping.filter(|(sent, _)| sent.time > op.wait_over()) else {
             return;
         };
-        let (now, who) = (cx.seen.now, op.who);
+        let (now, naming) = (cx.seen.now, cx.fold.naming);
+        let (who, worker) = (naming.name(op.who), naming.name(op.who.whole()));
         let call = format!("{} of lock {:?}", op.f.name(), op.name);
         let wait = if op.f == F::Acquire {
             format!(", with a wait of {}", seconds(op.wait()))
@@ -45,7 +46,7 @@ impl ReturnsInTime {
         let reason = format!("the {call} by {who} had not returned after {took}{wait}");
         let finding = Finding::new(reason)
             .tell(op.invoke, format!("{who} starts the {call}"))
-            .tell(*pong, format!("{} still answers pings", who.whole()))
+            .tell(*pong, format!("{worker} still answers pings"))
             .tell(now, "the controller stops waiting for the call");
         self.findings.add(finding.at(now, &cx.fold.faults));
     }

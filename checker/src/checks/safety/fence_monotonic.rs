@@ -49,7 +49,8 @@ impl FenceMonotonic {
             if cx.run.fence_declared {
                 let reason = format!(
                     "{} acquires lock {:?} without a token, although the lock declares that it has one",
-                    b.who, b.name
+                    b.who(),
+                    b.name
                 );
                 self.findings.add(Finding::new(reason).granted(b));
             }

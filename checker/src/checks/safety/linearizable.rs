@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 use super::overlapping_grants::OverlappingGrants;
 use crate::checks::finding::{Otherwise, not_applicable, plural, result, unknown};
 use crate::checks::{Answers, Check, Cx, Entry};
-use crate::fold::{Fold, Mode, What, Who};
+use crate::fold::{Fold, Mode, What};
 use crate::verdict::{CheckResult, Step, Verdict};
 use crate::{CheckError, Options, Outcome, Report, check_events};
 
@@ -45,7 +45,7 @@ struct Linearizable {
     fences: u64,
     fenceless: u64,
     /// The worker that carries each process: stories name workers.
-    workers: HashMap<u64, Who>,
+    workers: HashMap<u64, String>,
     /// Leases that overlapped: a model whose leases may end at any time cannot see them.
     overlapping: Option<OverlappingGrants>,
 }
@@ -140,7 +140,7 @@ pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Re
 
 /// A step's text with its worker for its process, and owners as short as people can tell them
 /// apart.
-fn named(text: &str, workers: &HashMap<u64, Who>) -> String {
+fn named(text: &str, workers: &HashMap<u64, String>) -> String {
     let whole = || {
         let (process, rest) = text.strip_prefix("process ")?.split_once(": ")?;
         let who = workers.get(&process.parse::<u64>().ok()?)?;
@@ -156,7 +156,7 @@ fn named(text: &str, workers: &HashMap<u64, Who>) -> String {
     shorter().unwrap_or(text)
 }
 
-fn conclude(answer: Answer, workers: &HashMap<u64, Who>) -> CheckResult {
+fn conclude(answer: Answer, workers: &HashMap<u64, String>) -> CheckResult {
     let report = match answer {
         Ok(report) => report,
         Err(e) => return unknown(e.to_string()),
@@ -214,7 +214,9 @@ impl Check for Linearizable {
         if let What::Invoked(p) = cx.seen.what
             && let Some(op) = cx.fold.open(p).filter(|op| op.worker.is_some())
         {
-            self.workers.insert(p, op.who);
+            self.workers
+                .entry(p)
+                .or_insert_with(|| cx.fold.naming.name(op.who));
         }
         self.batch.push(e.clone());
         if self.batch.len() >= BATCH {
@@ -284,7 +286,7 @@ mod tests {
     #[test]
     fn stories_name_workers_and_shorten_owners() {
         let who = crate::fold::Clients::new(&[1, 1, 1]).who(7, Some(2));
-        let workers = HashMap::from([(7, who)]);
+        let workers = HashMap::from([(7, who.to_string())]);
         for (text, want) in [
             (
                 "process 7: acquire for owner 0052260e819a0210#456 → granted, fence 456",

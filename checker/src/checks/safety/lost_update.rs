@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, GrantId, Mode, Op, Seen, Stamp, What, Who, value_hash};
+use crate::fold::{F, Fold, GrantId, Mode, Naming, Op, Seen, Stamp, What, Who, value_hash};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -34,6 +34,7 @@ struct Update {
     invoke: Stamp,
     done: Stamp,
     who: Who,
+    naming: Naming,
     fence: Option<u64>,
     grant: Option<GrantId>,
 }
@@ -95,6 +96,7 @@ impl LostUpdate {
             invoke: op.invoke,
             done,
             who: op.who,
+            naming: fold.naming,
             fence: op.fence,
             grant: op.grant,
         };
@@ -211,13 +213,13 @@ fn shared(op: &Op, a: &Update, b: &Update) -> Finding {
     let writes = |u: &Update| {
         format!(
             "{} has read {prev} and writes{}",
-            u.who,
+            u.naming.name(u.who),
             with_token(u.fence)
         )
     };
     Finding::new(format!(
         "{} and {} both read {prev} under lock {:?} and wrote over it, so one acknowledged update was lost",
-        a.who, b.who, op.name
+        a.naming.name(a.who), b.naming.name(b.who), op.name
     ))
     .tell(a.invoke, writes(a))
     .tell(a.done, "the first write is acknowledged")
@@ -246,7 +248,10 @@ fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
     Finding::new(format!(
         "an acknowledged update under lock {name:?} is missing from the final value"
     ))
-    .tell(u.invoke, format!("{} writes{}", u.who, with_token(u.fence)))
+    .tell(
+        u.invoke,
+        format!("{} writes{}", u.naming.name(u.who), with_token(u.fence)),
+    )
     .tell(u.done, "the write is acknowledged")
     .tell(at, "the final value does not derive from that write")
 }

@@ -116,10 +116,10 @@ impl OverlappingGrants {
         for a in beside.into_iter().filter(|a| a.conflicts(b)) {
             let text = format!(
                 "{} was granted lock {:?}{} while {} still held it{}",
-                b.who,
+                b.who(),
                 b.name,
                 with_token(b.fence),
-                a.who,
+                a.who(),
                 with_token(a.fence)
             );
             self.suspect(cx, b, &[a], text);

@@ -70,7 +70,7 @@ impl OwnerOnly {
         if !success {
             return;
         }
-        let f = Finding::new(format!(
+        let mut f = Finding::new(format!(
             "{} {verb} lock {:?}{} successfully, although it has been granted to {}{}",
             a.who(),
             a.name,
@@ -95,8 +95,9 @@ impl OwnerOnly {
         if b.asked.index >= a.ok.index {
             self.findings.add(f);
         } else {
-            let reason = format!("{}, unless the tokens were issued out of order", f.reason);
-            self.by_fence.push(Finding { reason, ..f });
+            f.reason += ", unless the tokens were issued out of order";
+            f.details.assumes_token_order = true;
+            self.by_fence.push(f);
         }
     }
 
@@ -114,7 +115,7 @@ impl OwnerOnly {
         let operation = culprit(cx, op);
         let does = format!(
             "{} {} lock {:?}{}",
-            op.who,
+            cx.fold.naming.name(op.who),
             verb(operation),
             op.name,
             with_token(op.fence)

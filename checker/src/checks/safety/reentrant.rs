@@ -65,7 +65,11 @@ fn story(op: &Op, held: &Grant, now: Stamp) -> Finding {
     .granted(held)
     .tell(
         op.invoke,
-        format!("{} requests lock {:?} again", op.who, op.name),
+        format!(
+            "{} requests lock {:?} again",
+            held.naming.name(op.who),
+            op.name
+        ),
     )
     .tell(now, "the request is refused as busy")
 }

@@ -48,19 +48,20 @@ impl UnheldWrite {
         if op.grant.is_some() || may {
             return;
         }
-        let finding = story(op, cx.seen.now).at(cx.seen.now, &cx.fold.faults);
+        let finding =
+            story(&cx.fold.naming.name(op.who), op, cx.seen.now).at(cx.seen.now, &cx.fold.faults);
         self.findings.extend(self.pending.add(cx.fold, op, finding));
     }
 }
 
-fn story(op: &Op, done: Stamp) -> Finding {
+fn story(who: &str, op: &Op, done: Stamp) -> Finding {
     let token = with_token(op.fence);
     Finding::new(format!(
-        "{} wrote under lock {:?}{token}, but no acquire returned that grant",
-        op.who, op.name
+        "{who} wrote under lock {:?}{token}, but no acquire returned that grant",
+        op.name
     ))
     .caused_by(Culprit::new(Role::UnheldWrite, op, Some(done)))
-    .tell(op.invoke, format!("{} writes{token}", op.who))
+    .tell(op.invoke, format!("{who} writes{token}"))
     .tell(done, "the write reaches the store")
 }
 

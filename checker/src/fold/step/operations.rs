@@ -136,6 +136,7 @@ impl Fold {
             process: op.process,
             worker: op.worker,
             who: op.who,
+            naming: self.naming,
             caller: (!self.reentrant).then(|| self.caller(op.process)),
             acquire: op.invoke,
             asked,

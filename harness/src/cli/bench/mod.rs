@@ -14,12 +14,13 @@ use fencepost_checker::exit;
 use serde_json::{Value, json};
 
 use self::load::{Outcome, Plan, Work, drive};
-use self::service::{Service, ServiceError};
+use self::service::Service;
 use super::process::{block_on, fail};
 use super::run;
 use crate::host::{self, HostKind};
 use crate::out::raw;
 use crate::system::Params;
+use crate::testbed::RunError;
 
 /// Compare the throughput and latency of lock services
 ///
@@ -76,7 +77,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         tokio::select! {
             measured = measure(args, systems, logs.path()) => Some(measured),
             // Hosts that are dropped kill what they started.
-            () = crate::run::signals::interrupted() => None,
+            () = crate::testbed::signals::interrupted() => None,
         }
     });
     match measured {
@@ -125,7 +126,7 @@ async fn measure(
     args: &Args,
     systems: Vec<(String, Params)>,
     logs: &Path,
-) -> Result<Vec<Value>, ServiceError> {
+) -> Result<Vec<Value>, RunError> {
     let mut services = Vec::new();
     let mut cases = Ok(Vec::new());
     for (name, params) in systems {
@@ -150,7 +151,7 @@ async fn measure(
     cases
 }
 
-async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, ServiceError> {
+async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, RunError> {
     let mut cases = Vec::new();
     for work in &args.work {
         for clients in &args.clients {

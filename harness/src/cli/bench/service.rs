@@ -4,40 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_checker::exit;
 use fencepost_workloads::locks;
-use fencepost_workloads::locks::client::{BoxedLock, ConfError, LockContext, Signals};
+use fencepost_workloads::locks::client::{BoxedLock, LockContext, Signals};
 
-use crate::host::{self, Host, HostError, HostKind, HostOptions};
-use crate::system::{self, Params, System, SystemError};
+use crate::host::{Host, HostError, HostKind, HostOptions};
+use crate::system::{self, Params, System};
+use crate::testbed::{self, RunError, Testbed};
 
-/// Longest time until a service answers.
-const READY: Duration = Duration::from_secs(60);
 /// Longest answer to a client's call.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Lease asked for: longer than a turn, so that none is renewed in it.
 const TTL: Duration = Duration::from_secs(60);
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ServiceError {
-    #[error(transparent)]
-    System(#[from] SystemError),
-    #[error(transparent)]
-    Host(#[from] HostError),
-    #[error(transparent)]
-    Client(#[from] ConfError),
-}
-
-impl ServiceError {
-    pub(crate) fn exit_code(&self) -> u8 {
-        match self {
-            ServiceError::System(SystemError::NotReady { .. }) | ServiceError::Host(_) => {
-                exit::HARNESS
-            }
-            ServiceError::System(_) | ServiceError::Client(_) => exit::USAGE,
-        }
-    }
-}
 
 /// One that was started for this.
 pub(crate) struct Service {
@@ -60,50 +37,36 @@ impl Service {
         params: Params,
         on: HostKind,
         dir: &Path,
-    ) -> Result<Self, ServiceError> {
+    ) -> Result<Self, RunError> {
         let system = system::open(name, params)?;
         std::fs::create_dir_all(dir.join("logs")).map_err(HostError::io(dir.display()))?;
         let options = HostOptions {
-            run_id: format!("{:08x}", rand::random::<u32>()),
+            run_id: testbed::new_run_id(),
             run_dir: dir.to_owned(),
             ..HostOptions::default()
         };
-        let host = host::open(on, options).await?;
-        let mut service = Service {
+        let mut testbed = Testbed::open(on, options).await?;
+        let started = testbed.start_servers(&*system).await;
+        let service = Service {
             name: name.to_owned(),
-            version: String::new(),
+            version: testbed.service.version,
             ttl: system.facts().lease.then_some(TTL),
-            nodes: 0,
-            host,
+            nodes: testbed.nodes.len(),
+            host: testbed.host,
             system,
         };
-        match service.join().await {
-            Ok(()) => Ok(service),
-            Err(error) => {
-                service.stop().await;
-                Err(error)
-            }
+        if let Err(error) = started {
+            service.stop().await;
+            return Err(error);
         }
-    }
-
-    async fn join(&mut self) -> Result<(), ServiceError> {
-        let host = &self.host;
-        let nodes = crate::system::start_servers(
-            host.as_ref(),
-            &*self.system,
-            self.system.nodes(host.site()),
-        )
-        .await?;
-        self.nodes = nodes.len();
-        self.version = self.system.join(host, READY).await?.version;
-        Ok(())
+        Ok(service)
     }
 
     /// So many clients, each with connections of its own.
     ///
     /// # Errors
     /// Parameters that its lock client does not take.
-    pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, ServiceError> {
+    pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, RunError> {
         let system = self.system.client(self.host.site());
         let client = |number: usize| {
             let context = LockContext {

@@ -41,15 +41,16 @@ impl Job<'_> {
         if first.needs_import {
             return self.imported(origin);
         }
+        let mut may_matter = false;
         let Some(streamed) = self
-            .streamed(origin, first.is_ordered_by_wall_clock)
+            .streamed(origin, first.is_ordered_by_wall_clock, &mut may_matter)
             .transpose()
         else {
             return self.imported(origin);
         };
         // A field that matters may first appear after the surveyed rows.
         let doubtful = match &streamed {
-            Ok(answer) => answer.report.unjudged.iter().any(may_matter),
+            Ok(_) => may_matter,
             Err(Trouble::Check(e)) => matches!(e, CheckError::Malformed { .. }),
             Err(_) => true,
         };
@@ -66,8 +67,14 @@ impl Job<'_> {
     }
 
     /// Streams the file through the check, or reads it whole if it is not in order. Returns `None`
-    /// if it turns out to need importing.
-    fn streamed(&self, origin: &Origin, wall_clock: bool) -> Result<Option<Answer>, Trouble> {
+    /// if it turns out to need importing. Sets `may_matter` if an import might read something that
+    /// the check did not.
+    fn streamed(
+        &self,
+        origin: &Origin,
+        wall_clock: bool,
+        may_matter: &mut bool,
+    ) -> Result<Option<Answer>, Trouble> {
         let mut reader = origin.reader().map_err(Trouble::Read)?;
         let read = check_stream(
             &mut reader,
@@ -75,6 +82,9 @@ impl Job<'_> {
             self.initial.as_ref(),
             &self.options,
         );
+        let of_events = reader.unread().into_iter().map(|(name, _)| name);
+        let mut unread = of_events.chain(read.unread.fields);
+        *may_matter = read.unread.has_bare_values || unread.any(|name| import::recognises(&name));
         let (mut report, broken) = (read.report, read.read_error);
         let unleased = self.kind == ModelKind::FencedMutexLeased
             && self.leases.ttl.is_none()
@@ -89,7 +99,11 @@ impl Job<'_> {
             (None, Ok(_)) if reader.has_partial_keys() => return Ok(None),
             (None, report) => report.map_err(Trouble::Check)?,
             (Some(ReadError::OutOfOrder { .. }), _) if wall_clock => return Ok(None),
-            (Some(ReadError::OutOfOrder { .. }), _) => return self.sorted(origin),
+            (Some(ReadError::OutOfOrder { .. }), _) => {
+                // The stream ended early, so it has not seen every field.
+                *may_matter = true;
+                return self.sorted(origin);
+            }
             (Some(e @ ReadError::Malformed { .. }), Ok(before)) if before.answered > 0 => {
                 let (count, word) = (counted(before.operations, "operations"), outcome(&before).0);
                 return Err(Trouble::Cut(e, format!("the {count} before it: {word}")));
@@ -155,15 +169,6 @@ impl Job<'_> {
         answer.add_places(|index| logs.place(index).map(ToString::to_string));
         Ok(answer)
     }
-}
-
-/// Whether something that was not checked may be a field or a result that an import would read.
-fn may_matter(unjudged: &Unjudged) -> bool {
-    let what = &unjudged.what;
-    let field = what
-        .strip_prefix("fields `")
-        .and_then(|rest| rest.split('`').next());
-    field.is_some_and(import::recognises) || what.starts_with("values that are no maps")
 }
 
 /// Gives an error about an event the file and line that the event came from.

@@ -24,10 +24,10 @@ use crate::batch::{self, Planned, Pool, Row, summary};
 use crate::cli::process::{block_on, fail};
 use crate::host::{HostKind, Site};
 use crate::out::raw;
-use crate::run::signals;
 use crate::scenario::{self, Scenario};
 use crate::suite::Options;
 use crate::system::System;
+use crate::testbed::signals;
 
 /// The start of each server case's id, and the folder of their batch within the test's.
 pub(super) const PREFIX: &str = "server/";

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::figures::Figures;
 use super::poll::Waker;
 use crate::record::Recorder;
-use crate::run::ended::Ended;
+use crate::record::events::Ended;
 use crate::run::promised::Promised;
 use crate::scenario::{Workload, longest};
 use crate::worker::Link;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fencepost_history::{Event, Stamp};
+use fencepost_history::Event;
 use fencepost_nemesis::schedule::{Cue, CueKind};
 use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Op, OpName, WorkerEvent};
 
@@ -14,7 +14,7 @@ use super::figures::Figures;
 use super::holders::Holders;
 use super::slot::{Next, Role};
 use super::timers::Timers;
-use crate::run::events;
+use crate::record::events;
 
 /// What a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -212,16 +212,11 @@ impl Load {
     }
 
     /// A worker, `name` in the history, has renewed or lost a grant.
-    pub(crate) fn grant_event(
-        &mut self,
-        (worker, name): (usize, &Arc<str>),
-        said: &WorkerEvent,
-        after: Stamp,
-    ) -> Option<(Event, Option<Cue>)> {
+    pub(crate) fn grant_event(&mut self, worker: usize, said: &WorkerEvent) -> Option<Cue> {
         let cue = |kind, key: &Arc<str>, owner: &Arc<str>| {
             Some(Cue::new(kind, worker as u32, Some(key.clone())).owner(Some(owner.clone())))
         };
-        let cue = match said {
+        match said {
             WorkerEvent::Lost { key, owner, .. } => {
                 self.holders.leaves(key, worker as u32);
                 self.clients.end_terms(|s| {
@@ -233,33 +228,18 @@ impl Load {
                 cue(CueKind::Renew, key, owner)
             }
             _ => None,
-        };
-        Some((events::grant_event(name, said, after)?, cue))
+        }
     }
 
-    /// A worker, `name` in the history, has said where a client's operation stands.
-    pub(crate) fn client_event(
-        &self,
-        name: &Arc<str>,
-        slot: usize,
-        said: WorkerEvent,
-    ) -> Option<(Event, Option<Cue>)> {
-        let s = &self.clients[slot];
-        Some(match said {
-            WorkerEvent::Queued { .. } => {
-                let cue = self.cue(CueKind::Queued, slot);
-                (events::queued(name, &s.key, s.process), Some(cue))
+    /// A worker has reported where a client's operation stands.
+    pub(crate) fn client_event(&self, slot: usize, said: WorkerEvent) -> Option<Cue> {
+        match said {
+            WorkerEvent::Queued { .. } => Some(self.cue(CueKind::Queued, slot)),
+            WorkerEvent::Point { name, id } => {
+                Some(self.cue(CueKind::Point, slot).at_point(name, id))
             }
-            WorkerEvent::Woken { .. } => (events::woken(name, &s.key, s.process), None),
-            WorkerEvent::Point { name: point, id } => {
-                let event = events::point(name, &s.key, &point, s.process, false);
-                (
-                    event,
-                    Some(self.cue(CueKind::Point, slot).at_point(point, id)),
-                )
-            }
-            WorkerEvent::Renew { .. } | WorkerEvent::Lost { .. } => return None,
-        })
+            _ => None,
+        }
     }
 
     /// A client goes on from its point.

@@ -47,8 +47,7 @@ use self::router::Router;
 use self::schedule::Schedule;
 use self::timers::Timers;
 use self::workers::Workers;
-use super::events;
-use crate::record::Recorder;
+use crate::record::{Recorder, events};
 
 /// How often the core looks for workers that hang, and at its own phases.
 const WATCH: i64 = 100_000_000;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::body::{self, FaultStatus};
-use fencepost_history::{F, Stamp};
+use fencepost_history::{Event, Stamp};
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
 use fencepost_workloads::protocol::{Answer, Hello, Op, OpName};
@@ -19,8 +19,8 @@ use super::phases::{Phase, Phases, Standing};
 use super::recording::Recording;
 use super::schedule::Schedule;
 use super::workers::{Silent, Workers};
-use crate::run::events;
-use crate::worker::{Asked, Heard, WorkerError};
+use crate::record::events;
+use crate::worker::{Heard, WorkerError};
 
 /// Acquires that fail before it counts that none was served.
 const ENOUGH: u64 = 5;
@@ -91,29 +91,32 @@ impl Router {
         let (heard, wrong) = self.workers.read(worker, self.recording.now());
         for h in heard {
             let name = self.workers.process(worker);
-            let told = match h {
+            match h {
+                Heard::Hello(hello) => self.greeted(worker, &hello),
+                Heard::Claims { claims, pinged } => {
+                    self.recording.record(events::claims(name, &claims, pinged));
+                }
                 Heard::Answer {
                     asked,
                     answer,
                     after,
-                } => {
-                    self.answer(worker, asked, answer, after);
-                    None
-                }
-                Heard::Late => None,
+                } => match (asked.slot, answer) {
+                    (Some(slot), answer) => self.answered(slot, asked.op, &answer, after),
+                    (None, Answer::Fail(_) | Answer::Info(_)) => {}
+                    // The answer to `close`: the worker exits at the end of its input.
+                    (None, _) => self.workers.hang_up(worker),
+                },
+                Heard::Late => {}
                 Heard::Event { event, after } => {
-                    self.load.grant_event((worker, name), &event, after)
+                    let empty = self.workers.output_empty(worker);
+                    let cue = self.load.grant_event(worker, &event);
+                    self.record(events::grant_event(name, &event, after, empty), cue);
                 }
-                Heard::Of { event, slot } => self.load.client_event(name, slot, event),
-            };
-            if let Some((mut event, cue)) = told {
-                if let Some(at) = self.workers.output_empty(worker)
-                    && F::Lost.is(&event.f)
-                {
-                    event.set_output_empty(at);
+                Heard::Of { event, slot } => {
+                    let s = &self.load.clients[slot];
+                    let told = events::call_event(name, &s.key, s.process, &event);
+                    self.record(told, self.load.client_event(slot, event));
                 }
-                self.recording.record(event);
-                self.cue(cue);
             }
         }
         if let Some(e) = wrong {
@@ -122,23 +125,10 @@ impl Router {
         }
     }
 
-    fn answer(&mut self, worker: usize, asked: Asked, answer: Answer, after: Option<Stamp>) {
-        match (asked.slot, answer) {
-            (Some(slot), answer) => self.answered(slot, asked.op, &answer, after),
-            (None, Answer::Hello(hello)) => self.greeted(worker, &hello),
-            (None, Answer::Claims(claims)) => {
-                self.workers.claimed(worker, asked.stamp.time);
-                let name = self.workers.process(worker);
-                self.recording
-                    .record(events::claims(name, &claims, asked.stamp));
-            }
-            (None, Answer::Fail(why) | Answer::Info(why)) if asked.op == OpName::Init => {
-                let why = why.to_string();
-                self.worker_failed(worker, &WorkerError::Refused { worker, why });
-            }
-            (None, Answer::Fail(_) | Answer::Info(_)) => self.workers.pong(worker),
-            // The answer to `close`: the worker exits at the end of its input.
-            (None, _) => self.workers.hang_up(worker),
+    fn record(&mut self, event: Option<Event>, cue: Option<Cue>) {
+        if let Some(event) = event {
+            self.recording.record(event);
+            self.cue(cue);
         }
     }
 

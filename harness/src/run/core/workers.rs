@@ -7,13 +7,13 @@ use fencepost_history::Refusal;
 use fencepost_history::body::FaultStatus;
 use fencepost_history::names::OVERDUE;
 use fencepost_nemesis::{ProcId, Report};
-use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName, VERSION};
+use fencepost_workloads::protocol::{Answer, Hello, Init, Op, OpName};
 
 use super::api::Settings;
 use super::poll::Wakes;
 use super::timers::Timers;
-use crate::host::log::last_lines;
-use crate::record::Stamp;
+use crate::host::log::last_words;
+use crate::record::{Stamp, events};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// A worker that closed its output and has not exited after so long counts as ended.
@@ -32,12 +32,6 @@ struct Known {
     expect_exit: bool,
     /// Said hello and has not ended.
     ready: bool,
-    /// A ping is on its way.
-    pinged: bool,
-    /// When the last ping that it answered was sent.
-    responsive_at: i64,
-    /// Clients that the scenario wants of it.
-    wanted: u32,
     /// Its output closed; its exit is not known yet.
     closed: Option<i64>,
     /// Since every fault was healed: some acquire was asked of it, some was answered by the
@@ -71,7 +65,7 @@ pub(crate) struct Workers {
 impl Workers {
     pub(crate) fn new(cfg: Arc<Settings>) -> Self {
         let known = |n: usize| Known {
-            process: format!("w{n}").into(),
+            process: events::worker_name(n),
             ..Known::default()
         };
         Workers {
@@ -156,10 +150,8 @@ impl Workers {
     /// A worker was started, maybe again: its first request is `init`.
     pub(crate) fn attach(&mut self, worker: usize, link: Link, init: Box<Init>, stamp: Stamp) {
         let known = &mut self.known[worker];
-        known.wanted = init.clients;
         known.expect_exit = false;
         known.closed = None;
-        known.pinged = false;
         self.sessions[worker] = Some(Session::new(worker, link));
         self.request(worker, None, Op::Init(init), stamp);
     }
@@ -172,22 +164,18 @@ impl Workers {
     }
 
     fn request(&mut self, worker: usize, slot: Option<usize>, op: Op, stamp: Stamp) -> bool {
-        let asked = Asked {
-            op: op.name(),
-            slot,
-            stamp,
-            budget: match op {
-                Op::Init(_) => self.cfg.start_timeout,
-                Op::Close => i64::MAX,
-                _ => self.cfg.patience(),
-            },
+        let budget = match op {
+            Op::Init(_) => self.cfg.start_timeout,
+            Op::Close => i64::MAX,
+            _ => self.cfg.patience(),
         };
+        let asked = Asked::new(&op, slot, stamp, budget);
         let session = self.sessions[worker].as_mut();
         session.map(|s| s.ask(op, asked)).is_some()
     }
 
     /// Asks for claims each twentieth of a TTL, and at least twice a second, until the run is
-    /// `closing`. Only one ping is open at a time: a stopped worker's pipe must not fill with them.
+    /// `closing`.
     pub(crate) fn ping(&mut self, now: Stamp, closing: bool) {
         while let Some(worker) = self.pings.pop_due(now.time) {
             if closing || !self.known[worker].ready {
@@ -195,24 +183,14 @@ impl Workers {
             }
             let every = (self.cfg.ttl.as_nanos() as i64 / 20).clamp(5_000_000, 500_000_000);
             self.pings.set(now.time + every, worker);
-            if !self.known[worker].pinged {
-                self.known[worker].pinged = self.request(worker, None, Op::Ping, now);
+            if let Some(session) = &mut self.sessions[worker] {
+                session.ping(now, self.cfg.patience());
             }
         }
     }
 
     pub(crate) fn next_ping(&self) -> Option<i64> {
         self.pings.next()
-    }
-
-    pub(crate) fn pong(&mut self, worker: usize) {
-        self.known[worker].pinged = false;
-    }
-
-    /// It has reported its claims in response to a ping that was sent at this time.
-    pub(crate) fn claimed(&mut self, worker: usize, sent: i64) {
-        self.pong(worker);
-        self.known[worker].responsive_at = sent;
     }
 
     /// Asks it to free what it holds and to exit; what it was asked before does not matter any
@@ -280,7 +258,7 @@ impl Workers {
     /// It has answered `init`.
     ///
     /// # Errors
-    /// When it speaks another protocol, carries no client, or promises what cannot be.
+    /// If the scenario does not fit its promises.
     pub(crate) fn greeted(
         &mut self,
         worker: usize,
@@ -289,22 +267,6 @@ impl Workers {
     ) -> Result<(), WorkerError> {
         let promised = self.cfg.promised.hear(&hello.promises);
         let known = &mut self.known[worker];
-        if hello.protocol != VERSION {
-            let (theirs, ours) = (hello.protocol, VERSION);
-            return Err(WorkerError::Version {
-                worker,
-                theirs,
-                ours,
-            });
-        }
-        let (most, wanted) = (hello.clients, known.wanted);
-        if most < wanted.min(1) {
-            return Err(WorkerError::TooFew {
-                worker,
-                most,
-                wanted,
-            });
-        }
         known.name = hello.name.to_string();
         known.ready = true;
         known.resumed = now;
@@ -331,7 +293,7 @@ impl Workers {
             .as_ref()
             .filter(|_| known.pauses.is_empty())?;
         // A lock operation that is overdue is the worker's failure only if its pings stop too.
-        let since = known.responsive_at.max(known.resumed);
+        let since = session.responsive_at.max(known.resumed);
         if now.saturating_sub(since) <= self.cfg.patience() {
             session.overdue(now, known.resumed, |op| !calls_lock(op))?;
         }
@@ -347,7 +309,7 @@ impl Workers {
         let session = self.sessions[worker]
             .as_mut()
             .filter(|_| known.pauses.is_empty())?;
-        let (id, asked) = session.overdue(known.responsive_at, known.resumed, calls_lock)?;
+        let (id, asked) = session.overdue(session.responsive_at, known.resumed, calls_lock)?;
         session.abandon_one(id);
         let error = format!(
             "{OVERDUE}no response within {} ms",
@@ -372,11 +334,8 @@ impl Workers {
 
     /// The end of its standard error, for a message.
     pub(crate) fn last_words(&self, worker: usize) -> String {
-        let said = last_lines(&self.cfg.log_dir.join(format!("worker-{worker}.log")));
-        match said.is_empty() {
-            true => "its standard error is empty".to_owned(),
-            false => format!("its standard error ends: {}", said.join(" | ")),
-        }
+        last_words(&self.cfg.log_dir.join(format!("worker-{worker}.log")))
+            .unwrap_or_else(|| "its standard error is empty".into())
     }
 
     /// Gives up what it was asked by clients: their slots and operations, oldest first.
@@ -395,7 +354,6 @@ impl Workers {
         let known = &mut self.known[worker];
         known.ready = false;
         known.pauses.clear();
-        known.pinged = false;
         known.closed = None;
     }
 

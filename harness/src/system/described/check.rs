@@ -84,8 +84,7 @@ fn wrong(d: &Definition) -> Wrong {
 /// Refuses a readiness check that could only time out.
 fn wrong_readiness(d: &Definition) -> Wrong {
     for index in 0..d.size() {
-        let own = d.node(index).ready;
-        let Some(path) = &own.as_ref().unwrap_or(&d.ready).http else {
+        let Some(path) = &d.ready_check(index).http else {
             continue;
         };
         if !path.is_empty() && !path.starts_with(['/', '?']) {

@@ -253,6 +253,12 @@ impl Definition {
         }
     }
 
+    /// A node's own readiness check, or else the system's.
+    pub(super) fn ready_check(&self, index: usize) -> &Ready {
+        let own = self.node_tables().get(index).and_then(|n| n.ready.as_ref());
+        own.unwrap_or(&self.ready)
+    }
+
     /// The system's readiness check, and those of single nodes.
     pub(super) fn ready_checks(&self) -> impl Iterator<Item = &Ready> {
         let of_nodes = self.node_tables().iter().flat_map(|node| &node.ready);

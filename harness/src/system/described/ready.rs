@@ -33,8 +33,7 @@ pub(super) async fn serves(
     node: usize,
 ) -> Result<(), String> {
     let d = &system.definition;
-    let own = d.node(node).ready;
-    let ready = own.as_ref().unwrap_or(&d.ready);
+    let ready = d.ready_check(node);
     let filler = system.filler(host.site(), node);
     let addr = system
         .port(node)

@@ -82,12 +82,7 @@ impl Talk {
     /// Sends a request with more members, written as `,"name":value`.
     pub(crate) fn ask_with(&mut self, op: Op, more: &str) -> usize {
         let number = self.exchanges.len();
-        let asked = Asked {
-            op: op.name(),
-            slot: Some(number),
-            stamp: Stamp::default(),
-            budget: 0,
-        };
+        let asked = Asked::new(&op, Some(number), Stamp::default(), 0);
         let id = self.session.ask(op.clone(), asked);
         let mut line = Vec::new();
         ToWorker::Request(Request { id, op }).write_line(&mut line);
@@ -237,7 +232,8 @@ impl Talk {
                 exchange.answer = Some(answer);
             }
             Heard::Event { event, .. } | Heard::Of { event, .. } => events.push(event),
-            Heard::Late => {}
+            // Every request has a slot here, so greetings and claims arrive as responses.
+            Heard::Late | Heard::Hello(_) | Heard::Claims { .. } => {}
         });
         match reading {
             Ok(Reading::Drained) => Ok(()),

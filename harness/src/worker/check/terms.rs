@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fencepost_workloads::protocol::{Answer, Hello, Init, Op, Promises};
+use fencepost_workloads::protocol::{Hello, Init, Op, Promises};
 
 use super::talk::{Started, Talk, Wrong};
 use crate::system::Facts;
+use crate::testbed::promises::merged;
+use crate::worker::error::greeting;
 
 /// What one step found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +40,7 @@ impl Terms {
     /// With what the worker says of its lock.
     pub(crate) fn promised(&self, said: &Promises) -> Terms {
         let mut all = self.clone();
-        all.facts = said.over(all.facts);
+        all.facts = merged(&self.facts, &[said]);
         all.init.ttl_ms = all.facts.lease.then_some(all.ttl_ms);
         all
     }
@@ -56,19 +58,7 @@ pub(crate) fn greet(terms: &Terms, talk: &mut Talk, worker: u32) -> Result<Hello
         worker,
         ..terms.init.clone()
     };
-    let (ours, number) = (init.protocol, talk.ask(Op::Init(Box::new(init))));
-    match talk.answer_within(number, terms.start_timeout)? {
-        Answer::Hello(hello) if hello.protocol != ours => {
-            let why = format!(
-                "speaks protocol {}, but {ours} was requested",
-                hello.protocol
-            );
-            Err(talk.wrong(number, why))
-        }
-        Answer::Hello(hello) if hello.clients == 0 => {
-            Err(talk.wrong(number, "supports no clients"))
-        }
-        Answer::Hello(hello) => Ok(hello),
-        _ => Err(talk.wrong(number, "refuses to start")),
-    }
+    let number = talk.ask(Op::Init(Box::new(init)));
+    let answer = talk.answer_within(number, terms.start_timeout)?;
+    greeting(answer).map_err(|why| talk.wrong(number, why.to_string()))
 }

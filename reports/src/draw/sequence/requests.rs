@@ -4,7 +4,6 @@ use fencepost_checker::fold::{Grant, Stamp};
 
 use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::explain::suite::excerpt;
-use crate::read::suite::actors::actor;
 use crate::read::suite::trace::{KILLED, PAUSED, RESUMED};
 use crate::words::of;
 
@@ -16,7 +15,7 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
     };
     let visible = |g: &&Grant| g.ok.time <= end && g.certain_until().max(believed(g)) >= start;
     let grants: Vec<(char, &Grant)> = (grants.iter().filter(visible))
-        .filter_map(|g| Some((process(&actor(g.who)?), g)))
+        .filter_map(|g| Some((process(&g.who.actor()?), g)))
         .collect();
     let mut lanes: Vec<char> = (rows.iter().map(|row| process(&row.line.actor)))
         .chain(grants.iter().map(|(name, _)| *name))

@@ -7,7 +7,6 @@ use fencepost_history::{FaultKind, Refusal};
 use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
-use crate::read::suite::actors::actor;
 use crate::words::{about, clip, targets};
 
 /// Rows that a slide can hold, and clients beside each other.
@@ -113,7 +112,7 @@ fn clients(run: &Run) -> Vec<(u64, Client)> {
     workers.sort_unstable();
     let apart = workers.windows(2).all(|w| w[0] != w[1]);
     let lane = |((process, who), letter): ((u64, Who), char)| {
-        let name = actor(who).filter(|_| run.is_case);
+        let name = who.actor().filter(|_| run.is_case);
         let name = name.unwrap_or(letter.into());
         let caption = if apart { who.whole() } else { who }.to_string();
         (process, Client { name, caption })

@@ -1,5 +1,6 @@
 //! Describes a lock that was granted to a second client while the first provably held it.
 
+use fencepost_checker::fold::Naming;
 use fencepost_checker::verdict::{Details, Role};
 
 use super::phrases::name_pair;
@@ -7,11 +8,11 @@ use crate::words::{quoted, seconds};
 
 /// Both grants, the operation that caused the second, and whether their tokens can protect a store.
 /// `None` if the finding does not list exactly two grants.
-pub(super) fn account(details: &Details) -> Option<String> {
+pub(super) fn account(naming: Naming, details: &Details) -> Option<String> {
     let [first, second] = details.grants.as_slice() else {
         return None;
     };
-    let (holder, rival) = name_pair(first.who, second.who);
+    let (holder, rival) = name_pair(naming, first.who, second.who);
     let held = format!(
         "lock {}, which {holder} had acquired at {} and still held",
         quoted(&second.lock),
@@ -27,7 +28,7 @@ pub(super) fn account(details: &Details) -> Option<String> {
         return Some(format!("At {}, {rival} renewed {held}.", seconds(at.time)));
     }
     let operation = details.operation.as_ref().and_then(|op| {
-        let (who, _) = name_pair(op.who, first.who);
+        let (who, _) = name_pair(naming, op.who, first.who);
         let (sent, at) = (
             seconds(op.invoke.time),
             seconds(op.completion.unwrap_or(op.invoke).time),

@@ -1,6 +1,6 @@
 //! Describes a write that a client made after its lock had been granted to another client.
 
-use fencepost_checker::fold::{Fault, Grant, Stamp};
+use fencepost_checker::fold::{Fault, Grant, Naming, Stamp};
 use fencepost_checker::verdict::Role;
 use fencepost_history::{FaultKind, names};
 
@@ -22,6 +22,7 @@ pub struct Late<'a> {
     /// The fault that kept the writer from noticing the expiry.
     pub fault: Option<&'a Fault>,
     pub store: Option<Store>,
+    naming: Naming,
 }
 
 impl<'a> Late<'a> {
@@ -59,6 +60,7 @@ impl<'a> Late<'a> {
                 newer,
                 fault: fault.filter(|f| f.sure.is_some() && f.start.index < at.index),
                 store: run.store.late(&write.op),
+                naming: run.naming(),
             })
         };
         close.acts.iter().rev().find_map(late)
@@ -66,7 +68,7 @@ impl<'a> Late<'a> {
 
     /// The names of the writer and its rival.
     pub fn names(&self) -> (String, String) {
-        name_pair(self.held.who, self.rival.who)
+        name_pair(self.naming, self.held.who, self.rival.who)
     }
 
     pub fn refused(&self) -> bool {

@@ -18,7 +18,6 @@ use self::phrases::fault_list;
 use self::remedy::Remedy;
 use crate::read::cause::Cause;
 use crate::read::scan::receipts::Told;
-use crate::read::suite::actors::with_actor_names;
 use crate::read::verdict::Check;
 use crate::read::{Run, Token};
 use crate::words::{Tone, about, clip, count, of as so_many, plainly, seconds};
@@ -49,10 +48,6 @@ impl Headline {
 pub fn of(run: &Run) -> Headline {
     let mut line = told(run);
     add_missing_token(&mut line, run);
-    if run.is_case {
-        line.what = with_actor_names(&line.what);
-        line.how = with_actor_names(&line.how);
-    }
     line.what = fencepost_history::printable(&line.what).into_owned();
     line.how = fencepost_history::printable(&line.how).into_owned();
     line
@@ -94,7 +89,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
     }
     let details = &check.result.details;
     let account = match check.name.as_str() {
-        checks::DOUBLE_HOLDER_SERVICE => double_grant::account(details),
+        checks::DOUBLE_HOLDER_SERVICE => double_grant::account(run.naming(), details),
         _ => None,
     };
     let mut how = account.unwrap_or_else(|| dated_reason(check));
@@ -103,7 +98,7 @@ fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
         how.push_str(&spared(run));
     }
     if let Some(cause) = Cause::of(run) {
-        how = format!("{how} {}", sentence(&cause.said()));
+        how = format!("{how} {}", sentence(&cause.said(run.naming())));
     }
     Headline {
         remedy: remedy::of(&check.name, run),

@@ -1,17 +1,17 @@
 //! Phrases that several kinds of headline share.
 
-use fencepost_checker::fold::Who;
+use fencepost_checker::fold::{Naming, Who};
 use fencepost_history::{FaultKind, names};
 
 use crate::read::scan::receipts::Told;
 use crate::words::{about, clip, list, of};
 
 /// Names two clients by their workers if those differ, and in full otherwise.
-pub(super) fn name_pair(a: Who, b: Who) -> (String, String) {
+pub(super) fn name_pair(naming: Naming, a: Who, b: Who) -> (String, String) {
     if a.worker == b.worker {
-        (a.to_string(), b.to_string())
+        (naming.name(a), naming.name(b))
     } else {
-        (a.whole().to_string(), b.whole().to_string())
+        (naming.name(a.whole()), naming.name(b.whole()))
     }
 }
 

@@ -57,12 +57,7 @@ impl<'a> Finding<'a> {
     }
 
     pub(crate) fn headline(&self) -> &'static str {
-        // The check says so if it cannot tell a stale holder from tokens in the wrong order.
-        let failure = self.failure;
-        if failure.check == checks::OWNER_ONLY && failure.explanation.contains("out of order") {
-            return "The holder's fencing token was lower than another client's.";
-        }
-        headline(&failure.check)
+        self.failure.headline()
     }
 
     /// The excerpt of its trace, or why there is none. `test` is the folder of the test.
@@ -70,6 +65,29 @@ impl<'a> Finding<'a> {
         let dir = self.case.dir(test).ok_or("the case has no folder")?;
         let trace = read_trace(&dir).map_err(|e| e.to_string())?;
         Ok(excerpt(&trace, self.failure.time))
+    }
+}
+
+impl Failure {
+    /// The symptom in one sentence.
+    pub fn headline(&self) -> &'static str {
+        if self.assumes_token_order {
+            return "The holder's fencing token was lower than another client's.";
+        }
+        headline(&self.check)
+    }
+}
+
+impl CaseResult {
+    /// Whether `other` belongs to the finding of this case: it shows the same symptom, and points
+    /// to the same method of the lock. Every case acquires the lock, so a symptom of the
+    /// undisturbed acquire explains them all.
+    pub fn explains(&self, other: &CaseResult) -> bool {
+        let failures = self.failure.as_ref().zip(other.failure.as_ref());
+        failures.is_some_and(|(own, other)| {
+            let same_cause = own.method == other.method || F::Acquire.is(&self.id);
+            own.headline() == other.headline() && same_cause
+        })
     }
 }
 
@@ -88,18 +106,14 @@ pub(crate) fn headline(check: &str) -> &'static str {
     }
 }
 
-/// The findings, simplest first. Cases belong together if they show the same symptom and point to
-/// the same method of the lock. Every case acquires the lock, so a symptom of the undisturbed
-/// acquire explains them all.
+/// The findings, simplest first.
 pub(crate) fn findings(results: &Results) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding<'_>> = Vec::new();
     for new in results.cases.iter().filter_map(Finding::of) {
-        let same = |known: &&mut Finding<'_>| {
-            let same_cause =
-                known.failure.method == new.failure.method || F::Acquire.is(&known.case.id);
-            known.headline() == new.headline() && same_cause
-        };
-        match findings.iter_mut().find(same) {
+        match findings
+            .iter_mut()
+            .find(|known| known.case.explains(new.case))
+        {
             Some(known) => known.others.push(new.case),
             None => findings.push(new),
         }

@@ -1,6 +1,5 @@
 //! The files that `fencepost test` writes: `test.json`, and a `trace.jsonl` in each case's folder.
 
-pub(crate) mod actors;
 pub(crate) mod grants;
 mod results;
 pub(crate) mod trace;

@@ -38,6 +38,9 @@ pub struct Failure {
     pub explanation: String,
     /// When the violation was complete, in nanoseconds since the case began.
     pub time: i64,
+    /// Tokens that were issued out of order would explain the violation too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub assumes_token_order: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -96,6 +99,7 @@ impl Failure {
             method: method.into(),
             explanation,
             time,
+            assumes_token_order: false,
         }
     }
 }

@@ -6,18 +6,16 @@
 //! 2026-03-01T07:00:00.1Z web-0 INFO lock acquired lock=orders token=7
 //! ```
 
-use std::borrow::Cow;
-
 use super::names::{Role, has_word, meaning};
 use super::row::{Row, Rows, decoded};
 use super::time::Time;
-use crate::Value;
 use crate::error::{ReadError, TORN, UNENDED, Warnings};
 use crate::intern::Interner;
 use crate::json::ValueParser;
 use crate::raw::Members;
 use crate::read::lines::Lines;
 use crate::read::source::Stop;
+use crate::{Value, without_colours};
 
 const LEVELS: &str = "TRACE DEBUG INFO NOTICE WARN WARNING ERROR FATAL CRITICAL";
 
@@ -179,19 +177,6 @@ impl Parser {
 }
 
 /// Removes the escape sequences with which a logger colours its output.
-fn without_colours(text: Cow<'_, str>) -> Cow<'_, str> {
-    if !text.contains('\u{1b}') {
-        return text;
-    }
-    let mut parts = text.split("\u{1b}[");
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';');
-        plain += rest.strip_prefix('m').unwrap_or(part);
-    }
-    plain.into()
-}
-
 fn is_name(text: &str) -> bool {
     !text.is_empty()
         && text

@@ -218,21 +218,29 @@ pub(super) fn duration(value: &Value) -> Option<(f64, Option<Unit>)> {
     if let Some(n) = billionths(text) {
         return Some((n as f64 / 1e9, None));
     }
-    let text = text.trim_start_matches("PT").to_lowercase();
-    let (mut rest, mut nanos) = (text.trim(), None);
-    while !rest.is_empty() {
-        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic)?);
-        let (unit, tail) = tail.split_at(
-            tail.find(|c: char| !c.is_alphabetic())
-                .unwrap_or(tail.len()),
-        );
-        let unit = match unit {
-            "h" => 3600 * SECOND,
-            "m" | "min" => 60 * SECOND,
-            other => other.parse::<Unit>().ok()?.nanos(),
-        };
-        *nanos.get_or_insert(0.0) += number.trim().parse::<f64>().ok()? * unit as f64;
-        rest = tail;
+    let (sign, text) = text.strip_prefix('-').map_or((1.0, text), |t| (-1.0, t));
+    // ISO 8601 writes minutes as `M`, which would otherwise be months.
+    let time = crate::units::duration(&text.trim_start_matches("PT").to_lowercase()).ok()?;
+    Some((sign * time.as_nanos() as f64, Some(Unit::Nanoseconds)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_is_read_as_loggers_print_it() {
+        for (text, millis) in [
+            ("30s", 30e3),
+            ("1m0.5s", 60.5e3),
+            ("PT1M30S", 90e3),
+            ("PT0.25S", 250.0),
+            ("1500 micros", 1.5),
+            ("2000000 NANOSECONDS", 2.0),
+            ("-1ms", -1.0),
+        ] {
+            let nanos = duration(&Value::Str(text.into())).map(|(nanos, _)| nanos);
+            assert_eq!(nanos, Some(millis * 1e6), "{text}");
+        }
     }
-    Some((nanos?, Some(Unit::Nanoseconds)))
 }

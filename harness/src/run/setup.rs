@@ -1,6 +1,5 @@
 //! Everything that has to stand before the load begins.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -12,28 +11,23 @@ use fencepost_workloads::protocol::{self, Init, StoreConf};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
 use parking_lot::Mutex;
-use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::core::{Core, CoreHandle, Holders, Progress, Wiring, clients_of_each};
 use super::env::RunEnv;
-use super::error::RunError;
-use super::launch::{Launcher, Program};
+use super::launch::Launcher;
 use super::options::Options;
 use super::promised::Promised;
 use super::settings::settings;
 use super::{fail_fast, fits, reach, releases};
-use crate::host::{self, Host, HostOptions, Process, ProcessSpec, Running, Unit, UnitId};
+use crate::host::{Host, HostOptions, Process, Running};
 use crate::images::Say;
 use crate::record::{self, Recorder, RunFolder};
 use crate::scenario::Scenario;
-use crate::system::{Service, System};
-
-const WITNESS_PORT: u16 = 7400;
-/// Longest time that a service may take until it answers.
-const READY: Duration = Duration::from_secs(60);
+use crate::system::System;
+use crate::testbed::{self, RunError, Testbed, programs};
 
 /// A run's folder, processes and addresses.
-pub(crate) struct Testbed {
+pub(crate) struct Setup {
     pub folder: RunFolder,
     pub file: RunFile,
     scenario: Scenario,
@@ -43,17 +37,14 @@ pub(crate) struct Testbed {
     pub store_kind: &'static StoreKind,
     /// Command line of the workers, where they are not our own.
     worker: Option<String>,
-    run_id: String,
     system: Box<dyn System>,
-    host: Option<Arc<dyn Host>>,
-    nodes: Vec<Arc<Unit>>,
+    testbed: Option<Testbed>,
     witness: Option<Process>,
-    service: Service,
     /// What the history's stamps count from.
     origin: Instant,
 }
 
-impl Testbed {
+impl Setup {
     /// Makes the run folder. Nothing runs yet.
     ///
     /// # Errors
@@ -71,7 +62,7 @@ impl Testbed {
         }
         fits::may_touch(s, system.running().as_ref())?;
         let store_kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
-        let run_id = format!("{:08x}", rand::random::<u32>());
+        let run_id = testbed::new_run_id();
         let folder = match &options.out {
             Some(dir) => RunFolder::at(dir)?,
             None => RunFolder::fresh(&PathBuf::from("runs"), &s.name, &run_id)?,
@@ -102,7 +93,7 @@ impl Testbed {
             fenced: s.store.fenced,
             params,
         };
-        Ok(Testbed {
+        Ok(Setup {
             folder,
             file,
             scenario: s.clone(),
@@ -111,12 +102,9 @@ impl Testbed {
             store,
             store_kind,
             worker,
-            run_id,
             system,
-            host: None,
-            nodes: Vec::new(),
+            testbed: None,
             witness: None,
-            service: Service::default(),
             origin: Instant::now(),
         })
     }
@@ -132,7 +120,7 @@ impl Testbed {
     ) -> Result<(), RunError> {
         let s = &options.scenario;
         let host_options = HostOptions {
-            run_id: self.run_id.clone(),
+            run_id: self.file.run_id.clone(),
             run_dir: self.folder.dir.clone(),
             image: options.image.clone(),
             running: self.system.running(),
@@ -140,26 +128,23 @@ impl Testbed {
             placement: s.placement.clone(),
             say: Say::new(move |text| progress.set_note(text.into())),
         };
-        clean_up(&host_options.say).await;
-        let host = host::open(s.host, host_options).await?;
-        self.host = Some(host.clone());
-        let specs = self.system.nodes(host.site());
-        self.nodes = crate::system::start_servers(host.as_ref(), &*self.system, specs).await?;
+        let of_core = settings(options, self.promised.clone(), &self.folder.dir);
+        self.file.slots = clients_of_each(&of_core);
+        let testbed = self
+            .testbed
+            .insert(Testbed::open(s.host, host_options).await?);
+        testbed.start_servers(&*self.system).await?;
+        let (host, service) = (testbed.host.clone(), &mut testbed.service);
         self.file.machines = host.machines().await?;
         // Of servers elsewhere nobody sees whether they run on.
         self.file.nodes = Some(match self.system.running() {
             Some(Running::Endpoints(_)) => 0,
-            _ => self.nodes.len() as u64,
+            _ => testbed.nodes.len() as u64,
         });
-        let of_core = settings(options, self.promised.clone(), &self.folder.dir);
-        self.file.slots = clients_of_each(&of_core);
-        self.service = self.system.join(&host, READY).await?;
-        if self.nodes.len() == 1 {
-            self.service
-                .leader_hint
-                .get_or_insert_with(|| Arc::new(reach::OnlyServer));
+        if testbed.nodes.len() == 1 {
+            (service.leader_hint).get_or_insert_with(|| Arc::new(reach::OnlyServer));
         }
-        self.file.system.version = self.service.version.clone();
+        self.file.system.version = service.version.clone();
         self.fetch_releases(s, host.as_ref()).await?;
         for image in host.images().await {
             let mut made_of = [vec![image.id, image.base], image.packages].concat();
@@ -177,7 +162,9 @@ impl Testbed {
         let (wanted, nodes) = (releases::wanted(&s.faults), self.system.nodes(host.site()));
         let ours = host.owns_nodes().then_some(host.site().kind);
         let unfit = |why| RunError::Unfit(format!("system `{}` {why}", self.file.system.name));
-        for node in releases::nodes(&wanted, &nodes, &self.service, ours).map_err(unfit)? {
+        for node in
+            releases::nodes(&wanted, &nodes, &self.testbed()?.service, ours).map_err(unfit)?
+        {
             host.fetch_image(&node).await?;
         }
         Ok(())
@@ -189,16 +176,10 @@ impl Testbed {
     /// When a plan could never take hold.
     pub(crate) fn possible(&self, plans: &[Plan]) -> Result<Vec<Plan>, RunError> {
         reach::engines(plans, self.file.machines.len()).map_err(RunError::Unfit)?;
-        let workers = self.file.workers;
-        let running = self.system.running();
-        reach::possible(
-            plans,
-            &self.service,
-            running.as_ref(),
-            self.nodes.len(),
-            workers,
-        )
-        .map_err(|why| RunError::Unfit(format!("system `{}` {why}", self.file.system.name)))
+        let Testbed { service, nodes, .. } = self.testbed()?;
+        let (running, workers) = (self.system.running(), self.file.workers);
+        reach::possible(plans, service, running.as_ref(), nodes.len(), workers)
+            .map_err(|why| RunError::Unfit(format!("system `{}` {why}", self.file.system.name)))
     }
 
     async fn start_store(&mut self, s: &Scenario, host: &dyn Host) -> Result<(), RunError> {
@@ -206,9 +187,9 @@ impl Testbed {
         match kind.home {
             Home::Nowhere => Ok(()),
             Home::Witness => {
-                let addr = SocketAddr::from((host.site().addr(UnitId::Witness), WITNESS_PORT));
-                self.store.addr = addr.to_string();
-                self.witness = Some(self.start_witness(s, host).await?);
+                let (log, flags) = (self.folder.file("store.jsonl"), self.store_flags(s, host));
+                let (process, store) = self.testbed()?.start_store(&log, flags).await?;
+                (self.witness, self.store.addr) = (Some(process), store.addr);
                 Ok(())
             }
             Home::Server | Home::Cluster => {
@@ -229,15 +210,8 @@ impl Testbed {
         }
     }
 
-    /// Starts the witness and waits until it accepts connections.
-    async fn start_witness(&self, s: &Scenario, host: &dyn Host) -> Result<Process, RunError> {
-        let mut args = vec![
-            "witness".to_owned(),
-            "--listen".into(),
-            self.store.addr.clone(),
-            "--log".into(),
-        ];
-        args.push(self.folder.file("store.jsonl").display().to_string());
+    fn store_flags(&self, s: &Scenario, host: &dyn Host) -> Vec<String> {
+        let mut args = Vec::new();
         if !s.store.fenced {
             args.push("--unfenced".into());
         }
@@ -248,29 +222,11 @@ impl Testbed {
             let servers = self.system.client(host.site()).endpoints;
             args.extend(servers.iter().map(|e| format!("--sequencer={}", e.addr)));
         }
-        let spec = ProcessSpec {
-            id: UnitId::Witness,
-            program: own_program()?,
-            args,
-            env: Default::default(),
-        };
-        let mut process = host.start_process(spec).await?;
-        let mut line = String::new();
-        let mut stdout = BufReader::new(&mut process.stdout);
-        match tokio::time::timeout(Duration::from_secs(10), stdout.read_line(&mut line)).await {
-            Ok(Ok(n)) if n > 0 && line.contains("listening") => Ok(process),
-            _ => Err(RunError::Setup(format!(
-                "the store did not start at {}; see {}",
-                self.store.addr,
-                self.folder.log("witness").display()
-            ))),
-        }
+        args
     }
 
-    fn host(&self) -> Result<&Arc<dyn Host>, RunError> {
-        self.host
-            .as_ref()
-            .ok_or_else(|| RunError::Setup("the host is not open".into()))
+    fn testbed(&self) -> Result<&Testbed, RunError> {
+        (self.testbed.as_ref()).ok_or_else(|| RunError::Setup("the host is not open".into()))
     }
 
     /// The core for this run, with its history begun.
@@ -320,24 +276,8 @@ impl Testbed {
     /// When the program of the workers is unknown.
     pub(crate) fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
         let s = &options.scenario;
-        let host = self.host()?;
-        let program = match &self.worker {
-            None => Program {
-                program: own_program()?,
-                args: vec!["worker".into()],
-            },
-            Some(line) => {
-                let open = || RunError::Wrong(format!("--worker {line:?}: a quote is not closed"));
-                let mut words = shlex::split(line).ok_or_else(open)?.into_iter();
-                let program = words
-                    .next()
-                    .ok_or_else(|| RunError::Wrong("--worker is empty".into()))?;
-                Program {
-                    program: program.into(),
-                    args: words.collect(),
-                }
-            }
-        };
+        let host = &self.testbed()?.host;
+        let program = programs::worker(self.worker.as_deref())?;
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
@@ -363,19 +303,19 @@ impl Testbed {
         workers: Arc<Launcher>,
         core: CoreHandle,
     ) -> Arc<RunEnv> {
-        let host = self
-            .host
-            .clone()
-            .expect("invariant: the launcher was made from the same host");
-        Arc::new(RunEnv {
-            run_id: self.run_id.clone(),
-            ttl: options.scenario.ttl(),
+        let Testbed {
             host,
-            ports: (0..self.nodes.len()).map(|n| self.system.port(n)).collect(),
-            nodes: self.nodes.clone(),
-            logs: self.folder.dir.join("logs"),
+            nodes,
+            service,
+        } = (self.testbed()).expect("invariant: the launcher was made from the same host");
+        Arc::new(RunEnv {
+            run_id: self.file.run_id.clone(),
+            ttl: options.scenario.ttl(),
+            host: host.clone(),
+            ports: (0..nodes.len()).map(|n| self.system.port(n)).collect(),
+            nodes: nodes.clone(),
             workers,
-            service: self.service.clone(),
+            service: service.clone(),
             holders: self.holders.clone(),
             core,
             down: Mutex::default(),
@@ -402,7 +342,7 @@ impl Testbed {
     /// Stops everything that was started and closes `run.json`.
     pub(crate) async fn close(&mut self, status: Status) {
         self.witness = None;
-        if let Some(host) = self.host.take() {
+        if let Some(Testbed { host, .. }) = self.testbed.take() {
             let stopped = host.stop().await;
             // Whatever else has failed may have come of it.
             if let Some(lost) = host.lost() {
@@ -425,31 +365,5 @@ impl Testbed {
         if let Err(e) = record::write(&self.folder.dir, &self.file, &self.scenario) {
             tracing::warn!("run.json: {e}");
         }
-    }
-}
-
-/// What controllers that were killed have left goes first. That it cannot be removed is told, and
-/// no reason not to run.
-pub(crate) async fn clean_up(say: &Say) {
-    match crate::heal::heal().await {
-        Ok(healed) => {
-            for run in &healed.runs {
-                say.line(&format!(
-                    "cleaned up after run {run}, whose controller was killed"
-                ));
-            }
-            for failure in &healed.failed {
-                tracing::warn!("cleaning up: {failure}");
-            }
-        }
-        Err(e) => tracing::warn!("cleaning up: {e}"),
-    }
-}
-
-/// This very program: workers, witness and our own servers are its subcommands.
-fn own_program() -> Result<PathBuf, RunError> {
-    match std::env::var_os("FENCEPOST_PROGRAM") {
-        Some(path) => Ok(path.into()),
-        None => std::env::current_exe().map_err(RunError::io("this program's own path")),
     }
 }

@@ -5,8 +5,6 @@ use futures_util::stream::{self, Stream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::core::{Command, CoreHandle};
-
 /// Every signal that interrupts a command, from now on.
 fn interrupts() -> impl Stream<Item = ()> + Unpin + Send {
     let hangup = (!ignores_hangup()).then(SignalKind::hangup);
@@ -38,12 +36,5 @@ pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
 pub(crate) async fn interrupted() {
     if interrupts().next().await.is_none() {
         std::future::pending::<()>().await;
-    }
-}
-
-/// Hands interruptions to the core.
-pub(crate) async fn forward(mut signals: mpsc::UnboundedReceiver<()>, core: CoreHandle) {
-    while signals.recv().await.is_some() {
-        core.tell(Command::Interrupt);
     }
 }

@@ -1,6 +1,7 @@
 //! Why a run did not begin, or could not be judged.
 
 use fencepost_checker::exit;
+use fencepost_workloads::locks::client::ConfError;
 
 use crate::host::HostError;
 use crate::record::{FolderError, RecordError};
@@ -17,6 +18,8 @@ pub(crate) enum RunError {
     System(#[from] SystemError),
     #[error(transparent)]
     Host(#[from] HostError),
+    #[error(transparent)]
+    Client(#[from] ConfError),
     /// The scenario asks for something that this system or store does not have.
     #[error("{0}")]
     Unfit(String),
@@ -61,6 +64,7 @@ impl RunError {
             || matches!(
                 self,
                 RunError::Wrong(_)
+                    | RunError::Client(_)
                     | RunError::Folder(
                         FolderError::Taken { .. }
                             | FolderError::NotEmpty { .. }

@@ -8,7 +8,17 @@ use fencepost_history::{Event, EventType, F, Process, Stamp, Value, names};
 use fencepost_nemesis::Report;
 use fencepost_workloads::protocol::{Answer, Claim, Fence, Hold, Item, Op, OpName, WorkerEvent};
 
-use super::ended::Ended;
+/// How a server ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ended {
+    /// `node:1`
+    pub node: String,
+    pub name: String,
+    /// `exit status: 1`, `signal: 9 (SIGKILL)`
+    pub how: String,
+    /// The last lines of its log.
+    pub log: Vec<String>,
+}
 
 /// An operation's name in the history; none for requests that are not operations.
 pub(crate) fn operation(op: OpName) -> Option<F> {
@@ -151,8 +161,14 @@ pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event
     note(worker, F::Claims, None, body)
 }
 
-/// What a worker said unasked about a grant of its own; `None` for points and queues.
-pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) -> Option<Event> {
+/// A worker's renewal or loss of a grant. `output_empty` is the last moment at which the worker had
+/// not reported it yet.
+pub(crate) fn grant_event(
+    worker: &Arc<str>,
+    event: &WorkerEvent,
+    after: Stamp,
+    output_empty: Option<Stamp>,
+) -> Option<Event> {
     let after = Some(after);
     match event {
         WorkerEvent::Renew {
@@ -183,7 +199,9 @@ pub(crate) fn grant_event(worker: &Arc<str>, event: &WorkerEvent, after: Stamp) 
                 reason: Some(reason.clone()),
                 after,
             };
-            Some(note(worker, F::Lost, Some(key), body))
+            let mut lost = note(worker, F::Lost, Some(key), body);
+            output_empty.inspect(|at| lost.set_output_empty(*at));
+            Some(lost)
         }
         WorkerEvent::Queued { .. } | WorkerEvent::Woken { .. } | WorkerEvent::Point { .. } => None,
     }
@@ -194,14 +212,27 @@ pub(crate) fn close(worker: &Arc<str>) -> Event {
     note(worker, F::Close, None, Body::Close)
 }
 
-pub(crate) fn queued(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Event {
-    let process = Some(process);
-    note(worker, F::Queued, Some(key), Body::Queued { process })
+/// A worker's report about the open operation of `process`.
+pub(crate) fn call_event(
+    worker: &Arc<str>,
+    key: &Arc<str>,
+    process: u64,
+    event: &WorkerEvent,
+) -> Option<Event> {
+    let (f, body) = match (event, Some(process)) {
+        (WorkerEvent::Queued { .. }, process) => (F::Queued, Body::Queued { process }),
+        (WorkerEvent::Woken { .. }, process) => (F::Woken, Body::Woken { process }),
+        (WorkerEvent::Point { name, .. }, _) => {
+            return Some(point(worker, key, name, process, false));
+        }
+        (WorkerEvent::Renew { .. } | WorkerEvent::Lost { .. }, _) => return None,
+    };
+    Some(note(worker, f, Some(key), body))
 }
 
-pub(crate) fn woken(worker: &Arc<str>, key: &Arc<str>, process: u64) -> Event {
-    let process = Some(process);
-    note(worker, F::Woken, Some(key), Body::Woken { process })
+/// The name of a worker in the history.
+pub(crate) fn worker_name(worker: usize) -> Arc<str> {
+    format!("w{worker}").into()
 }
 
 /// A worker stands at a point, or goes on from it.
@@ -401,7 +432,7 @@ mod tests {
             after: 9,
         };
         assert_eq!(
-            line(grant_event(&"w1".into(), &lost, Stamp { index: 5, time: 6 }).unwrap()),
+            line(grant_event(&"w1".into(), &lost, Stamp { index: 5, time: 6 }, None).unwrap()),
             r#"{"process":"w1","type":"info","f":"lost","key":"L0","value":{"owner":"o","fence":null,"reason":"deadline","after":{"index":5,"time":6}}}"#
         );
         assert_eq!(

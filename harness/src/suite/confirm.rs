@@ -1,0 +1,91 @@
+//! Decides which results count.
+//!
+//! A safety violation stands at once. Any other failure counts only if it recurs in fresh processes
+//! while no other case runs, because a busy machine can cause it.
+
+use fencepost_checker::checks;
+use fencepost_reports::suite::{CaseResult, CaseStatus};
+
+/// Violations of these checks are proof on any machine.
+const SAFETY: [&str; 6] = [
+    checks::DOUBLE_HOLDER,
+    checks::LINEARIZABLE,
+    checks::FENCE_MONOTONIC,
+    checks::OWNER_ONLY,
+    checks::UNHELD_WRITE,
+    checks::REENTRANT,
+];
+
+/// How many cases of one safety finding are tried in search of one that fails alone.
+const CANDIDATES: usize = 3;
+
+/// What happened when a case ran alone, in fresh processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Alone {
+    NotTried,
+    /// Its result is from that attempt.
+    Confirmed,
+    /// Its safety violation did not recur.
+    NotRepeated,
+}
+
+pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
+    let failure = result.failure.as_ref();
+    failure.is_some_and(|f| SAFETY.iter().any(|check| f.check.starts_with(check)))
+}
+
+/// Whether a result would keep the test from passing.
+pub(super) fn is_bad(result: &CaseResult) -> bool {
+    match result.status {
+        CaseStatus::Failed | CaseStatus::Unknown | CaseStatus::Error => true,
+        CaseStatus::NotReached => result.id == result.method,
+        _ => false,
+    }
+}
+
+/// Whether the bad result `other` adds nothing to `known`.
+pub(super) fn is_alike(known: &CaseResult, other: &CaseResult) -> bool {
+    known.status == other.status && (known.failure.is_none() || known.explains(other))
+}
+
+/// The next case to run alone. `results` begin with those that explain a bug best. The first case
+/// of a finding that is confirmed stands for the rest, and its command repeats the finding.
+pub(super) fn next(results: &[(&CaseResult, Alone)]) -> Option<usize> {
+    (0..results.len()).find(|at| {
+        let (result, alone) = results[*at];
+        let alike = |wanted: Alone| {
+            let earlier = results[..*at].iter().filter(|(_, alone)| *alone == wanted);
+            earlier.filter(|(known, _)| is_alike(known, result)).count()
+        };
+        alone == Alone::NotTried
+            && is_bad(result)
+            && alike(Alone::Confirmed) == 0
+            && alike(Alone::NotRepeated) < CANDIDATES
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_reports::suite::Failure;
+
+    use super::Alone::*;
+    use super::*;
+
+    #[test]
+    fn each_finding_is_repeated_until_one_of_its_cases_fails_alone() {
+        let failed = |check| {
+            let mut result = CaseResult::new("long-hold", String::new(), "renew");
+            result.status = CaseStatus::Failed;
+            result.failure = Some(Failure::new(check, "renew", String::new(), 0));
+            result
+        };
+        let (late, twice) = (failed("freed-in-time.leak"), failed("double-holder.client"));
+        assert!(is_safety_violation(&twice) && !is_safety_violation(&late));
+        let of = [(&late, Confirmed), (&late, NotTried), (&twice, NotTried)];
+        assert_eq!(next(&of), Some(2));
+        let mut of = vec![(&twice, NotRepeated), (&twice, NotTried)];
+        assert_eq!(next(&of), Some(1));
+        of.splice(0..0, [(&twice, NotRepeated); CANDIDATES - 1]);
+        assert_eq!(next(&of), None);
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds an owner check that is not atomic, and a lease that is counted from the response.
+
+use super::api::*;
+
+pub(super) struct Delay(pub StopAt);
+
+#[async_trait]
+impl Disturbance for Delay {
+    fn about(&self) -> About {
+        let (name, description) = match self.0 {
+            StopAt::Request => ("delay-past-lease", "is delayed past the lease"),
+            StopAt::Response => (
+                "delay-response",
+                "is applied, and its response is delayed past the lease",
+            ),
+        };
+        About {
+            name,
+            description,
+            stop_at: self.0,
+            needs: &[Need::Lease],
+            // A late renewal can cut a rival's lease down to A's.
+            long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
+            ends_pair: self.0 == StopAt::Request,
+            starts_pair: false,
+        }
+    }
+
+    async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
+        let fault = held.begin()?;
+        held.rival_acts().await;
+        let (stage, operation) = (&mut *held.stage, held.running.operation);
+        let limit = stage.lock.expiry().mul_f64(1.7);
+        stage.until(limit, Stage::rival_holds).await;
+        // An acquire starts its lease, or its session's, only now.
+        if operation.acquires() {
+            let left = stage.leases(1.3).saturating_sub(held.since.elapsed());
+            stage.sleep(left).await;
+        } else if self.about().long_lease_in == Some(operation) {
+            held.watch = stage.leases(1.3);
+        }
+        held.deliver(fault);
+        Ok(())
+    }
+}

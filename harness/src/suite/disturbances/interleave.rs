@@ -1,0 +1,42 @@
+//! Finds a check and a write that are not atomic, and lost wake-ups.
+
+use super::api::*;
+
+pub(super) struct Interleave;
+
+#[async_trait]
+impl Disturbance for Interleave {
+    fn about(&self) -> About {
+        About {
+            name: "interleave",
+            description: "is held while a rival acts",
+            // A waiter may sleep until the holder's lease would have ended.
+            long_lease_in: Some(Operation::Wait),
+            ends_pair: true,
+            ..About::default()
+        }
+    }
+
+    fn applies(&self, at: &Position) -> bool {
+        at.is_new || at.operation == Operation::Wait
+    }
+
+    async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
+        let fault = held.begin()?;
+        // A waiter must notice a release by itself, so the lock is left free for it.
+        let waits = held.running.operation == Operation::Wait;
+        if !(waits && held.stage.release_if_held(B).await) {
+            held.rival_acts().await;
+        }
+        held.deliver(fault);
+        if waits {
+            let (stage, healed) = (&mut *held.stage, Instant::now());
+            held.running.proceed(stage).await;
+            if !stage.rival_holds() && healed.elapsed() > stage.leases(2.0) {
+                let note = "A waiter missed a release, and slept although the lock was free.";
+                stage.notes.push(note.into());
+            }
+        }
+        Ok(())
+    }
+}

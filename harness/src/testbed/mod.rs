@@ -1,0 +1,71 @@
+//! What every command that tests a lock stands on: a host, its servers, the reference store and the
+//! merged promises. `run` and `suite` drive it, and differ only in who decides what happens next.
+
+mod error;
+pub(crate) mod network;
+pub(crate) mod programs;
+pub(crate) mod promises;
+pub(crate) mod signals;
+pub(crate) mod store;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use self::error::RunError;
+use crate::host::{self, Host, HostError, HostKind, HostOptions, Unit};
+use crate::system::{Service, System, requirements};
+
+/// How long a service may take to become ready.
+const READY: Duration = Duration::from_secs(60);
+
+/// Its owner ends it with [`Host::stop`].
+pub(crate) struct Testbed {
+    pub host: Arc<dyn Host>,
+    pub nodes: Vec<Arc<Unit>>,
+    pub service: Service,
+}
+
+pub(crate) fn new_run_id() -> String {
+    format!("{:08x}", rand::random::<u32>())
+}
+
+impl Testbed {
+    /// Cleans up after runs whose controller was killed, and opens a host without servers.
+    pub(crate) async fn open(kind: HostKind, options: HostOptions) -> Result<Testbed, RunError> {
+        // A failed clean-up is no reason not to run.
+        match crate::heal::heal().await {
+            Ok(healed) => {
+                for run in &healed.runs {
+                    let line = format!("cleaned up after run {run}, whose controller was killed");
+                    options.say.line(&line);
+                }
+                (healed.failed.iter()).for_each(|e| tracing::warn!("cleaning up: {e}"));
+            }
+            Err(e) => tracing::warn!("cleaning up: {e}"),
+        }
+        Ok(Testbed {
+            host: host::open(kind, options).await?,
+            nodes: Vec::new(),
+            service: Service::default(),
+        })
+    }
+
+    /// Starts the servers, and waits until they are ready. If a program is missing, the error has
+    /// the system file's instructions.
+    pub(crate) async fn start_servers(&mut self, system: &dyn System) -> Result<(), RunError> {
+        let specs = system.nodes(self.host.site());
+        let has_images = specs.iter().all(|spec| spec.image.is_some());
+        let mut started = host::start_nodes(&*self.host, specs).await;
+        if let Err(HostError::Unavailable { hint, .. }) = &mut started
+            && self.host.site().kind == HostKind::Local
+            && let Some(first) = requirements(system).iter().find(|r| r.missing.is_some())
+            && let Some(install) = &first.install
+        {
+            let docker = has_images.then_some(", or use --on docker");
+            *hint = format!("{install}{}", docker.unwrap_or_default());
+        }
+        self.nodes = started?;
+        self.service = system.join(&self.host, READY).await?;
+        Ok(())
+    }
+}

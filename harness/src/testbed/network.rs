@@ -1,0 +1,37 @@
+//! Moves the controller into the network of its run.
+
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use crate::heal;
+use crate::host::{self, HostKind, Running};
+
+/// Longest time for a server elsewhere to accept a connection.
+const REACHED: Duration = Duration::from_secs(5);
+
+/// Checks that external servers respond, starts the relay through which the run reaches them, and
+/// enters the run's namespace. Call it before there is a second thread.
+pub(crate) fn enter(running: Option<Running>, host: HostKind) -> Result<(), String> {
+    let external = match running {
+        Some(Running::Endpoints(all)) => all,
+        _ => Vec::new(),
+    };
+    for server in &external {
+        reach(server).map_err(|e| format!("{server}: {e}: is it up, and is this its port?"))?;
+    }
+    if !external.is_empty() || heal::owes() {
+        let failed = |e| format!("cannot start the relay to external servers: {e}");
+        host::relay::start().map_err(failed)?;
+    }
+    if host == HostKind::Local {
+        host::namespace::enter_run_namespace();
+    }
+    Ok(())
+}
+
+fn reach(server: &str) -> std::io::Result<()> {
+    let connect = |at| TcpStream::connect_timeout(&at, REACHED).map(drop);
+    let mut addresses = server.to_socket_addrs()?;
+    let first = addresses.next().map_or(Ok(()), connect);
+    addresses.fold(first, |tried, at| tried.or_else(|_| connect(at)))
+}

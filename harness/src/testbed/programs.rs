@@ -1,0 +1,25 @@
+//! The command lines of the processes that a testbed runs beside its servers.
+
+use super::RunError;
+
+/// A subcommand of this program, such as the built-in worker.
+pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
+    let path = match std::env::var_os("FENCEPOST_PROGRAM") {
+        Some(path) => path.into(),
+        None => std::env::current_exe().map_err(RunError::io("this program's own path"))?,
+    };
+    Ok(vec![path.display().to_string(), subcommand.into()])
+}
+
+/// The words of a worker's command line, or those of the built-in worker.
+pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
+    let Some(line) = line else {
+        return own("worker");
+    };
+    match shlex::split(line) {
+        None => Err(format!("--worker {line:?}: a quote is not closed")),
+        Some(words) if words.is_empty() => Err("--worker is empty".into()),
+        Some(words) => Ok(words),
+    }
+    .map_err(RunError::Wrong)
+}

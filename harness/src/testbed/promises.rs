@@ -1,0 +1,16 @@
+//! Merges the promises of a service, a worker and a scenario.
+
+use fencepost_workloads::protocol::Promises;
+
+use crate::system::Facts;
+
+/// What the lock promises. Each of `layers` overrides the service and the layers before it.
+pub(crate) fn merged(service: &Facts, layers: &[&Promises]) -> Facts {
+    let mut facts = (layers.iter()).fold(service.clone(), |facts, layer| layer.over(facts));
+    // A lease that is added to a service without leases, such as a row with an expiry time,
+    // outlives its connection.
+    if facts.lease && !service.lease {
+        facts.ends_with_connection &= layers.iter().any(|l| l.ends_with_connection.is_some());
+    }
+    facts
+}

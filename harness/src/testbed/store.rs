@@ -1,0 +1,74 @@
+//! Starts the reference store.
+
+use std::path::Path;
+
+use fencepost_workloads::protocol::{Params, StoreConf};
+use fencepost_workloads::stores::witness;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, ChildStdout};
+
+use super::{READY, RunError, Testbed, programs};
+use crate::host::{Process, ProcessSpec, UnitId, spawn};
+
+const PORT: u16 = 7400;
+
+impl Testbed {
+    /// Starts the store on the host's network. `log` receives its operations.
+    pub(crate) async fn start_store(
+        &self,
+        log: &Path,
+        flags: Vec<String>,
+    ) -> Result<(Process, StoreConf), RunError> {
+        let listen = format!("{}:{PORT}", self.host.site().addr(UnitId::Witness));
+        let command = [command(&listen, log)?, flags].concat();
+        let spec = ProcessSpec::of(UnitId::Witness, &command);
+        let mut process = self.host.start_process(spec).await?;
+        let store = self.store_ready(Some(&mut process.stdout)).await?;
+        Ok((process, store))
+    }
+
+    /// Starts the store on loopback, for workers that run in the controller's own network.
+    pub(crate) async fn start_store_on_loopback(
+        &self,
+        log: &Path,
+        run_id: &str,
+    ) -> Result<(Child, StoreConf), RunError> {
+        let (command, errors) = (command("127.0.0.1:0", log)?, self.store_errors());
+        let mut child =
+            spawn::beside_controller(UnitId::Witness, run_id, &command, &errors).await?;
+        let store = self.store_ready(child.stdout.as_mut()).await?;
+        Ok((child, store))
+    }
+
+    fn store_errors(&self) -> std::path::PathBuf {
+        let name = UnitId::Witness.file_name();
+        self.host.logs().join(format!("{name}.log"))
+    }
+
+    /// Waits for the line in which the store announces its address.
+    async fn store_ready(&self, output: Option<&mut ChildStdout>) -> Result<StoreConf, RunError> {
+        let mut line = String::new();
+        if let Some(output) = output {
+            let _ = tokio::time::timeout(READY, BufReader::new(output).read_line(&mut line)).await;
+        }
+        let announced: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
+        let Some(addr) = announced["listening"].as_str() else {
+            let why = format!(
+                "the store did not start; see {}",
+                self.store_errors().display()
+            );
+            return Err(RunError::Setup(why));
+        };
+        Ok(StoreConf {
+            kind: witness::KIND.name.into(),
+            addr: addr.into(),
+            fenced: true,
+            params: Params::new(),
+        })
+    }
+}
+
+fn command(listen: &str, log: &Path) -> Result<Vec<String>, RunError> {
+    let flags = ["--listen", listen, "--log", &log.display().to_string()].map(String::from);
+    Ok([programs::own(witness::KIND.name)?, flags.into()].concat())
+}
