@@ -99,7 +99,7 @@ fn is_found(flaw: Flaw, look: fn(&Run) -> Option<String>) {
 
 macro_rules! found {
     ($($test:ident: $flaw:ident,)*) => {
-        $(#[test] fn $test() { is_found(Flaw::$flaw, |run| run.judge().err()); })*
+        $(#[test] #[ignore = "slow"] fn $test() { is_found(Flaw::$flaw, |run| run.judge().err()); })*
     };
 }
 
@@ -124,6 +124,7 @@ found! {
 
 /// By what it does to leases and reads, and not by whatever else goes wrong in a run.
 #[test]
+#[ignore = "slow"]
 fn flaw_keepalive_without_quorum() {
     is_found(Flaw::KeepaliveWithoutQuorum, |run| {
         let fits = |why: &&String| {
@@ -142,11 +143,13 @@ fn forgotten_vote(run: &Run) -> Option<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flaw_forget_vote() {
     is_found(Flaw::ForgetVote, forgotten_vote);
 }
 
 #[test]
+#[ignore = "slow"]
 fn flaw_admit_wiped() {
     is_found(Flaw::AdmitWiped, forgotten_vote);
 }

@@ -143,7 +143,11 @@ async fn refusals_are_counted_by_namespace_and_code() {
     let opened = jobs.create_session(30_000, "", Some("jobs/a")).await;
     let session = opened.result().unwrap().session;
     let mut limited = 0;
-    for _ in 0..40 {
+    // A slow machine needs more requests, because the allowance refills meanwhile.
+    for _ in 0..1000 {
+        if limited > 20 {
+            break;
+        }
         let shown = jobs.show("jobs/a").await;
         limited += u32::from(
             matches!(shown, Outcome::DefiniteFail(error) if error.code == "rate_limited"),

@@ -231,7 +231,10 @@ fn run(
 
 #[test]
 fn a_run_records_every_operation_and_ends_in_order() {
-    let ran = run(settings(2), vec![], |_, _, _| None, |_, _| {});
+    // The 60 cycles are spread out, so that a stall of the machine cannot drop half of them.
+    let mut cfg = settings(2);
+    (cfg.rate, cfg.duration) = (30.0, 2_000_000_000);
+    let ran = run(cfg, vec![], |_, _, _| None, |_, _| {});
     assert_eq!(ran.ending.early.failure, None);
     let invoked = ran.count("type", "invoke");
     assert_eq!(ran.count("type", "ok"), invoked);
@@ -243,12 +246,7 @@ fn a_run_records_every_operation_and_ends_in_order() {
         .collect();
     assert_eq!(phases, ["setup", "load", "faults-end", "healed", "drain"]);
     let f = &ran.ending.figures;
-    assert!(
-        f.due >= 59 && f.ended >= 30,
-        "a slow machine may leave some: {} of {}",
-        f.ended,
-        f.due
-    );
+    assert!(f.due >= 59 && f.ended >= 30, "{} of {}", f.ended, f.due);
     assert_eq!(invoked as u64, f.ended * 4);
     assert!(ran.lines.iter().enumerate().all(|(n, l)| l["index"] == n));
     assert!(
