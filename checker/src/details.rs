@@ -30,6 +30,9 @@ pub struct Details {
     /// explain the history too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumes_token_order: bool,
+    /// Which rule of `usable` is violated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub symptom: Option<Symptom>,
 }
 
 impl Details {
@@ -82,6 +85,23 @@ words! {
         LateWrite = "late-write",
         /// A write under a grant that no acquire returned.
         UnheldWrite = "unheld-write",
+    }
+}
+
+words! {
+    /// How a lock stopped working although no fault was active or recent.
+    #[non_exhaustive]
+    Symptom {
+        /// A holder lost its lock, or its release reported that the lock was not held.
+        Lost = "lost",
+        /// A released lock stayed taken.
+        Leak = "leak",
+        /// A wait lasted much longer than its timeout.
+        Timeout = "timeout",
+        /// A waiter slept through a release.
+        Wakeup = "wakeup",
+        /// A client could not get a free lock.
+        Refused = "refused",
     }
 }
 

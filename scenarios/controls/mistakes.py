@@ -49,6 +49,15 @@ class Oversleeps(Right):
         return held
 
 
+@mistake("ignored-timeout")
+class IgnoredTimeout(Right):
+    def acquire(self, ask: Acquire) -> "Held | None":
+        while (held := super().acquire(ask)) is None and ask.wait > 0:
+            sleep(0.02)
+            ask.stamp()
+        return held
+
+
 @mistake("get-then-set")
 class GetThenSet(Right):
     def acquire(self, ask):

@@ -9,7 +9,9 @@ from __future__ import annotations
 import json
 import secrets
 import time
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
+from typing import Any, ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 from s3_wire import Bucket
@@ -34,6 +36,8 @@ class Version:
 
 
 class S3Lock(Lock):
+    promises: ClassVar[Mapping[str, Any]] = {"synchronised_clocks": True}
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.bucket = Bucket(setup)

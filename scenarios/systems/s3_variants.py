@@ -58,7 +58,7 @@ class DeleteThenPut(S3Lock):
 class ConditionalDelete(S3Lock):
     """Releases with DELETE and If-Match. This is correct only if the server checks the condition."""
 
-    promises: ClassVar[Mapping[str, Any]] = {"fence": False}
+    promises: ClassVar[Mapping[str, Any]] = {**S3Lock.promises, "fence": False}
 
     def acquire(self, ask: Acquire) -> Held | None:
         held = super().acquire(ask)

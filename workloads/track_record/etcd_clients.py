@@ -87,6 +87,17 @@ class ExpiredKeepAlive(Correct):
         return True
 
 
+class LastLeaseOnly(Correct):
+    lease = ""
+
+    def take(self, ask: Acquire, lease: str) -> int | None:
+        self.lease = lease
+        return super().take(ask, lease)
+
+    def renew(self, held: Held) -> bool:
+        return self.keep_alive(self.lease)
+
+
 class CorrectQueue(Correct):
     """Each caller puts a key under the lock's prefix, and polls until its key is the oldest."""
 
@@ -127,6 +138,7 @@ CLIENTS: dict[str, type[Lock]] = {
     "get-then-put": GetThenPut,
     "delete-by-name": DeleteByName,
     "expired-keepalive": ExpiredKeepAlive,
+    "last-lease-only": LastLeaseOnly,
     "correct-queue": CorrectQueue,
     "expired-waiter": ExpiredWaiter,
 }

@@ -2,11 +2,12 @@
 
 import secrets
 import sys
+from time import time
 from typing import Any
 
 import psycopg
 from fencepost_worker import Acquire, Held, Lock, Setup, run
-from psycopg.errors import UndefinedTable
+from psycopg.errors import SerializationFailure, UndefinedTable
 
 Row = tuple[Any, ...]
 
@@ -75,6 +76,20 @@ class UncheckedRenew(Correct):
         return bool(self.query(self.EXTEND + " WHERE name = %s RETURNING 1", held.ttl, held.key))
 
 
+class ConflictAsRenewal(Correct):
+    def renew(self, held: Held) -> bool:
+        try:
+            return super().renew(held)
+        except SerializationFailure:
+            return True
+
+
+class ClientClock(Correct):
+    def take(self, ask: Acquire, owner: str) -> bool:
+        if_expired = " WHERE leases.expires <= to_timestamp(%s) RETURNING 1"
+        return bool(self.query(self.UPSERT + if_expired, ask.key, owner, ask.ttl, time()))
+
+
 class CorrectAdvisory(Lock):
     """A session-level advisory lock, on a connection that belongs to one caller."""
 
@@ -113,6 +128,8 @@ CLIENTS: dict[str, type[Lock]] = {
     "select-then-upsert": SelectThenUpsert,
     "unchecked-unlock": UncheckedUnlock,
     "unchecked-renew": UncheckedRenew,
+    "conflict-as-renewal": ConflictAsRenewal,
+    "client-clock": ClientClock,
     "correct-advisory": CorrectAdvisory,
     "pooled-unlock": PooledUnlock,
 }

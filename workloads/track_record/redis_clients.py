@@ -148,6 +148,36 @@ class CountedTwice(Correct):
         return bool(self.redis.eval(self.RELEASE, 1, held.key, held.owner))
 
 
+class CorrectScripts(Correct):
+    """Calls its release script by its digest, and loads it whenever the server does not know it."""
+
+    def release(self, held: Held) -> bool:
+        return bool(self.redis.register_script(RELEASE)([held.key], [held.owner]))
+
+
+class ScriptLoadedOnce(Correct):
+    digest = ""
+
+    def release(self, held: Held) -> bool:
+        self.digest = self.digest or self.redis.script_load(RELEASE)
+        return bool(self.redis.evalsha(self.digest, 1, held.key, held.owner))
+
+
+class TokenPerClient(Correct):
+    def __init__(self, setup: Setup) -> None:
+        super().__init__(setup)
+        self.token = secrets.token_hex(8)
+
+    def take(self, key: str, token: str, ttl_ms: int) -> bool:
+        return super().take(key, self.token, ttl_ms)
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.eval(RENEW, 1, held.key, self.token, millis(held.ttl)))
+
+    def release(self, held: Held) -> bool:
+        return bool(self.redis.eval(RELEASE, 1, held.key, self.token))
+
+
 CLIENTS: dict[str, type[Lock]] = {
     "correct": Correct,
     "separate-expire": SeparateExpire,
@@ -160,6 +190,9 @@ CLIENTS: dict[str, type[Lock]] = {
     "reviving-renew": RevivingRenew,
     "missed-wake-up": MissedWakeUp,
     "counted-twice": CountedTwice,
+    "correct-scripts": CorrectScripts,
+    "script-loaded-once": ScriptLoadedOnce,
+    "token-per-client": TokenPerClient,
 }
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 
 #![warn(unreachable_pub)]
 
+mod baseline;
 pub mod body;
 mod edn;
 pub mod error;
@@ -25,6 +26,7 @@ pub mod value;
 mod words;
 pub mod write;
 
+pub use self::baseline::Baseline;
 pub use self::body::{Body, F};
 pub use self::error::{ReadError, Warning};
 pub use self::event::{Event, EventType, Process, Refusal};

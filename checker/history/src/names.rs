@@ -17,5 +17,17 @@ pub const OVERDUE: &str = "overdue: ";
 /// How the name of a fault begins with which a proxy disturbs a worker's requests.
 pub const PROXY: &str = "proxy:";
 
+/// Faults of a proxy that delay requests briefly, and lose none.
+pub const BRIEF_DELAYS: [&str; 2] = ["proxy:interleave", "proxy:hold"];
+
+/// The fault of a proxy that answers one request with an error.
+pub const ERROR_REPLY: &str = "proxy:error-reply";
+
+/// The fault of a proxy that leaves a worker a bare majority of the servers.
+pub const MAJORITY: &str = "proxy:majority";
+
+/// A skew of a worker's wall clock alone. Its monotonic clock still shows when a lease ends.
+pub const WALL_CLOCK: &str = "wall-clock";
+
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";

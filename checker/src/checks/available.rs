@@ -17,7 +17,7 @@ use super::finding::{Findings, Otherwise, plural, seconds};
 use super::liveness::serving::Serving;
 use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Op, Recovery, Stamp, What};
+use crate::fold::{F, Fold, Grant, Op, Recovery, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "available",
@@ -104,7 +104,17 @@ impl Available {
 
     /// Another operation than an acquire. Right refusals are answers.
     fn other(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
+        // A library may raise an error if it is asked to release a grant that has ended.
+        let has_ended = |g: &Grant| g.end.is_some_and(|(_, at)| at.index < op.invoke.index);
         let what = match op.f {
+            F::Release
+                if op
+                    .grant
+                    .and_then(|id| cx.fold.grant(id))
+                    .is_some_and(has_ended) =>
+            {
+                return;
+            }
             F::Release => "release",
             F::Renew => "renewal",
             F::Read => "read",

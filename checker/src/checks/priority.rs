@@ -25,6 +25,7 @@ const TOLD_FIRST: &[&str] = &[
     FREED_IN_TIME_ORPHAN,
     FREED_IN_TIME_LEAK,
     FREED_IN_TIME_WAKEUP,
+    USABLE,
     DEADLOCK,
     FAIR,
     HERD,

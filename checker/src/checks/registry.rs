@@ -40,6 +40,7 @@ checks! {
     LINEARIZABLE => safety::linearizable,
     FREED_IN_TIME => liveness::freed_in_time,
     RETURNS_IN_TIME => liveness::returns_in_time,
+    USABLE => liveness::usable,
     FAIR => liveness::fair,
     HERD => liveness::herd,
     REENTRANT => safety::reentrant,

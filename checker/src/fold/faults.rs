@@ -45,6 +45,11 @@ impl Fault {
         self.fault.starts_with(fencepost_history::names::PROXY)
     }
 
+    /// Whether it left the worker running, with a clock by which it can time a lease.
+    fn leaves_a_clock(&self) -> bool {
+        self.is_proxy() || *self.fault == *fencepost_history::names::WALL_CLOCK
+    }
+
     /// Whether it is of a kind of which this is true.
     pub fn is(&self, of: fn(FaultKind) -> bool) -> bool {
         self.kind.is_some_and(of)
@@ -180,10 +185,9 @@ impl Faults {
             return self.misled(grant, grant.end_time());
         }
         let at_earliest = || self.across(grant.worker, grant.earliest_expiry()?);
-        // A proxy leaves a client's clock alone, so it cannot hide the end of a lease.
         self.across(grant.worker, grant.end_time())
             .or_else(at_earliest)
-            .filter(|fault| !(fault.is_proxy() && grant.ttl.is_some()))
+            .filter(|fault| !(fault.leaves_a_clock() && grant.ttl.is_some()))
     }
 
     /// A fault within one lease before `time` that may have misled the self-renewing library of
@@ -194,6 +198,7 @@ impl Faults {
         let faults = || self.affecting(Scope::Any, from, time);
         let on_holder = |fault: &&Fault| {
             matches!(fault.kind, Some(FaultKind::Pause | FaultKind::Clock))
+                && !fault.leaves_a_clock()
                 && grant.worker.is_some_and(|w| fault.workers.contains(&w))
         };
         let on_servers = || faults().find(|fault| fault.is_on_servers());

@@ -31,8 +31,8 @@ const LEASES: std::ops::RangeInclusive<Duration> =
 /// Find bugs in a lock client by disturbing each of its requests
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
-/// and release, while two rivals compete for the lock. The exit code is 0 if all cases pass and 1
-/// for a finding.
+/// and release, while two rivals compete for the lock. The client is then used again, to expose
+/// what that left behind. The exit code is 0 if all cases pass and 1 for a finding.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The lock service: a name from `fencepost list systems`, the path of a system file, or
@@ -54,15 +54,20 @@ pub(crate) struct Args {
     /// Run only this case, such as release/2/delay-past-lease
     #[arg(long, value_name = "NAME")]
     case: Option<String>,
-    /// Also try pairs of disturbances, then kill, partition and skew the clocks of the servers
+    /// Also combine steps and disturbances, then kill, partition and skew the clocks of the
+    /// servers
     #[arg(long, conflicts_with = "case")]
     thorough: bool,
     /// Run the first stage of --thorough, and print its results for the parent process
     #[arg(long, hide = true, requires = "thorough")]
     first_stage: bool,
-    /// How many cases run at once; each starts one process of the worker
-    #[arg(long, value_name = "N", default_value = "24")]
-    jobs: NonZeroUsize,
+    /// The most cases that run at once; each starts one process of the worker [default: as many as
+    /// the free processor time and memory allow]
+    #[arg(long, value_name = "N")]
+    jobs: Option<NonZeroUsize>,
+    /// Stop at the first finding
+    #[arg(long)]
+    fail_fast: bool,
     /// How long the worker may take to respond to `init`
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = units::duration)]
     start_timeout: Duration,
@@ -104,7 +109,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(65_536), most);
     }
     let bar = progress_bar(args.json);
-    let tested = block_on(suite::run(options, system.as_deref(), &bar));
+    let tested = block_on(suite::run(options, system.map(Into::into).as_ref(), &bar));
     bar.finish_and_clear();
     match tested {
         Err(code) => code,
@@ -201,9 +206,10 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         worker: args.command.clone(),
         ttl: args.ttl,
         start_timeout: args.start_timeout,
-        jobs: args.jobs.get(),
+        jobs: args.jobs.map(NonZeroUsize::get),
+        fail_fast: args.fail_fast,
         case: args.case.clone(),
-        pairs: args.thorough,
+        thorough: args.thorough,
         out: args.out.clone(),
         flags: flags.flatten().collect(),
     };

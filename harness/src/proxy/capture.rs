@@ -1,7 +1,7 @@
 //! What a proxy has seen, and the request that it is waiting for.
 
 use std::collections::HashMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::decode::{Purpose, Request};
 
@@ -12,6 +12,9 @@ const MAX_EXCHANGES: usize = 20_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
     pub server: usize,
+    pub(super) connection: u64,
+    /// The proxy answered it with an error, and the server did not get it.
+    pub is_refused: bool,
     /// `None` for a notification.
     pub request: Option<Request>,
     /// When the proxy read it.
@@ -32,6 +35,7 @@ pub(crate) struct RequestId {
     /// 1 for the first request with this command that goes to a server. A client that sends the
     /// same request to five servers has made one request.
     pub occurrence: usize,
+    pub has_error_reply: bool,
 }
 
 /// Where the traffic stops once a request has been seen.
@@ -55,12 +59,14 @@ impl Counter {
         RequestId {
             command: request.command.clone(),
             occurrence: *count,
+            has_error_reply: request.error_reply.is_some(),
         }
     }
 }
 
 struct Trap {
-    request: RequestId,
+    /// `None` for whichever request comes next.
+    request: Option<RequestId>,
     stop_at: StopAt,
     counter: Counter,
 }
@@ -78,7 +84,20 @@ pub(crate) struct Capture {
 }
 
 impl Capture {
-    pub(super) fn set_trap(&mut self, at: Option<(RequestId, StopAt)>) {
+    /// By how much the median of the last second's responses is slower than the fastest early one.
+    pub(crate) fn server_lag(&self) -> Duration {
+        const SAMPLE: usize = 32;
+        let took = |e: &Exchange| Some(e.responded?.saturating_duration_since(e.forwarded?));
+        let is_recent = |e: &&Exchange| e.responded.is_some_and(|at| at.elapsed().as_secs() < 1);
+        let last = self.exchanges.iter().rev().take(SAMPLE);
+        let mut recent: Vec<Duration> = last.filter(is_recent).filter_map(took).collect();
+        recent.sort_unstable();
+        let fastest = self.exchanges.iter().take(SAMPLE).filter_map(took).min();
+        let median = recent.get(recent.len() / 2).copied().unwrap_or_default();
+        median.saturating_sub(fastest.unwrap_or_default())
+    }
+
+    pub(super) fn set_trap(&mut self, at: Option<(Option<RequestId>, StopAt)>) {
         self.trapped = None;
         self.trap = at.map(|(request, stop_at)| Trap {
             request,
@@ -90,7 +109,7 @@ impl Capture {
     /// Adds an exchange. Returns its position, and where to stop if it is the awaited request.
     pub(super) fn add(
         &mut self,
-        server: usize,
+        (server, connection): (usize, u64),
         request: Option<Request>,
     ) -> Option<(usize, Option<StopAt>)> {
         if self.exchanges.len() == MAX_EXCHANGES {
@@ -101,7 +120,8 @@ impl Capture {
         let sprung = self.trap.take_if(|trap| {
             request.as_ref().is_some_and(|request| {
                 request.purpose != Purpose::Handshake
-                    && trap.counter.next(server, request) == trap.request
+                    && (trap.request.as_ref())
+                        .is_none_or(|awaited| trap.counter.next(server, request) == *awaited)
             })
         });
         if sprung.is_some() {
@@ -109,6 +129,8 @@ impl Capture {
         }
         self.exchanges.push(Exchange {
             server,
+            connection,
+            is_refused: false,
             request,
             seen: Instant::now(),
             forwarded: None,

@@ -3,20 +3,25 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use nix::sys::socket::{Shutdown, shutdown};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::alias::Aliases;
 use super::capture::{Capture, StopAt};
-use super::decode::{self, Decoder};
+use super::decode::{self, Decoder, Substitute};
 use super::tls::Terminator;
 
 const BUFFER: usize = 16 << 10;
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// What the proxy does with the traffic of all its connections.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +32,22 @@ pub(super) struct Gate {
     pub unreachable: Vec<usize>,
     /// Counts the resets of all connections.
     pub resets: u64,
+    /// The one connection whose traffic is held, and whether its client's side is closed.
+    pub held_connection: Option<u64>,
+    pub is_cut: bool,
+    /// The one connection whose responses are held.
+    pub held_responses_of: Option<u64>,
+    pub refused: Option<Refused>,
+    /// The delay of each response.
+    pub latency: Duration,
+}
+
+/// The requests that get an error reply, if their protocol has one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// The exchange at this position of the capture.
+    One(usize),
+    All,
 }
 
 /// The state that the connections of one proxy share.
@@ -50,6 +71,7 @@ pub(super) struct Route {
 struct Connection<'a> {
     shared: &'a Shared,
     server: usize,
+    id: u64,
     decoder: Mutex<Box<dyn Decoder>>,
     /// The position in the capture of each unanswered request.
     unanswered: Mutex<HashMap<u64, usize>>,
@@ -65,6 +87,7 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, mut client: TcpSt
     let connection = Connection {
         shared: &shared,
         server: route.server,
+        id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
         decoder: Mutex::new(decode::new()),
         unanswered: Mutex::default(),
         partial: Mutex::default(),
@@ -75,6 +98,14 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, mut client: TcpSt
         return;
     };
     let _ = (client.set_nodelay(true), upstream.set_nodelay(true));
+    let socket = client.as_raw_fd();
+    let cut = async {
+        connection
+            .until(|gate| gate.is_cut && gate.held_connection == Some(connection.id))
+            .await;
+        let _ = shutdown(socket, Shutdown::Both);
+        std::future::pending().await
+    };
     let both = async {
         let Some(tls) = &route.tls else {
             return connection.relay(&mut client, &mut upstream).await;
@@ -96,6 +127,7 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, mut client: TcpSt
             let _ = (client.set_zero_linger(), upstream.set_zero_linger());
         }
         () = both => {}
+        () = cut => {}
     }
 }
 
@@ -112,9 +144,10 @@ impl Connection<'_> {
         server: impl AsyncRead + AsyncWrite,
     ) {
         let ((from_client, to_client), (from_server, to_server)) = (split(client), split(server));
+        let (inject, injected) = mpsc::unbounded_channel();
         tokio::join!(
-            self.requests(from_client, to_server),
-            self.responses(from_server, to_client)
+            self.requests(from_client, to_server, inject),
+            self.responses(from_server, to_client, injected)
         );
     }
 
@@ -127,38 +160,106 @@ impl Connection<'_> {
         let _ = self.shared.gate.subscribe().wait_for(condition).await;
     }
 
-    async fn while_held(&self, held: fn(&Gate) -> bool) {
-        self.until(|gate| !held(gate) && !self.is_reset(gate)).await;
+    async fn while_held(&self, held: impl Fn(&Gate) -> bool) {
+        let is_held = |gate: &Gate| held(gate) || gate.held_connection == Some(self.id);
+        self.until(|gate| !is_held(gate) && !self.is_reset(gate))
+            .await;
     }
 
     /// A held request is forwarded even if its client has gone, as a delayed packet would be.
-    async fn requests(&self, mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) {
+    async fn requests(
+        &self,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        inject: mpsc::UnboundedSender<Substitute>,
+    ) {
         let mut buffer = vec![0; BUFFER];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
             let bytes = &buffer[..length];
             let (requests, before_trap) = self.observe_requests(bytes);
-            let (early, rest) = bytes.split_at(before_trap.min(length));
+            let early = &bytes[..before_trap.min(length)];
             if !early.is_empty() {
                 self.mark_forwarded(requests.iter().filter(|(_, at)| *at < before_trap));
                 let _ = send(&mut to, early).await;
             }
             self.while_held(|gate| gate.hold_requests).await;
             self.mark_forwarded(requests.iter());
-            if send(&mut to, rest).await.is_err() {
+            let (rest, closes) = self.substitute(bytes, early.len(), &requests, &inject);
+            if send(&mut to, &rest).await.is_err() {
                 return;
+            }
+            if closes {
+                // Unread bytes, such as a body, would turn the close into a reset.
+                let _ = tokio::io::copy(&mut from, &mut tokio::io::sink()).await;
+                break;
             }
         }
         self.while_held(|gate| gate.hold_requests).await;
         let _ = to.shutdown().await;
     }
 
-    async fn responses(&self, mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) {
-        let mut buffer = vec![0; BUFFER];
-        while let Ok(length @ 1..) = from.read(&mut buffer).await {
-            let bytes = &mut buffer[..length];
+    /// What the server gets of `bytes`, from `start` on, and whether the connection then closes.
+    fn substitute(
+        &self,
+        bytes: &[u8],
+        mut start: usize,
+        requests: &[(usize, usize)],
+        inject: &mpsc::UnboundedSender<Substitute>,
+    ) -> (Vec<u8>, bool) {
+        let (refused, mut rest) = (self.shared.gate.borrow().refused, Vec::new());
+        for (position, offset) in requests.iter().filter(|_| refused.is_some()) {
+            let exchange = &mut self.shared.capture.lock().exchanges[*position];
+            let lasting = refused == Some(Refused::All);
+            let Some((reply, end)) = (exchange.request.as_ref())
+                .filter(|_| {
+                    *offset >= start && (lasting || refused == Some(Refused::One(*position)))
+                })
+                .and_then(|request| request.error_reply.zip(request.end))
+            else {
+                continue;
+            };
+            let substitute = reply.substitute(lasting);
+            exchange.is_refused = true;
+            rest.extend(bytes[start..*offset].iter().chain(&substitute.to_server));
+            start = end;
+            let closes = substitute.closes;
+            if !substitute.to_client.is_empty() {
+                let _ = inject.send(substitute);
+            }
+            if closes {
+                return (rest, true);
+            }
+        }
+        rest.extend(&bytes[start..]);
+        (rest, false)
+    }
+
+    async fn responses(
+        &self,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        mut injected: mpsc::UnboundedReceiver<Substitute>,
+    ) {
+        let (mut buffer, mut reply) = (vec![0; BUFFER], Substitute::default());
+        while !reply.closes {
+            let bytes = tokio::select! {
+                read = from.read(&mut buffer) => match read {
+                    Ok(length @ 1..) => &mut buffer[..length],
+                    _ => break,
+                },
+                Some(substitute) = injected.recv() => {
+                    reply = substitute;
+                    &mut reply.to_client[..]
+                }
+            };
             let answered = self.observe_responses(bytes);
             self.shared.aliases.rewrite(bytes);
-            self.while_held(|gate| gate.hold_responses).await;
+            let latency = self.shared.gate.borrow().latency;
+            if !latency.is_zero() {
+                tokio::time::sleep(latency).await;
+            }
+            self.while_held(|gate| gate.hold_responses || gate.held_responses_of == Some(self.id))
+                .await;
             let now = Instant::now();
             // If the client has gone, the server's responses still belong in the trace.
             if send(&mut to, bytes).await.is_ok() {
@@ -181,7 +282,8 @@ impl Connection<'_> {
         let (mut kept, mut before_trap) = (Vec::new(), 0);
         for request in requests {
             let (id, offset, is_partial) = (request.id, request.offset, request.is_partial);
-            let Some((position, stop_at)) = capture.add(self.server, Some(request)) else {
+            let Some((position, stop_at)) = capture.add((self.server, self.id), Some(request))
+            else {
                 continue;
             };
             self.unanswered.lock().insert(id, position);
@@ -237,7 +339,9 @@ impl Connection<'_> {
         for response in responses {
             let position = match response.request {
                 Some(id) => self.unanswered.lock().remove(&id),
-                None => capture.add(self.server, None).map(|(position, _)| position),
+                None => capture
+                    .add((self.server, self.id), None)
+                    .map(|(position, _)| position),
             };
             if let Some(position) = position {
                 let exchange = &mut capture.exchanges[position];

@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use self::alias::Aliases;
 pub(crate) use self::alias::replace_address;
 pub(crate) use self::capture::{Capture, Exchange, RequestId, StopAt};
+pub(crate) use self::connection::Refused;
 use self::connection::{Gate, Route, Shared};
 pub(crate) use self::decode::{Purpose, UNDECODED};
 use self::tls::Terminator;
@@ -98,7 +99,56 @@ impl Proxy {
     /// Stops the traffic when the client sends this request, counting from now. `None` removes the
     /// trap.
     pub(crate) fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
-        self.capture().set_trap(at);
+        self.capture()
+            .set_trap(at.map(|(request, stop_at)| (Some(request), stop_at)));
+    }
+
+    /// Stops the traffic at the next request other than a handshake.
+    pub(crate) fn trap_next(&self, stop_at: StopAt) {
+        self.capture().set_trap(Some((None, stop_at)));
+    }
+
+    /// Lets all traffic pass, except on the connection of this exchange.
+    pub(crate) fn hold_only(&self, exchange: usize) {
+        let connection = Some(self.capture().exchanges[exchange].connection);
+        self.open_gate(|gate| gate.held_connection = connection);
+    }
+
+    /// The same, but only the responses are held.
+    pub(crate) fn hold_only_response(&self, exchange: usize) {
+        let connection = Some(self.capture().exchanges[exchange].connection);
+        self.open_gate(|gate| gate.held_responses_of = connection);
+    }
+
+    /// Closes the client's side of the connection that [`Proxy::hold_only`] holds. The server still
+    /// gets the held request at [`Proxy::resume`].
+    pub(crate) fn cut_client(&self) {
+        self.shared.gate.send_modify(|gate| gate.is_cut = true);
+    }
+
+    /// Lets all traffic pass, but answers these requests with an error.
+    pub(crate) fn refuse(&self, refused: Refused) {
+        self.open_gate(|gate| gate.refused = Some(refused));
+    }
+
+    /// Lets all traffic pass, but delays each response.
+    pub(crate) fn slow_down(&self, latency: Duration) {
+        self.open_gate(|gate| gate.latency = latency);
+    }
+
+    /// Delivers the responses, and holds the requests.
+    pub(crate) fn hold_requests(&self) {
+        self.open_gate(|gate| gate.hold_requests = true);
+    }
+
+    fn open_gate(&self, except: impl FnOnce(&mut Gate)) {
+        self.shared.gate.send_modify(|gate| {
+            *gate = Gate {
+                resets: gate.resets,
+                ..Gate::default()
+            };
+            except(gate);
+        });
     }
 
     /// Holds the traffic in both directions.
@@ -110,24 +160,13 @@ impl Proxy {
 
     /// Delivers what was held, and lets all traffic pass.
     pub(crate) fn resume(&self) {
-        self.shared.gate.send_modify(|gate| {
-            *gate = Gate {
-                resets: gate.resets,
-                ..Gate::default()
-            };
-        });
+        self.open_gate(|_| {});
     }
 
     /// Discards what was held and resets every connection. New connections work, except to the
     /// `unreachable` servers.
     pub(crate) fn reset(&self, unreachable: Vec<usize>) {
-        self.shared.gate.send_modify(|gate| {
-            *gate = Gate {
-                resets: gate.resets + 1,
-                unreachable,
-                ..Gate::default()
-            };
-        });
+        self.open_gate(|gate| (gate.resets, gate.unreachable) = (gate.resets + 1, unreachable));
     }
 
     /// Resets the connections to these servers, including new ones, until [`Proxy::resume`].

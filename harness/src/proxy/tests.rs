@@ -41,6 +41,7 @@ impl Wired {
             RequestId {
                 command,
                 occurrence,
+                has_error_reply: false,
             },
             stop_at,
         )));
@@ -106,7 +107,23 @@ fn first_put() -> RequestId {
     RequestId {
         command: "PUT /a".into(),
         occurrence: 1,
+        has_error_reply: true,
     }
+}
+
+#[tokio::test]
+async fn a_refused_request_gets_an_error_and_does_not_reach_the_server() {
+    let mut w = Wired::new().await;
+    w.proxy.set_trap(Some((first_put(), StopAt::Request)));
+    let request = b"PUT /a HTTP/1.1\r\nContent-Length: 0\r\n\r\n";
+    w.client.write_all(request).await.unwrap();
+    w.until(|capture| capture.trapped.is_some()).await;
+    w.proxy.refuse(Refused::One(0));
+    let mut reply = [0; 12];
+    w.client.read_exact(&mut reply).await.unwrap();
+    assert_eq!(&reply, b"HTTP/1.1 429");
+    drop(w.client);
+    assert_eq!(w.server.read(&mut [0; 8]).await.unwrap_or(0), 0);
 }
 
 #[tokio::test]

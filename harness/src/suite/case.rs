@@ -1,56 +1,25 @@
-//! Runs one case and saves it as an ordinary run folder.
+//! Runs one case.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
-use fencepost_checker::checks;
 use fencepost_history::body::Phase;
-use fencepost_history::{Expected, Status, Workload};
-use fencepost_nemesis::schedule::Span;
-use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE};
+use fencepost_history::{Baseline, Mode};
+use fencepost_reports::suite::{CaseResult, CaseStatus};
 
-use super::cluster::{Cluster, NO_SYSTEM, WorkerSpec};
+use super::context::Context;
 use super::history::Actor;
-use super::lock::Lock;
 use super::operation::Operation;
-use super::options::Options;
-use super::plan::{Case, Script};
-use super::rivals::Rivals;
+use super::plan::{Case, Core};
+use super::scripts::{self, Script};
 use super::stage::{Stage, Stop};
-use super::{disturb, scripts, trace, verdict};
+use super::{disturb, ending, folder, verdict};
 use crate::proxy::RequestId;
-use crate::record;
 use crate::record::events;
-use crate::scenario::Scenario;
 
-/// Checks whose violations are notes. They are inherent to leases, or cost only time.
-const NOT_FAILURES: [&str; 8] = [
-    checks::DOUBLE_HOLDER_LIMIT,
-    checks::LEASE_OVERRUN,
-    checks::LOST_UPDATE,
-    checks::STALE_FENCE_ACCEPTED,
-    checks::AVAILABLE,
-    checks::LOST_EARLY,
-    checks::HERD,
-    checks::COVERAGE,
-];
-
-/// B's lease in the cases that need a long one, in ordinary leases.
+/// The lease of B or A in the cases that need a long one, in ordinary leases.
 const LONG_LEASE: u32 = 6;
-
-/// What all cases of a test share.
-pub(super) struct Context {
-    pub options: Options,
-    pub cluster: Cluster,
-    pub lock: Lock,
-    pub rivals: Rivals,
-    pub dir: PathBuf,
-    /// How many attempts have started.
-    pub started: AtomicUsize,
-}
 
 /// One run of a case.
 pub(super) struct Attempt {
@@ -73,8 +42,25 @@ impl Attempt {
     }
 }
 
+/// Counts an attempt in [`Context::starting`] until it is dropped.
+pub(super) struct Starting(Arc<Context>);
+
+impl Starting {
+    pub(super) fn new(cx: &Arc<Context>) -> Starting {
+        cx.starting.fetch_add(1, Ordering::Relaxed);
+        Starting(cx.clone())
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        self.0.starting.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// Runs a case under a lock name of its own.
-pub(super) async fn run(cx: &Context, case: &Case) -> Attempt {
+pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
+    let cx = &*starting.0.clone();
     let mut result = planned(cx, case);
     let folder = format!("cases/{}", case.id().replace('/', "-"));
     let dir = cx.dir.join(&folder);
@@ -84,9 +70,23 @@ pub(super) async fn run(cx: &Context, case: &Case) -> Attempt {
         Ok(stage) => stage,
         Err(why) => return Attempt::without_run(cx, case, CaseStatus::Error, why),
     };
+    // The first event is replaced by the baseline once that has been measured.
+    stage.history.record(Baseline::default().to_event());
     stage.history.record(events::phase(Phase::Load));
-    let played = play(&mut stage, case).await;
-    let usable = stage.finish().await;
+    let played = play(&mut stage, case, starting).await;
+    // The ending can add nothing to a safety violation.
+    let is_violated = tokio::task::block_in_place(|| folder::is_violated(cx, case, &stage));
+    if let (Some(operation), Ok(requests), false) = (case.records(), &played, is_violated) {
+        let _ = cx.recorded.send((operation, requests.clone()));
+    }
+    let usable = is_violated || ending::run(&mut stage).await;
+    // This also releases the other permit of a semaphore.
+    stage.mode = Mode::Exclusive;
+    stage.drain().await;
+    let baseline = match is_violated {
+        true => cx.lock.measured.baseline.get().copied(),
+        false => Some(*cx.lock.measured.baseline.wait().await),
+    };
     stage.history.record(events::phase(Phase::End));
     result.notes = std::mem::take(&mut stage.notes);
     (result.status, result.reason) = match &played {
@@ -101,8 +101,9 @@ pub(super) async fn run(cx: &Context, case: &Case) -> Attempt {
     result.folder = Some(folder);
     // The proxies of other cases run on this thread, and must not wait for it.
     let saved = tokio::task::block_in_place(|| {
-        save(cx, case, &stage, &dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-        verdict::judge_case(&dir, &mut result)
+        folder::save(cx, case, &stage, baseline, &dir)
+            .map_err(|e| format!("{}: {e}", dir.display()))?;
+        verdict::judge_case(&dir, &mut result, stage.waived)
     });
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
@@ -116,8 +117,12 @@ pub(super) async fn run(cx: &Context, case: &Case) -> Attempt {
 
 /// Renames the folder of an attempt, so that the next attempt does not replace it.
 pub(super) fn set_aside(cx: &Context, result: &mut CaseResult) {
-    if let Some(folder) = &mut result.folder
-        && let aside = format!("{folder}-first")
+    let Some(folder) = &mut result.folder else {
+        return;
+    };
+    let later = (2..).map(|number| format!("{folder}-attempt-{number}"));
+    let mut names = std::iter::once(format!("{folder}-first")).chain(later);
+    if let Some(aside) = names.find(|name| !cx.dir.join(name).exists())
         && std::fs::rename(cx.dir.join(&folder), cx.dir.join(&aside)).is_ok()
     {
         *folder = aside;
@@ -132,129 +137,48 @@ fn planned(cx: &Context, case: &Case) -> CaseResult {
 }
 
 async fn open(cx: &Context, case: &Case, lock_name: &str, dir: &Path) -> Result<Stage, String> {
-    let lock = &cx.lock;
-    let seats = cx.rivals.seats(&cx.cluster, lock).await?;
-    let log = |actor: Actor| dir.join(format!("logs/worker-{}.log", actor.worker()));
-    // A worker may take its lease from `init`, so a client with another lease needs its own
-    // process.
-    let own = match case {
-        Case::Operation(Operation::Takeover, _) => Some((Actor::D, lock.ttl)),
-        _ if case.needs_long_lease() => lock.ttl.map(|ttl| (Actor::B, Some(ttl * LONG_LEASE))),
-        _ => None,
-    };
-    let mut extra = None;
-    if let Some((actor, ttl)) = own {
-        let spec = WorkerSpec {
-            number: actor.worker(),
-            clients: 1,
-            ttl,
-            timeout: lock.timeout(),
-            log: log(actor),
-            activity: Arc::default(),
-        };
-        extra = Some((actor, cx.cluster.start_worker(spec).await?.0, ttl));
-    }
-    let ttl = match case {
-        Case::Script(Script::FractionalLease) => lock.ttl.map(|ttl| ttl + scripts::FRACTION),
+    let (lock, log) = (&cx.lock, dir.join("logs/worker-0.log"));
+    let long_lease = lock.ttl.map(|ttl| ttl * LONG_LEASE);
+    let ttl = match case.core {
+        Core::Script(Script::FractionalLease) => lock.ttl.map(|ttl| ttl + scripts::FRACTION),
+        _ if case.steps.iter().any(|step| step.about().has_long_lease) => long_lease,
         _ => lock.ttl,
     };
-    let (mut stage, _) = Stage::open(&cx.cluster, lock, ttl, lock_name, &log(Actor::A)).await?;
-    if let Some((actor, worker, ttl)) = extra {
-        stage.seat(&[actor], &worker, 0, ttl);
+    let seats = cx.rivals.seats(&cx.cluster, lock).await?;
+    let (mut stage, _) = Stage::open(&cx.cluster, lock, ttl, lock_name, &log).await?;
+    stage.mode = case.mode;
+    // A worker may take its lease from `init`, so a client with another lease needs its own
+    // process.
+    if let Core::Operation(Operation::Takeover, _) = case.core {
+        stage.start_worker(Actor::D, lock.ttl).await?;
+    } else if case.needs_long_lease() && long_lease.is_some() {
+        stage.start_worker(Actor::B, long_lease).await?;
     }
     stage.seat_rivals(&seats);
     Ok(stage)
 }
 
-async fn play(stage: &mut Stage, case: &Case) -> Result<Vec<RequestId>, Stop> {
+async fn play(stage: &mut Stage, case: &Case, starting: Starting) -> Result<Vec<RequestId>, Stop> {
     stage.warm_up().await?;
-    match case {
-        Case::Operation(operation, steps) => {
-            return disturb::operation(stage, *operation, steps).await;
+    drop(starting);
+    if case.mode == Mode::Semaphore {
+        stage.take(Actor::C2).await?;
+    }
+    for step in &case.steps {
+        stage.give_to_victim().await?;
+        step.run(stage).await?;
+        stage.contend(&[]);
+    }
+    match &case.core {
+        Core::Nothing => stage.observe(stage.leases(0.2)).await,
+        Core::Operation(operation, injections) if injections.is_empty() => {
+            return disturb::record(stage, *operation).await;
         }
-        Case::Quorum(operation, quorum) => disturb::quorum(stage, *operation, *quorum).await?,
-        Case::Script(script) => scripts::run(stage, *script).await?,
+        Core::Operation(operation, injections) => {
+            return disturb::operation(stage, *operation, injections).await;
+        }
+        Core::Quorum(operation, quorum) => disturb::quorum(stage, *operation, *quorum).await?,
+        Core::Script(script) => scripts::run(stage, *script).await?,
     }
     Ok(Vec::new())
-}
-
-/// The settings of a case, in the form that `run.json` records.
-fn scenario(cx: &Context, case: &Case) -> Scenario {
-    let mut s = Scenario {
-        name: case.id(),
-        about: case.describe(),
-        system: cx
-            .options
-            .system
-            .clone()
-            .unwrap_or_else(|| NO_SYSTEM.into()),
-        host: cx.options.host,
-        workers: Actor::SLOTS.len() as u32,
-        clients: 2,
-        timeout: Span::Fixed(cx.lock.timeout()),
-        params: cx.options.params.clone(),
-        expect: NOT_FAILURES
-            .map(|check| (check.into(), Expected::Any))
-            .into(),
-        ..Scenario::default()
-    };
-    s.lease.ttl = Span::Fixed(cx.lock.lease);
-    (s.load.rate, s.load.locks) = (0.0, 1);
-    (s.load.duration, s.load.calm) = (Span::Fixed(Duration::ZERO), Span::Fixed(Duration::ZERO));
-    if !matches!(case, Case::Script(Script::KleppmannPause)) {
-        s.load.workload = Workload::Lock;
-    }
-    s.allow.recovery = Span::Fixed(cx.lock.expiry() * 2);
-    s.allow.min_grants = 1;
-    s
-}
-
-fn save(cx: &Context, case: &Case, stage: &Stage, dir: &Path) -> io::Result<()> {
-    let scenario = scenario(cx, case);
-    let command = cx.options.command(Some(&scenario.name));
-    let mut run = record::describe(
-        &scenario,
-        cx.lock.facts.clone(),
-        &cx.cluster.run_id,
-        0,
-        command,
-    );
-    run.foreign_worker = cx.cluster.foreign_worker;
-    run.fence_declared = cx.lock.fence_declared;
-    run.slots = Actor::SLOTS.into();
-    run.faults_planned = stage.faults.len() as u64;
-    run.nodes = None;
-    run.ended = Some(record::now());
-    let (events, failure) = {
-        let state = stage.history.state();
-        (state.events.clone(), state.failure.clone())
-    };
-    run.status = failure
-        .as_ref()
-        .map_or(Status::Complete, |_| Status::Failed);
-    run.failure = failure;
-    // Rivals go on answering pings while the case is being saved.
-    let last = events
-        .iter()
-        .rposition(|e| fencepost_history::F::Phase.is(&e.f));
-    let events = &events[..last.map_or(0, |at| at + 1)];
-    let mut lines = Vec::new();
-    for event in events {
-        fencepost_history::json::write_event(&mut lines, event);
-    }
-    std::fs::write(dir.join("history.jsonl"), lines)?;
-    let mut lines = Vec::new();
-    for line in trace::lines(stage, events) {
-        serde_json::to_writer(&mut lines, &line)?;
-        lines.push(b'\n');
-    }
-    std::fs::write(dir.join(TRACE_FILE), lines)?;
-    if scenario.load.workload != Workload::Lock {
-        let log = std::fs::read_to_string(&cx.cluster.store_log)?;
-        let own = log
-            .split_inclusive('\n')
-            .filter(|line| line.contains(&*stage.history.lock));
-        std::fs::write(dir.join("store.jsonl"), own.collect::<String>())?;
-    }
-    record::write(dir, &run, &scenario)
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::options::Options;
 use super::worker::Worker;
-use crate::host::{Unit, UnitId, spawn};
+use crate::host::{Host, Unit, UnitId, spawn};
 use crate::proxy::{Proxy, Server, replace_address};
 use crate::system::{Facts, System};
 use crate::testbed::{RunError, Testbed, programs};
@@ -42,6 +42,10 @@ pub(super) struct Cluster {
     /// Whether the worker is not one of the built-in clients.
     pub foreign_worker: bool,
     pub store_log: PathBuf,
+    pub host: Arc<dyn Host>,
+    /// How many servers the test has started itself.
+    pub own_nodes: usize,
+    pub service: Option<Arc<dyn System>>,
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
@@ -57,7 +61,7 @@ impl Cluster {
     /// Starts the servers and the store, and waits until they are ready.
     pub(super) async fn start(
         options: &Options,
-        system: Option<&dyn System>,
+        system: Option<&Arc<dyn System>>,
         testbed: &mut Testbed,
         run_id: &str,
         dir: &Path,
@@ -70,6 +74,9 @@ impl Cluster {
             facts: Facts::leased(NO_SYSTEM),
             foreign_worker: true,
             store_log,
+            host: testbed.host.clone(),
+            own_nodes: 0,
+            service: system.cloned(),
             system: SystemConf {
                 name: NO_SYSTEM.into(),
                 endpoints: Vec::new(),
@@ -82,10 +89,13 @@ impl Cluster {
             starting: Semaphore::new(cores),
             _witness: witness,
         };
-        let Some(system) = system else {
+        let Some(system) = system.map(|system| &**system) else {
             return Ok(cluster);
         };
         testbed.start_servers(system).await?;
+        if system.running().is_none() {
+            cluster.own_nodes = testbed.nodes.len();
+        }
         cluster.facts = Facts {
             version: testbed.service.version.clone(),
             ..system.facts()

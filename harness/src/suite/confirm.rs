@@ -29,9 +29,12 @@ pub(super) enum Alone {
     NotRepeated,
 }
 
+pub(super) fn is_safety(check: &str) -> bool {
+    SAFETY.iter().any(|name| check.starts_with(name))
+}
+
 pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
-    let failure = result.failure.as_ref();
-    failure.is_some_and(|f| SAFETY.iter().any(|check| f.check.starts_with(check)))
+    result.failure.as_ref().is_some_and(|f| is_safety(&f.check))
 }
 
 /// Whether a result would keep the test from passing.

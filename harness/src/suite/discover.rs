@@ -1,14 +1,17 @@
 //! Learns what the lock offers, from the worker's promises and from one acquire and release.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_workloads::protocol::Answer;
+use fencepost_workloads::protocol::{Answer, Hello};
 
 use super::cluster::Cluster;
 use super::history::Actor::A;
 use super::lock::Lock;
+use super::options::Options;
 use super::stage::Stage;
+use crate::system::Facts;
 
 /// What to do if a worker needs a lease on a service that has none.
 pub(super) const NO_LEASE: &str =
@@ -17,13 +20,16 @@ pub(super) const NO_LEASE: &str =
 const NEEDS_TLS: &str =
     "It must use TLS, and trust the run's certificate authority, which is in its parameters";
 
+/// Returns the stage on which it was learnt, whose `lock` has the result.
+///
 /// # Errors
 /// A sentence that says why the worker cannot be tested.
 pub(super) async fn discover(
-    cluster: &Cluster,
-    ttl: Option<Duration>,
+    cluster: &Arc<Cluster>,
+    options: &Options,
     dir: &Path,
-) -> Result<Lock, String> {
+) -> Result<(Stage, Hello), String> {
+    let ttl = options.ttl;
     let service = Lock::of_service(cluster.facts.clone(), cluster.endpoints(), ttl);
     let name = format!("fp{}-probe", cluster.run_id);
     let log = dir.join("logs/probe.log");
@@ -58,6 +64,7 @@ pub(super) async fn discover(
             return Err(stage.victim.explain(&text));
         }
     };
+    learn_setting(&mut lock, &stage, &hello, options);
     lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
     lock.facts.lease = granted.ttl_ms.is_some();
     match granted.ttl_ms {
@@ -74,7 +81,29 @@ pub(super) async fn discover(
     }
     stage.release(A);
     stage.returned(A, lock.timeout()).await;
-    Ok(lock)
+    stage.lock = lock;
+    Ok((stage, hello))
+}
+
+/// Notes what the lock may be asked for, and which servers its first acquire has used.
+fn learn_setting(lock: &mut Lock, stage: &Stage, hello: &Hello, options: &Options) {
+    // A user's lock need not have the modes that its service has.
+    if !options.worker.is_empty() {
+        lock.promised = hello.promises.over(Facts::default());
+    }
+    lock.synchronised_clocks = stage.victim.has_synchronised_clocks();
+    lock.owns_servers = stage.cluster.own_nodes > 0;
+    let capture = stage.victim.proxy.capture();
+    let is_asked = |server| {
+        let mut requests = capture
+            .exchanges
+            .iter()
+            .filter(|e| e.server == server)
+            .filter_map(|e| e.request.as_ref());
+        requests.any(|request| request.text.contains(&*stage.name))
+    };
+    let is_leaderless = stage.cluster.service.as_ref().is_some_and(|s| !s.leads());
+    lock.uses_quorum = is_leaderless && lock.endpoints >= 3 && (0..lock.endpoints).all(is_asked);
 }
 
 /// Why the worker cannot be tested, and the likely causes. `failure` is that of its first acquire.

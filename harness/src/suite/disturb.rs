@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use fencepost_history::Mode;
+
 use super::disturbances::Held;
 use super::history::Actor::{A, B, C};
 use super::operation::{Operation, Running};
@@ -29,9 +31,9 @@ pub(super) async fn operation(
     let (mut watch, mut leaves_free) = (stage.leases(0.3), true);
     for (nth, injection) in injections.iter().enumerate() {
         running.proceed(stage).await;
-        hold_traffic(stage, injection).await?;
+        let exchange = hold_traffic(stage, injection).await?;
         let name = injection.disturbance.about().name;
-        let mut held = Held::new(stage, &mut running, name, trap(nth + 1));
+        let mut held = Held::new(stage, &mut running, exchange, name, trap(nth + 1));
         injection.disturbance.apply(&mut held).await?;
         (watch, leaves_free) = (held.watch, held.leaves_free);
     }
@@ -44,26 +46,40 @@ pub(super) async fn operation(
     Ok(requests)
 }
 
-/// Holds all of A's traffic from the request of `injection`, or from its response.
-async fn hold_traffic(stage: &mut Stage, injection: &Injection) -> Result<(), Stop> {
-    let Some(trapped) = stage.victim.proxy.capture().trapped.take() else {
-        stage.victim.proxy.set_trap(None);
-        stage.victim.proxy.resume();
-        return Err(Stop::NotReached(format!(
-            "A did not send request {} ({})",
-            injection.number, injection.request.command
-        )));
-    };
+/// Runs an undisturbed operation, and returns its requests. A request that a second run on a new
+/// name does not repeat, such as one that loads a script, is not part of the operation.
+pub(super) async fn record(stage: &mut Stage, of: Operation) -> Result<Vec<RequestId>, Stop> {
+    let mut requests = operation(stage, of, &[]).await?;
+    if of == Operation::Takeover || stage.mode != Mode::Exclusive || requests.len() < 2 {
+        return Ok(requests);
+    }
+    stage.drain().await;
+    let name = std::mem::replace(
+        &mut stage.name,
+        format!("{}-again", stage.history.lock).into(),
+    );
+    let again = operation(stage, of, &[]).await.unwrap_or_default();
+    stage.drain().await;
+    stage.name = name;
+    if requests.iter().any(|request| again.contains(request)) {
+        requests.retain(|request| again.contains(request));
+    }
+    Ok(requests)
+}
+
+/// Holds all of A's traffic from the request of `injection`, or from its response. Returns
+/// the position of that exchange.
+async fn hold_traffic(stage: &mut Stage, injection: &Injection) -> Result<usize, Stop> {
+    let what = format!(
+        "request {} ({})",
+        injection.number, injection.request.command
+    );
+    let trapped = stage.trapped(Duration::ZERO, &what).await?;
     if injection.disturbance.about().stop_at == StopAt::Response {
-        let answered = |s: &Stage| {
-            s.victim.proxy.capture().exchanges[trapped]
-                .response
-                .is_some()
-        };
-        stage.until(RESPONSE, answered).await;
+        stage.answered(trapped, RESPONSE).await;
     }
     stage.victim.proxy.hold();
-    Ok(())
+    Ok(trapped)
 }
 
 /// Runs an operation while A can reach only some of the servers.
@@ -86,8 +102,14 @@ pub(super) async fn quorum(
     let running = Running::start(stage, operation);
     running.proceed(stage).await;
     if (operation, quorum) == (Operation::Acquire, Quorum::Majority) && !stage.holds(A) {
-        let note = "A client that could reach a majority of the servers did not get a free lock.";
-        stage.notes.push(note.into());
+        // A service with a leader may need exactly the server that A cannot reach.
+        if stage.lock.uses_quorum {
+            stage.obtain(A, &stage.name.clone()).await;
+        } else {
+            let note =
+                "A client that could reach a majority of the servers did not get a free lock.";
+            stage.notes.push(note.into());
+        }
     }
     let leases = if operation == Operation::Renew {
         1.2

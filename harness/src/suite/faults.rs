@@ -12,19 +12,27 @@ use crate::record::events;
 
 /// A fault that has started and is not healed yet.
 #[must_use]
-pub(super) struct Active(Report);
+pub(super) struct Active(Report, usize);
 
 impl Stage {
     fn start_fault(&mut self, name: String, kind: FaultKind, actor: Actor) -> Active {
-        self.faults.push(None);
-        let worker = vec![ProcId::Worker(actor.worker() as u32)];
+        self.start_fault_on(name, kind, vec![ProcId::Worker(actor.worker() as u32)])
+    }
+
+    pub(super) fn start_fault_on(
+        &mut self,
+        name: String,
+        kind: FaultKind,
+        targets: Vec<ProcId>,
+    ) -> Active {
+        self.faults.push((Instant::now(), None));
         let report = Report {
             id: format!("f{}", self.faults.len()),
             fault: name,
             kind: Some(kind),
             action: Action::Install,
-            targets: worker.clone(),
-            affects: worker,
+            targets: targets.clone(),
+            affects: targets,
             may_end: false,
             serves: None,
             status: FaultStatus::Started,
@@ -33,11 +41,11 @@ impl Stage {
             since: None,
         };
         self.history.record(events::fault(&report));
-        Active(report)
+        Active(report, self.faults.len() - 1)
     }
 
     /// Records whether there is evidence that a fault took effect.
-    fn confirm(&mut self, fault: &mut Active, confirmed: bool) -> Result<(), Stop> {
+    pub(super) fn confirm(&mut self, fault: &mut Active, confirmed: bool) -> Result<(), Stop> {
         fault.0.status = if confirmed {
             FaultStatus::Installed
         } else {
@@ -56,12 +64,10 @@ impl Stage {
     }
 
     /// Ends a fault by calling `undo`.
-    pub(super) fn heal(&mut self, Active(mut report): Active, undo: impl FnOnce(&Stage)) {
+    pub(super) fn heal(&mut self, Active(mut report, nth): Active, undo: impl FnOnce(&Stage)) {
         (report.action, report.status) = (Action::Heal, FaultStatus::Started);
         self.history.record(events::fault(&report));
-        if let Some(healed) = self.faults.last_mut() {
-            *healed = Some(Instant::now());
-        }
+        self.faults[nth].1 = Some(Instant::now());
         undo(self);
         report.status = FaultStatus::Healed;
         self.history.record(events::fault(&report));
@@ -71,8 +77,7 @@ impl Stage {
     pub(super) fn healed_between(&self, from: Instant, to: Instant) -> bool {
         self.faults
             .iter()
-            .flatten()
-            .any(|healed| (from..=to).contains(healed))
+            .any(|(_, healed)| healed.is_some_and(|at| (from..=to).contains(&at)))
     }
 
     /// Stops the process of A.
@@ -92,12 +97,16 @@ impl Stage {
         let Some(worker) = self.worker(actor).cloned() else {
             return Err(Stop::NotReached(format!("{actor} was not started")));
         };
-        let held = self.holds(actor);
+        let held = self
+            .client(actor)
+            .grant(&self.name)
+            .filter(|g| g.holds)
+            .cloned();
         let mut fault = self.start_fault("kill".into(), FaultKind::Kill, actor);
         let exited = worker.kill().await;
         worker.proxy.reset(Vec::new());
         // A dead client cannot be a second holder, so nobody needs to try during its lease.
-        let lease_end = self.client(actor).lease_end.filter(|_| held);
+        let lease_end = held.and_then(|grant| grant.lease_end);
         self.contend_from = lease_end.unwrap_or_else(Instant::now);
         self.confirm(&mut fault, exited)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_history::{Event, F, Stamp};
-use fencepost_workloads::protocol::{Answer, Claim, Hold, Op, WorkerEvent};
+use fencepost_workloads::protocol::{Answer, Claim, Granted, Hold, Op, WorkerEvent};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -52,11 +52,31 @@ impl fmt::Display for Actor {
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub f: F,
-    key: Arc<str>,
+    pub key: Arc<str>,
     client: u32,
     /// The id of the request to the worker.
     pub id: u64,
     pub invoked: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Grant {
+    pub hold: Hold,
+    /// The client believes that it holds the lock.
+    pub holds: bool,
+    /// How many more releases must succeed. It exceeds 1 if the lock was re-entered.
+    depth: u32,
+    /// Releases that were attempted since the last one succeeded.
+    releases: u32,
+    /// When the lease that it was last promised is over at the latest.
+    pub lease_end: Option<Instant>,
+}
+
+impl Grant {
+    /// An application retries a release that failed, but not forever.
+    pub(super) fn owes_release(&self) -> bool {
+        self.depth > 0 && self.releases < 3
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -65,18 +85,8 @@ pub(super) struct Client {
     pub call: Option<Call>,
     /// The last operation that returned, and its result.
     pub last: Option<(Call, Answer)>,
-    /// Its last grant, even if that has ended.
-    pub grant: Option<Hold>,
-    /// It has a grant for which no release has succeeded yet.
-    pub owes_release: bool,
-    /// Releases of its last grant that it has attempted.
-    pub releases: u32,
-    /// It believes that it holds the lock.
-    pub holds: bool,
-    /// When the lease that it was last promised is over at the latest.
-    pub lease_end: Option<Instant>,
-    /// Acquires that have returned.
-    pub attempts: u32,
+    /// Its last grant of each name, even if that has ended.
+    pub grants: Arc<Vec<Grant>>,
     /// Renewals that its worker has reported, whatever their result.
     pub renewals: u32,
     /// Its write stands at the point before the store.
@@ -97,6 +107,37 @@ pub(super) struct History {
     pub origin: Instant,
     pub changed: Arc<Notify>,
     state: Mutex<State>,
+}
+
+impl Client {
+    pub(super) fn grant(&self, name: &str) -> Option<&Grant> {
+        self.grants.iter().find(|grant| *grant.hold.key == *name)
+    }
+
+    fn grant_mut(&mut self, name: &str) -> Option<&mut Grant> {
+        let grants = Arc::make_mut(&mut self.grants);
+        grants.iter_mut().find(|grant| *grant.hold.key == *name)
+    }
+
+    fn granted(&mut self, call: &Call, granted: &Granted) {
+        let outer = self.grant(&call.key).filter(|grant| grant.holds);
+        let grant = Grant {
+            hold: Hold {
+                client: call.client,
+                key: call.key.clone(),
+                owner: granted.owner.clone(),
+                fence: granted.fence,
+            },
+            holds: true,
+            depth: outer.map_or(1, |outer| outer.depth + 1),
+            releases: 0,
+            lease_end: lease_end(granted.ttl_ms),
+        };
+        match self.grant_mut(&call.key) {
+            Some(last) => *last = grant,
+            None => Arc::make_mut(&mut self.grants).push(grant),
+        }
+    }
 }
 
 impl State {
@@ -175,11 +216,11 @@ impl History {
         };
         self.record_and(event, |state| {
             let client = &mut state.clients[actor as usize];
-            client.call = Some(call);
-            if f == F::Release {
-                client.holds = false;
-                client.releases += 1;
+            if let Some(grant) = client.grant_mut(&call.key).filter(|_| f == F::Release) {
+                grant.holds &= grant.depth > 1;
+                grant.releases += 1;
             }
+            client.call = Some(call);
         });
     }
 
@@ -192,22 +233,16 @@ impl History {
         self.record_and(event, |state| {
             let client = &mut state.clients[actor as usize];
             match &answer {
-                Answer::Granted(granted) => {
-                    client.grant = Some(Hold {
-                        client: call.client,
-                        key: call.key.clone(),
-                        owner: granted.owner.clone(),
-                        fence: granted.fence,
-                    });
-                    (client.holds, client.owes_release, client.releases) = (true, true, 0);
-                    client.lease_end = lease_end(granted.ttl_ms);
+                Answer::Granted(granted) => client.granted(&call, granted),
+                Answer::Released { .. } => {
+                    if let Some(grant) = client.grant_mut(&call.key) {
+                        (grant.depth, grant.releases) = (grant.depth.saturating_sub(1), 0);
+                    }
                 }
-                Answer::Released { .. } => client.owes_release = false,
                 // After an unknown outcome a client continues as a new process.
                 Answer::Info(_) => client.process += Actor::ALL.len() as u64,
                 _ => {}
             }
-            client.attempts += u32::from(call.f == F::Acquire);
             (client.call, client.at_point) = (None, false);
             client.last = Some((call, answer));
         });
@@ -235,15 +270,18 @@ impl History {
         };
         self.record_and(event, |state| {
             let clients = state.clients.iter_mut().skip(2 * worker).take(2);
-            for client in clients.filter(|c| c.grant.as_ref().is_some_and(|g| g.owner == *owner)) {
+            for client in clients {
+                let Some(grant) = client.grant_mut(key).filter(|g| g.hold.owner == *owner) else {
+                    continue;
+                };
                 match told {
                     WorkerEvent::Renew { ok, ttl_ms, .. } => {
-                        client.renewals += 1;
                         if *ok == Some(true) {
-                            client.lease_end = lease_end(*ttl_ms).or(client.lease_end);
+                            grant.lease_end = lease_end(*ttl_ms).or(grant.lease_end);
                         }
+                        client.renewals += 1;
                     }
-                    _ => client.holds = false,
+                    _ => grant.holds = false,
                 }
             }
         });
@@ -251,9 +289,9 @@ impl History {
 
     /// Records an event about a client's open operation.
     pub(super) fn call_event(&self, actor: Actor, told: &WorkerEvent) {
-        let process = self.state().client(actor).process;
+        let Client { process, call, .. } = self.state().client(actor).clone();
         let worker = worker_name(actor.worker());
-        if let Some(event) = events::call_event(&worker, &self.lock, process, told) {
+        if let Some(event) = call.and_then(|c| events::call_event(&worker, &c.key, process, told)) {
             let at_point = matches!(told, WorkerEvent::Point { .. });
             self.record_and(event, |state| {
                 state.clients[actor as usize].at_point |= at_point
@@ -289,7 +327,7 @@ impl History {
     pub(super) fn exit(&self, worker: usize, how: &str, expected: bool) {
         self.record_and(events::exit(&worker_name(worker), how, expected), |state| {
             for client in state.clients.iter_mut().skip(2 * worker).take(2) {
-                (client.holds, client.owes_release) = (false, false);
+                client.grants = Arc::default();
             }
         });
     }

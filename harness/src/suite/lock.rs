@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use fencepost_history::{Baseline, Mode};
 use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
+use tokio::sync::SetOnce;
 
 use crate::system::Facts;
 use crate::testbed::promises::merged;
@@ -20,9 +22,21 @@ pub(super) enum Need {
     RenewalOnRequest,
     Server,
     ThreeServers,
-    Crash,
+    NoServer,
+    OwnServers,
+    Quorum,
+    Reentrant,
+    Mode(Mode),
     Cancellation,
     TwoClients,
+}
+
+/// What is measured beside the first cases.
+#[derive(Debug, Default)]
+pub(super) struct Measured {
+    pub baseline: SetOnce<Baseline>,
+    /// How long a crashed holder's lease really lasts, if it ends.
+    pub expiry: SetOnce<Option<Duration>>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,6 +53,12 @@ pub(super) struct Lock {
     /// How many clients a worker can carry.
     pub clients: u32,
     pub stops_before_write: bool,
+    /// The facts without the modes of the service that a user's worker has not promised itself.
+    pub promised: Facts,
+    pub synchronised_clocks: bool,
+    pub owns_servers: bool,
+    pub uses_quorum: bool,
+    pub measured: Arc<Measured>,
     /// Set once an attempt just after a holder's death has been granted. All cases share it.
     pub grants_early_attempts: Arc<AtomicBool>,
 }
@@ -56,6 +76,11 @@ impl Lock {
             endpoints,
             clients: 1,
             stops_before_write: false,
+            promised: facts.clone(),
+            synchronised_clocks: false,
+            owns_servers: false,
+            uses_quorum: false,
+            measured: Arc::default(),
             grants_early_attempts: Arc::default(),
             facts,
         }
@@ -93,9 +118,26 @@ impl Lock {
             Need::RenewalOnRequest => (!facts.self_renewing, "the library renews by itself"),
             Need::Server => (self.endpoints > 0, "the lock has no server"),
             Need::ThreeServers => (self.endpoints >= 3, "there are fewer than three servers"),
-            Need::Crash => (
-                facts.lease || facts.ends_with_connection,
-                "the lock does not promise to outlive a crashed holder",
+            Need::NoServer => (
+                self.endpoints == 0,
+                "the request cases cover a lock with a server",
+            ),
+            Need::OwnServers => (self.owns_servers, "Fencepost did not start the servers"),
+            Need::Quorum => (
+                self.uses_quorum,
+                "the client does not ask several servers for a quorum",
+            ),
+            Need::Reentrant => (
+                self.promised.reentrant,
+                "the worker does not promise `reentrant`",
+            ),
+            Need::Mode(Mode::Exclusive) => return None,
+            Need::Mode(Mode::Shared) => {
+                (self.promised.shared, "the worker does not promise `shared`")
+            }
+            Need::Mode(Mode::Semaphore) => (
+                self.promised.semaphore && self.clients > 1,
+                "the worker does not promise `semaphore`, or has only one client",
             ),
             Need::Cancellation => (facts.cancellable, "the worker cannot cancel an acquire"),
             Need::TwoClients => (self.clients > 1, "the worker has only one client"),

@@ -3,24 +3,33 @@
 //! [`discover`] learns what the lock offers. The [`schedule`] runs each operation once to record
 //! its requests, and the [`plan`] makes a case of each disturbance of each request. A [`case`] is a
 //! short script on a [`stage`], with its own lock name and its own process for the client under
-//! test. It leaves an ordinary run folder, and the ordinary checks give its [`verdict`].
+//! test: [`steps`], at most one disturbed operation, and the [`ending`]. It leaves an ordinary run
+//! folder, and the ordinary checks give its [`verdict`].
 
+mod calibrate;
+mod capacity;
 mod case;
 mod cluster;
 mod confirm;
+mod context;
 mod discover;
 mod disturb;
 mod disturbances;
+mod ending;
 mod faults;
+mod folder;
 mod history;
 mod lock;
+mod moves;
 mod operation;
 mod options;
 mod plan;
+mod progress;
 mod rivals;
 mod schedule;
 mod scripts;
 mod stage;
+mod steps;
 mod trace;
 mod verdict;
 mod worker;
@@ -29,13 +38,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Recorded, Results};
+use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Results};
 use indicatif::ProgressBar;
 
-use self::case::Context;
+use self::capacity::Capacity;
 use self::cluster::Cluster;
 pub(crate) use self::cluster::NO_SYSTEM;
+use self::context::Context;
 pub(crate) use self::options::Options;
+use self::progress::Progress;
 use self::rivals::Rivals;
 use self::schedule::Schedule;
 use crate::host::HostOptions;
@@ -44,13 +55,18 @@ use crate::record::{FolderError, RunFolder};
 use crate::system::System;
 use crate::testbed::{self, RunError, Testbed, signals};
 
+/// The most cases that run at once. Each has several connections, and servers limit those.
+const JOBS: usize = 48;
+/// The same on servers that Fencepost has not configured.
+const EXTERNAL_JOBS: usize = 24;
+
 /// Runs a test. Returns its folder, to which the results have not been written yet.
 ///
 /// # Errors
 /// If the service or the worker does not start. Everything that was started is stopped.
 pub(crate) async fn run(
     options: Options,
-    system: Option<&dyn System>,
+    system: Option<&Arc<dyn System>>,
     bar: &ProgressBar,
 ) -> Result<(PathBuf, Results), RunError> {
     let run_id = testbed::new_run_id();
@@ -73,7 +89,7 @@ pub(crate) async fn run(
         run_id: run_id.clone(),
         run_dir: folder.dir.clone(),
         image: options.image.clone(),
-        running: system.and_then(System::running),
+        running: system.and_then(|system| system.running()),
         say: Say::new(move |text| progress.set_message(text.to_owned())),
         ..HostOptions::default()
     };
@@ -91,7 +107,7 @@ pub(crate) async fn run(
 
 async fn test(
     options: Options,
-    system: Option<&dyn System>,
+    system: Option<&Arc<dyn System>>,
     testbed: &mut Testbed,
     run_id: &str,
     dir: &Path,
@@ -101,15 +117,65 @@ async fn test(
     let mut interrupts = signals::listen();
     let preparing = async {
         bar.set_message("starting the servers");
-        let cluster = Cluster::start(&options, system, testbed, run_id, dir).await?;
+        let cluster = Arc::new(Cluster::start(&options, system, testbed, run_id, dir).await?);
         bar.set_message("starting the worker");
-        let lock = discover::discover(&cluster, options.ttl, dir).await;
-        Ok::<_, RunError>((lock.map_err(RunError::Setup)?, cluster))
+        discover::discover(&cluster, &options, dir)
+            .await
+            .map_err(RunError::Setup)
     };
-    let (lock, cluster) = tokio::select! {
+    let (mut probe, hello) = tokio::select! {
         prepared = preparing => prepared?,
         Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
     };
+    let lock = probe.lock.clone();
+    let mut results = empty_results(&options, &lock, bar);
+    let may_be_delayed = lock.facts.lock_delay_ms > 0 && hello.promises.lock_delay.is_none();
+    let capacity = Capacity::new(jobs(&options, system), &probe.victim);
+    let (recorded, recordings) = tokio::sync::mpsc::unbounded_channel();
+    let cx = Arc::new(Context {
+        options,
+        cluster: probe.cluster.clone(),
+        lock,
+        rivals: Rivals::new(dir.join("logs")),
+        dir: dir.into(),
+        started: Default::default(),
+        starting: Default::default(),
+        recorded,
+    });
+    bar.set_message("cases");
+    let mut schedule = Schedule::new(cx.clone(), capacity, recordings, Progress::new(bar));
+    let calibration = async {
+        let seats = cx.rivals.seats(&cx.cluster, &cx.lock).await;
+        probe.seat_rivals(&seats.map_err(RunError::Setup)?);
+        calibrate::calibrate(probe, may_be_delayed)
+            .await
+            .map_err(RunError::Wrong)?;
+        std::future::pending().await
+    };
+    let ended: Result<_, RunError> = tokio::select! {
+        stopped_early = schedule.run() => Ok((stopped_early, false)),
+        failed = calibration => failed,
+        Some(()) = interrupts.recv() => Ok((false, true)),
+    };
+    schedule.stop().await;
+    (results.stopped_early, results.interrupted) = ended?;
+    results.failure = exited_server(testbed).await;
+    results.operations = schedule.operations();
+    results.cases = schedule.into_results();
+    if let Some(id) = &cx.options.case {
+        only(&mut results, id)?;
+    }
+    results.seconds = started.elapsed().as_secs_f64();
+    Ok(results)
+}
+
+fn jobs(options: &Options, system: Option<&Arc<dyn System>>) -> usize {
+    let is_external = system.is_some_and(|system| system.running().is_some());
+    let default = if is_external { EXTERNAL_JOBS } else { JOBS };
+    options.jobs.unwrap_or(default)
+}
+
+fn empty_results(options: &Options, lock: &lock::Lock, bar: &ProgressBar) -> Results {
     if options.ttl.is_some() && lock.ttl.is_none() {
         let advice = discover::NO_LEASE;
         bar.suspend(|| {
@@ -119,42 +185,18 @@ async fn test(
     let mut results = Results::new(options.command(options.case.as_deref()), lock.facts.clone());
     results.renews = lock.renews;
     results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
-    let cx = Arc::new(Context {
-        options,
-        cluster,
-        lock,
-        rivals: Rivals::new(dir.join("logs")),
-        dir: dir.into(),
-        started: Default::default(),
-    });
-    bar.set_message("cases");
-    let mut schedule = Schedule::new(cx.clone());
-    tokio::select! {
-        () = schedule.run(bar) => {}
-        Some(()) = interrupts.recv() => results.interrupted = true,
-    }
-    schedule.stop().await;
+    results
+}
+
+async fn exited_server(testbed: &Testbed) -> Option<String> {
     for node in 0..testbed.nodes.len() {
         if let Some(how) = testbed.host.node_exit(node).await {
-            results.failure = Some(format!(
+            return Some(format!(
                 "server {node} exited ({how}); see its log in logs/"
             ));
         }
     }
-    results.operations = (schedule.recorded.iter())
-        .map(|(operation, requests)| {
-            Recorded::new(
-                operation.name(),
-                requests.iter().map(|r| r.command.clone()).collect(),
-            )
-        })
-        .collect();
-    results.cases = schedule.into_results();
-    if let Some(id) = &cx.options.case {
-        only(&mut results, id)?;
-    }
-    results.seconds = started.elapsed().as_secs_f64();
-    Ok(results)
+    None
 }
 
 /// Keeps the case `id`, or the failed cases that prevented its discovery.
@@ -188,7 +230,7 @@ pub(crate) fn check_again(dir: &Path) -> Result<Results, String> {
     let mut results = Results::read(dir).map_err(|e| e.to_string())?;
     for case in &mut results.cases {
         if let Some(folder) = case.dir(dir) {
-            verdict::judge_case(&folder, case)?;
+            verdict::judge_case(&folder, case, None)?;
         }
     }
     Ok(results)

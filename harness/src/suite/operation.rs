@@ -11,7 +11,7 @@ use super::stage::{Stage, Stop};
 use crate::proxy::RequestId;
 
 /// How long a waiting client gets to join the queue before the holder releases the lock.
-const QUEUEING: Duration = Duration::from_millis(250);
+pub(super) const QUEUEING: Duration = Duration::from_millis(250);
 
 words! {
     /// A lock operation together with the state that it starts from.
@@ -55,7 +55,6 @@ impl Operation {
     pub(super) fn needs(self) -> &'static [Need] {
         match self {
             Operation::Renew => &[Need::Renewal],
-            Operation::Takeover => &[Need::Crash],
             _ => &[],
         }
     }
@@ -88,7 +87,7 @@ impl Running {
             Operation::AcquireHeld | Operation::Wait | Operation::WaitTimeout => {
                 stage.take(B).await
             }
-            Operation::Renew | Operation::Release => stage.take(A).await,
+            Operation::Renew | Operation::Release => stage.give_to_victim().await,
             Operation::Takeover => {
                 stage.take(D).await?;
                 stage.kill(D).await?;
@@ -130,7 +129,7 @@ impl Running {
     pub(super) fn has_ended(&self, stage: &Stage) -> bool {
         let a = stage.client(A);
         match self.operation {
-            Operation::Renew => a.renewals > self.renewals || !a.holds,
+            Operation::Renew => a.renewals > self.renewals || !stage.holds(A),
             _ => a.call.is_none(),
         }
     }

@@ -16,12 +16,14 @@ pub(crate) struct Options {
     pub worker: Vec<String>,
     pub ttl: Option<Duration>,
     pub start_timeout: Duration,
-    /// Cases that may run at once.
-    pub jobs: usize,
+    /// The most cases that run at once, if the user has set a limit.
+    pub jobs: Option<usize>,
+    /// Stop at the first finding.
+    pub fail_fast: bool,
     /// The one case to run.
     pub case: Option<String>,
-    /// Also try pairs of disturbances.
-    pub pairs: bool,
+    /// Also combine steps and disturbances.
+    pub thorough: bool,
     pub out: Option<PathBuf>,
     /// The words between `fencepost test` and `--` that select the lock.
     pub flags: Vec<String>,

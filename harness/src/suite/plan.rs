@@ -1,38 +1,18 @@
 //! The cases of a test, and how they follow from the requests that each operation makes.
 
-use fencepost_history::words;
+use fencepost_history::{Mode, words};
 
 use super::disturbances::{self, Disturbance, Position};
 use super::lock::Need;
 use super::operation::Operation;
+use super::scripts::Script;
+use super::steps::{self, Step};
 use crate::proxy::RequestId;
 
 words! {
     /// How many of the servers the client can reach.
     #[derive(PartialOrd, Ord)]
     Quorum { Minority = "minority", Majority = "majority" }
-}
-
-words! {
-    /// A case that does not aim at one request.
-    #[derive(PartialOrd, Ord)]
-    Script {
-        LongHold = "long-hold",
-        FractionalLease = "fractional-lease",
-        StaleRelease = "stale-release",
-        StaleRenew = "stale-renew",
-        ReleaseTwice = "release-twice",
-        CrashAfterRenewal = "crash-after-renewal",
-        OutageAfterRenewal = "outage-after-renewal",
-        TwoCallers = "two-callers",
-        DeadHolderWaiters = "dead-holder-waiters",
-        WaiterGivesUp = "waiter-gives-up",
-        ExpiredWaiter = "expired-waiter",
-        KleppmannPause = "kleppmann-pause",
-        TimeoutAtHandoff = "timeout-at-handoff",
-        CancelAtHandoff = "cancel-at-handoff",
-        Contention = "contention",
-    }
 }
 
 /// A request that repeats more often than this during a wait is a polling loop.
@@ -50,8 +30,10 @@ pub(super) struct Injection {
     pub disturbance: &'static dyn Disturbance,
 }
 
+/// What follows the steps of a case.
 #[derive(Clone)]
-pub(super) enum Case {
+pub(super) enum Core {
+    Nothing,
     /// Without injections the operation runs undisturbed, and its requests are recorded. A second
     /// one disturbs a request with which the client reacts to the first.
     Operation(Operation, Vec<Injection>),
@@ -59,189 +41,262 @@ pub(super) enum Case {
     Script(Script),
 }
 
-impl Script {
-    fn describe(self) -> &'static str {
-        match self {
-            Self::LongHold => "A holds the lock across several renewals",
-            Self::FractionalLease => {
-                "A is paused with a lease that is not a whole number of seconds"
-            }
-            Self::StaleRelease => "A releases its expired lock while B holds it",
-            Self::StaleRenew => "A renews its expired lock while B holds it, and again afterwards",
-            Self::ReleaseTwice => "A releases the lock a second time while B holds it",
-            Self::CrashAfterRenewal => "A is killed after a renewal",
-            Self::OutageAfterRenewal => "A loses its connections after a renewal",
-            Self::TwoCallers => "two callers in one process use the lock, and A's lease expires",
-            Self::DeadHolderWaiters => "A is killed, and several clients wait for its lock",
-            Self::WaiterGivesUp => "A waits behind C, whose wait times out while B holds the lock",
-            Self::ExpiredWaiter => "A is paused past its lease while it waits behind B",
-            Self::KleppmannPause => "A is paused past its lease just before it writes",
-            Self::TimeoutAtHandoff => "A's wait times out just as B releases the lock",
-            Self::CancelAtHandoff => "A's wait is cancelled just as B releases the lock",
-            Self::Contention => "three clients take the lock as fast as they can",
-        }
-    }
+/// Steps, then at most one disturbed operation or script, and then the ending.
+#[derive(Clone)]
+pub(super) struct Case {
+    /// The mode in which A acquires the lock.
+    pub mode: Mode,
+    pub steps: Vec<&'static dyn Step>,
+    pub core: Core,
 }
 
 impl Case {
-    /// The name that `--case` takes, such as `release/2/delay-past-lease`.
-    pub(super) fn id(&self) -> String {
-        match self {
-            Case::Operation(operation, steps) => {
-                let steps = steps
-                    .iter()
-                    .map(|s| format!("/{}/{}", s.number, s.disturbance.about().name));
-                format!("{operation}{}", steps.collect::<String>())
-            }
-            Case::Quorum(operation, quorum) => format!("{operation}/{quorum}"),
-            Case::Script(script) => script.to_string(),
+    fn of(mode: Mode, core: Core) -> Case {
+        Case {
+            mode,
+            steps: Vec::new(),
+            core,
         }
     }
 
-    pub(super) fn describe(&self) -> String {
-        match self {
-            Case::Operation(operation, steps) => {
-                let steps = steps.iter().enumerate().map(|(nth, step)| {
-                    format!(
-                        " {} {} ({}) {}.",
-                        if nth == 0 {
-                            "Request"
-                        } else {
-                            "After that, request"
-                        },
-                        step.number,
-                        step.request.command,
-                        step.disturbance.about().description
-                    )
-                });
-                format!("{}.{}", operation.describe(), steps.collect::<String>())
+    fn of_steps(steps: Vec<&'static dyn Step>) -> Case {
+        Case {
+            mode: steps[0].about().mode,
+            steps,
+            core: Core::Nothing,
+        }
+    }
+
+    /// The name that `--case` takes, such as `release/2/delay-past-lease`.
+    pub(super) fn id(&self) -> String {
+        let steps: Vec<_> = self.steps.iter().map(|step| step.about().name).collect();
+        let mut parts = match (self.mode, steps.is_empty()) {
+            (Mode::Exclusive, true) => Vec::new(),
+            (mode, true) => vec![mode.to_string()],
+            (_, false) => vec![steps.join("+")],
+        };
+        match &self.core {
+            Core::Nothing => {}
+            Core::Operation(operation, injections) => {
+                parts.push(operation.to_string());
+                parts.extend(
+                    injections
+                        .iter()
+                        .map(|i| format!("{}/{}", i.number, i.disturbance.about().name)),
+                );
             }
-            Case::Quorum(operation, quorum) => {
+            Core::Quorum(operation, quorum) => parts.push(format!("{operation}/{quorum}")),
+            Core::Script(script) => parts.push(script.to_string()),
+        }
+        parts.join("/")
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let steps = self.steps.iter().map(|step| step.about().description);
+        let mut sentences: Vec<String> = steps.map(Into::into).collect();
+        match &self.core {
+            Core::Nothing => {}
+            Core::Operation(operation, injections) => {
+                sentences.push(match self.mode {
+                    Mode::Exclusive => operation.describe().into(),
+                    mode => format!("{}, in {mode} mode", operation.describe()),
+                });
+                for (lead, i) in ["Request", "After that, request"].iter().zip(injections) {
+                    let what = i.disturbance.about().description;
+                    sentences.push(format!(
+                        "{lead} {} ({}) {what}",
+                        i.number, i.request.command
+                    ));
+                }
+            }
+            Core::Quorum(operation, quorum) => {
                 let size = match quorum {
                     Quorum::Minority => "a minority",
                     Quorum::Majority => "a bare majority",
                 };
-                format!(
-                    "{}, and reaches only {size} of the servers.",
+                sentences.push(format!(
+                    "{}, and reaches only {size} of the servers",
                     operation.describe()
-                )
+                ));
             }
-            Case::Script(script) => {
-                let (first, rest) = script.describe().split_at(1);
-                format!("{}{rest}.", first.to_uppercase())
-            }
+            Core::Script(script) => sentences.push(script.describe().into()),
         }
+        sentences.join(". ") + "."
     }
 
     /// The method of the lock that the case is about.
     pub(super) fn method(&self) -> &'static str {
-        match self {
-            Case::Operation(operation, _) | Case::Quorum(operation, _) => operation.method(),
-            Case::Script(Script::StaleRelease | Script::ReleaseTwice) => {
-                Operation::Release.method()
-            }
-            Case::Script(
-                Script::LongHold
-                | Script::StaleRenew
-                | Script::CrashAfterRenewal
-                | Script::OutageAfterRenewal,
-            ) => Operation::Renew.method(),
-            Case::Script(_) => Operation::Acquire.method(),
+        match &self.core {
+            Core::Nothing => Operation::Acquire.method(),
+            Core::Operation(operation, _) | Core::Quorum(operation, _) => operation.method(),
+            Core::Script(script) => script.operation().method(),
         }
     }
 
     pub(super) fn needs(&self) -> Vec<Need> {
-        use Need::*;
-        match self {
-            Case::Operation(operation, steps) => {
-                let of_steps = steps.iter().flat_map(|s| s.disturbance.about().needs);
-                operation.needs().iter().chain(of_steps).copied().collect()
+        let mut needs = vec![Need::Mode(self.mode)];
+        needs.extend(self.steps.iter().flat_map(|step| step.about().needs));
+        match &self.core {
+            Core::Nothing => {}
+            Core::Operation(operation, injections) => {
+                needs.extend(operation.needs());
+                needs.extend(injections.iter().flat_map(|i| i.disturbance.about().needs));
             }
-            Case::Quorum(operation, _) => [&[Server, ThreeServers], operation.needs()].concat(),
-            Case::Script(script) => match script {
-                Script::FractionalLease
-                | Script::ExpiredWaiter
-                | Script::StaleRelease
-                | Script::KleppmannPause => vec![Lease],
-                Script::StaleRenew => vec![Renewal, RenewalOnRequest],
-                Script::CrashAfterRenewal => vec![Renewal],
-                Script::OutageAfterRenewal => vec![Server, Renewal],
-                Script::DeadHolderWaiters => vec![Crash],
-                Script::TwoCallers => vec![TwoClients],
-                Script::CancelAtHandoff => vec![Cancellation],
-                _ => Vec::new(),
-            },
+            Core::Quorum(operation, _) => needs.extend(
+                [Need::Server, Need::ThreeServers]
+                    .iter()
+                    .chain(operation.needs()),
+            ),
+            Core::Script(script) => needs.extend(script.needs()),
         }
+        needs
     }
 
-    /// The operation whose requests it records, if it is an undisturbed one.
-    pub(super) fn records(&self) -> Option<Operation> {
-        match self {
-            Case::Operation(operation, steps) if steps.is_empty() => Some(*operation),
+    /// The operation whose recorded requests it disturbs, or that it records itself.
+    pub(super) fn operation(&self) -> Option<(Mode, Operation)> {
+        match self.core {
+            Core::Operation(operation, _) => Some((self.mode, operation)),
             _ => None,
         }
     }
 
+    fn injections(&self) -> &[Injection] {
+        match &self.core {
+            Core::Operation(_, injections) => injections,
+            _ => &[],
+        }
+    }
+
+    /// The operation whose requests it records, if it is an undisturbed one.
+    pub(super) fn records(&self) -> Option<(Mode, Operation)> {
+        self.operation().filter(|_| self.injections().is_empty())
+    }
+
+    /// Whether no other case may run beside it.
+    pub(super) fn is_alone(&self) -> bool {
+        self.steps.iter().any(|step| step.about().is_alone)
+    }
+
     /// Whether B holds the lock with a longer lease than A's.
     pub(super) fn needs_long_lease(&self) -> bool {
-        matches!(self, Case::Operation(operation, steps)
-            if steps.iter().any(|s| s.disturbance.about().long_lease_in == Some(*operation)))
+        let operation = self.operation().map(|(_, operation)| operation);
+        self.injections()
+            .iter()
+            .any(|i| i.disturbance.about().long_lease_in == operation)
     }
 
     /// Orders cases from the simplest to understand. A case that names a request comes before a
     /// script, because it points at a line of the client. A wrong quorum also fails such cases
     /// whenever servers time out, so the quorum cases come before them.
     pub(super) fn rank(&self) -> impl Ord + use<> {
-        match self {
-            Case::Operation(operation, steps) => {
-                let place = |name| {
-                    disturbances::ALL
-                        .iter()
-                        .position(|d| d.about().name == name)
-                };
-                let order = steps
-                    .iter()
-                    .map(|s| (place(s.disturbance.about().name), s.number));
-                let order: Vec<_> = order.collect();
-                (2 * steps.len(), order, Some(*operation), None, None)
+        let place = |name| {
+            let steps = steps::ALL.iter().map(|step| step.about().name);
+            disturbances::ALL
+                .iter()
+                .map(|d| d.about().name)
+                .chain(steps)
+                .position(|known| known == name)
+        };
+        let injections = self
+            .injections()
+            .iter()
+            .map(|i| (place(i.disturbance.about().name), i.number));
+        let order: Vec<_> = injections
+            .chain(self.steps.iter().map(|step| (place(step.about().name), 0)))
+            .collect();
+        let (class, operation, script, quorum) = match self.core {
+            Core::Operation(operation, _) => (3 * order.len(), Some(operation), None, None),
+            Core::Quorum(operation, quorum) => (1, Some(operation), None, Some(quorum)),
+            Core::Script(script) => (4, None, Some(script), None),
+            Core::Nothing => (2 + 3 * order.len(), None, None, None),
+        };
+        (
+            class,
+            self.mode != Mode::Exclusive,
+            order,
+            operation,
+            script,
+            quorum,
+        )
+    }
+
+    /// Cases with a lower number start first. The recordings reveal further cases.
+    pub(super) fn priority(&self) -> u8 {
+        let is_fruitful = self
+            .injections()
+            .iter()
+            .any(|i| i.disturbance.about().is_fruitful);
+        match (&self.core, self.steps.len() + self.injections().len()) {
+            (_, 2..) => 6,
+            _ if self.mode != Mode::Exclusive => 5,
+            (Core::Operation(Operation::Acquire | Operation::Renew | Operation::Release, _), 0) => {
+                0
             }
-            Case::Quorum(operation, quorum) => (1, vec![], Some(*operation), None, Some(*quorum)),
-            Case::Script(script) => (3, vec![], None, Some(*script), None),
+            (Core::Operation(..), 0) => 2,
+            (Core::Operation(..), _) if is_fruitful => 1,
+            (Core::Script(_) | Core::Quorum(..) | Core::Nothing, _) => 3,
+            _ => 4,
         }
     }
 
     /// Whether this is the case `id`, or must run to discover it.
     pub(super) fn leads_to(&self, id: &str) -> bool {
         let own = self.id();
-        let needed_as_baseline = |operation: Operation| {
-            let wanted = id.split('/').next().and_then(Operation::of);
-            wanted.and_then(Operation::baseline) == Some(operation)
+        let records_for_it = |(mode, recorded): (Mode, Operation)| {
+            let wanted_mode = id.split('/').next().and_then(Mode::of).unwrap_or_default();
+            let wanted = id.split('/').take(2).find_map(Operation::of);
+            mode == wanted_mode
+                && wanted
+                    .is_some_and(|wanted| wanted == recorded || wanted.baseline() == Some(recorded))
         };
         id == own
-            || id.starts_with(&format!("{own}/"))
-            || self.records().is_some_and(needed_as_baseline)
+            || (!self.injections().is_empty() && id.starts_with(&format!("{own}/")))
+            || self.records().is_some_and(records_for_it)
     }
 }
 
-/// The cases that need no recorded requests.
-pub(super) fn first_cases() -> Vec<Case> {
+/// The cases that need no recorded requests. `modes` are those that the lock promises.
+pub(super) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
     use Operation::{Acquire, Release, Renew};
-    let recordings = Operation::ALL
-        .iter()
-        .map(|op| Case::Operation(*op, Vec::new()));
+    let recordings = modes.iter().flat_map(|mode| {
+        Operation::ALL
+            .iter()
+            .map(|op| Case::of(*mode, Core::Operation(*op, Vec::new())))
+    });
     let quorums = [Acquire, Renew, Release].into_iter().flat_map(|op| {
         Quorum::ALL
             .iter()
-            .map(move |quorum| Case::Quorum(op, *quorum))
+            .map(move |quorum| Core::Quorum(op, *quorum))
     });
-    let scripts = Script::ALL.iter().copied().map(Case::Script);
-    recordings.chain(scripts).chain(quorums).collect()
+    let scripts = Script::ALL.iter().copied().map(Core::Script);
+    let mut cases: Vec<Case> = recordings.collect();
+    cases.extend(
+        scripts
+            .chain(quorums)
+            .map(|core| Case::of(Mode::Exclusive, core)),
+    );
+    let steps = steps::ALL
+        .iter()
+        .filter(|step| is_thorough || !step.about().is_thorough);
+    cases.extend(steps.map(|step| Case::of_steps(vec![*step])));
+    for first in combinable().filter(|_| is_thorough) {
+        cases.extend(combinable().map(|second| Case::of_steps(vec![first, second])));
+    }
+    cases
+}
+
+fn combinable() -> impl Iterator<Item = &'static dyn Step> {
+    steps::ALL
+        .iter()
+        .copied()
+        .filter(|step| !step.about().is_single)
 }
 
 /// `id` with its misspelt words corrected, if it has any.
 pub(super) fn corrected(id: &str) -> Option<String> {
     let words = (Operation::ALL.iter().map(|word| word.name()))
         .chain(disturbances::ALL.iter().map(|d| d.about().name))
+        .chain(steps::ALL.iter().map(|step| step.about().name))
         .chain(Quorum::ALL.iter().map(|word| word.name()))
         .chain(Script::ALL.iter().map(|word| word.name()));
     let correct = |part| crate::refusal::nearest(part, words.clone()).unwrap_or(part);
@@ -252,7 +307,7 @@ pub(super) fn corrected(id: &str) -> Option<String> {
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
 /// requests of [`Operation::baseline`].
 pub(super) fn disturbed(
-    operation: Operation,
+    (mode, operation): (Mode, Operation),
     requests: &[RequestId],
     baseline: &[RequestId],
 ) -> Vec<Case> {
@@ -261,29 +316,47 @@ pub(super) fn disturbed(
         .zip(baseline)
         .take_while(|(a, b)| a == b)
         .count();
-    let useful = |step: &Injection| {
-        step.disturbance.applies(&Position {
+    let useful = |injection: &Injection| {
+        injection.disturbance.applies(&Position {
             operation,
-            is_first: step.number == 1,
-            is_last: step.number == requests.len(),
-            is_new: step.number > covered,
+            is_first: injection.number == 1,
+            is_last: injection.number == requests.len(),
+            is_new: injection.number > covered,
+            has_error_reply: injection.request.has_error_reply,
         })
     };
     injections(operation, requests)
         .filter(useful)
-        .map(|step| Case::Operation(operation, vec![step]))
+        .map(|injection| Case::of(mode, Core::Operation(operation, vec![injection])))
+        .collect()
+}
+
+/// The cases that put each step before `case`, if that disturbs a renewal or a release.
+pub(super) fn after_steps(case: &Case) -> Vec<Case> {
+    let is_of_holder = matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires());
+    let steps = combinable().filter(|_| is_of_holder);
+    steps
+        .map(|step| Case {
+            steps: vec![step],
+            ..case.clone()
+        })
         .collect()
 }
 
 /// The cases that add a second disturbance to `case`, given the `requests` that followed its first.
 pub(super) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
-    match case {
-        Case::Operation(operation, first)
-            if first.len() == 1 && first[0].disturbance.about().starts_pair =>
+    match (case.operation(), case.injections()) {
+        (Some((mode, operation)), [first])
+            if first.disturbance.about().starts_pair && case.steps.is_empty() =>
         {
-            injections(*operation, requests)
+            injections(operation, requests)
                 .filter(|second| second.disturbance.about().ends_pair)
-                .map(|second| Case::Operation(*operation, vec![first[0].clone(), second]))
+                .map(|second| {
+                    Case::of(
+                        mode,
+                        Core::Operation(operation, vec![first.clone(), second]),
+                    )
+                })
                 .collect()
         }
         _ => Vec::new(),
@@ -315,53 +388,5 @@ fn injections(operation: Operation, requests: &[RequestId]) -> impl Iterator<Ite
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn requests(commands: &[&str]) -> Vec<RequestId> {
-        let id = |(at, command): (usize, &&str)| RequestId {
-            command: (*command).into(),
-            occurrence: commands[..=at].iter().filter(|c| *c == command).count(),
-        };
-        commands.iter().enumerate().map(id).collect()
-    }
-
-    fn ids(cases: &[Case]) -> Vec<String> {
-        cases.iter().map(Case::id).collect()
-    }
-
-    #[test]
-    fn every_request_gets_every_disturbance_that_differs_from_another() {
-        let cases = ids(&disturbed(
-            Operation::Release,
-            &requests(&["GET", "DEL"]),
-            &[],
-        ));
-        assert_eq!(cases.len(), 2 * disturbances::ALL.len() - 6);
-        assert!(cases.contains(&"release/2/delay-past-lease".into()));
-        assert!(!cases.contains(&"release/1/kill-after".into()));
-        assert!(!cases.contains(&"release/2/outage".into()));
-    }
-
-    #[test]
-    fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
-        let (set, takeover) = (requests(&["SETNX"]), requests(&["SETNX", "GETSET"]));
-        assert!(disturbed(Operation::Takeover, &set, &set).is_empty());
-        let cases = ids(&disturbed(Operation::Takeover, &takeover, &set));
-        assert!(cases.iter().all(|id| id.starts_with("takeover/2/")));
-        assert!(cases.contains(&"takeover/2/interleave".into()));
-    }
-
-    #[test]
-    fn a_polling_loop_does_not_multiply_the_cases() {
-        let cases = |polls| disturbed(Operation::Wait, &requests(&vec!["SET"; polls]), &[]).len();
-        assert_eq!(cases(10), cases(100));
-    }
-
-    #[test]
-    fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
-        let mut cases = first_cases();
-        cases.retain(|case| case.leads_to("wait/2/drop-request"));
-        assert_eq!(ids(&cases), ["acquire-held", "wait"]);
-    }
-}
+#[path = "plan_tests.rs"]
+mod tests;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 
@@ -34,6 +35,15 @@ impl Rivals {
             logs,
             last: Mutex::default(),
         }
+    }
+
+    /// How late the newest rivals or their servers respond. While they start, that is unknown.
+    pub(super) fn lag(&self) -> Option<Duration> {
+        let last = self.last.try_lock().ok()?;
+        let workers = last.iter().flat_map(|seats| &seats.workers);
+        let lags = workers.filter(|w| w.is_running());
+        let lags = lags.map(|w| w.lag().max(w.proxy.capture().server_lag()));
+        Some(lags.max().unwrap_or_default())
     }
 
     /// Gives the next case new processes.

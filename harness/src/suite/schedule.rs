@@ -1,17 +1,27 @@
-//! Runs the cases side by side. A finished case can reveal requests, and with them further cases.
+//! Runs the cases side by side. A case can reveal requests, and with them further cases.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use fencepost_reports::suite::{CaseResult, CaseStatus};
-use indicatif::ProgressBar;
-use tokio::task::JoinSet;
+use fencepost_history::Mode;
+use fencepost_reports::suite::{CaseResult, CaseStatus, Recorded};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::{Id, JoinSet};
 
-use super::case::{self, Attempt, Context};
+use super::capacity::Capacity;
+use super::case::{self, Attempt, Starting};
 use super::confirm::{self, Alone};
+use super::context::Context;
+use super::lock::Need;
 use super::operation::Operation;
 use super::plan::{self, Case};
+use super::progress::Progress;
 use crate::proxy::RequestId;
+
+/// How often the schedule looks whether the machine has room for another case.
+const TICK: Duration = Duration::from_millis(20);
 
 /// How often a case is tried before it counts as not reached.
 const ATTEMPTS: u32 = 3;
@@ -25,27 +35,50 @@ struct Finished {
     alone: Alone,
 }
 
+/// The requests of an undisturbed operation.
+type Recording = ((Mode, Operation), Vec<RequestId>);
+
 pub(super) struct Schedule {
     cx: Arc<Context>,
+    capacity: Capacity,
+    progress: Progress,
     /// Each with the number of its next attempt.
-    waiting: VecDeque<(Case, u32)>,
-    running: JoinSet<(Case, u32, Attempt)>,
+    waiting: Vec<(Case, u32)>,
+    running: HashMap<Id, (Case, u32)>,
+    tasks: JoinSet<Attempt>,
     finished: Vec<Finished>,
-    /// The requests of each undisturbed operation. One that failed or was not reached has none.
-    pub recorded: BTreeMap<Operation, Vec<RequestId>>,
+    recordings: UnboundedReceiver<Recording>,
+    /// An operation that failed or was not reached has no requests.
+    recorded: Vec<Recording>,
 }
 
 impl Schedule {
-    pub(super) fn new(cx: Arc<Context>) -> Schedule {
+    pub(super) fn new(
+        cx: Arc<Context>,
+        capacity: Capacity,
+        recordings: UnboundedReceiver<Recording>,
+        progress: Progress,
+    ) -> Schedule {
+        let mut modes = Mode::ALL.to_vec();
+        modes.retain(|mode| cx.lock.lacks(Need::Mode(*mode)).is_none());
         let mut schedule = Schedule {
             cx,
-            waiting: VecDeque::new(),
-            running: JoinSet::new(),
+            capacity,
+            progress,
+            waiting: Vec::new(),
+            running: HashMap::new(),
+            tasks: JoinSet::new(),
             finished: Vec::new(),
-            recorded: BTreeMap::new(),
+            recordings,
+            recorded: Vec::new(),
         };
-        schedule.add(plan::first_cases());
+        schedule.add(plan::first_cases(&modes, schedule.is_thorough()));
         schedule
+    }
+
+    /// `--case` can name a thorough case.
+    fn is_thorough(&self) -> bool {
+        self.cx.options.thorough || self.cx.options.case.is_some()
     }
 
     fn add(&mut self, mut cases: Vec<Case>) {
@@ -54,7 +87,7 @@ impl Schedule {
         }
         for case in cases {
             match case.needs().into_iter().find_map(|n| self.cx.lock.lacks(n)) {
-                None => self.waiting.push_back((case, 1)),
+                None => self.waiting.push((case, 1)),
                 Some(why) => {
                     let status = CaseStatus::NotApplicable;
                     let attempt = Attempt::without_run(&self.cx, &case, status, why.into());
@@ -64,14 +97,21 @@ impl Schedule {
         }
     }
 
-    /// Runs until no case is left. If the future is dropped, the results so far remain.
-    pub(super) async fn run(&mut self, bar: &ProgressBar) {
+    /// Runs until no case is left, or until `--fail-fast` ends the test, and returns whether it
+    /// did. If the future is dropped, the results so far remain.
+    pub(super) async fn run(&mut self) -> bool {
         loop {
-            self.run_waiting(bar).await;
-            self.sort();
-            let results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
-            if let Some(at) = confirm::next(&results.collect::<Vec<_>>()) {
+            self.run_waiting().await;
+            if self.has_failed_fast() {
+                return !self.waiting.is_empty();
+            }
+            // No case runs alone before the measurements have ended.
+            self.cx.lock.measured.expiry.wait().await;
+            if let Some(at) = self.doubtful() {
                 self.repeat_alone(at).await;
+                if self.has_failed_fast() {
+                    return !self.waiting.is_empty();
+                }
                 continue;
             }
             // An operation that did not pass has no requests to be the baseline of another.
@@ -80,43 +120,92 @@ impl Schedule {
                 .iter()
                 .filter(|f| f.attempt.result.folder.is_some());
             let mut operations = ran.filter_map(|f| f.case.records());
-            match operations.find(|operation| !self.recorded.contains_key(operation)) {
-                Some(operation) => self.follow_up(&Case::Operation(operation, vec![]), vec![]),
-                None => return,
+            if let Some(operation) = operations.find(|op| self.requests(*op).is_none()) {
+                self.record((operation, Vec::new()));
+            } else if let Some(at) = self.next().or(self.waiting.first().map(|_| 0)) {
+                if self.waiting[at].0.is_alone() {
+                    self.cx.rivals.retire().await;
+                }
+                self.start(at);
+            } else {
+                return false;
             }
         }
     }
 
-    async fn run_waiting(&mut self, bar: &ProgressBar) {
-        loop {
-            while self.running.len() < self.cx.options.jobs
-                && let Some((case, number)) = self.waiting.pop_front()
-            {
-                let cx = self.cx.clone();
-                self.running.spawn(async move {
-                    // The case of `--case` must not depend on those that led to it.
-                    if cx.options.case == Some(case.id()) {
-                        cx.rivals.retire().await;
-                    }
-                    let attempt = case::run(&cx, &case).await;
-                    (case, number, attempt)
-                });
+    fn has_failed_fast(&self) -> bool {
+        self.cx.options.fail_fast && self.progress.has_finding()
+    }
+
+    /// The next case whose result must be confirmed.
+    fn doubtful(&mut self) -> Option<usize> {
+        self.sort();
+        let results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
+        confirm::next(&results.collect::<Vec<_>>())
+    }
+
+    /// The waiting case that may start beside others, and is the most urgent.
+    fn next(&self) -> Option<usize> {
+        let waiting = self.waiting.iter().enumerate();
+        let shared = waiting.filter(|(_, (case, _))| !case.is_alone());
+        shared
+            .min_by_key(|(_, (case, _))| case.priority())
+            .map(|(at, _)| at)
+    }
+
+    fn start(&mut self, at: usize) {
+        let (case, number) = self.waiting.remove(at);
+        let (cx, starting, own) = (self.cx.clone(), Starting::new(&self.cx), case.clone());
+        let task = self.tasks.spawn(async move {
+            // The case of `--case` must not depend on those that led to it.
+            if cx.options.case == Some(own.id()) && own.operation() != own.records() {
+                cx.rivals.retire().await;
             }
-            let done = self.finished.len();
-            bar.set_length((done + self.running.len() + self.waiting.len()) as u64);
-            bar.set_position(done as u64);
-            let (case, number, attempt) = match self.running.join_next().await {
-                Some(Ok(finished)) => finished,
-                Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
-                None => return,
+            case::run(starting, &own).await
+        });
+        self.running.insert(task.id(), (case, number));
+        self.capacity.started(self.running.len());
+    }
+
+    /// Returns when no case is running.
+    async fn run_waiting(&mut self) {
+        loop {
+            while let Ok(recording) = self.recordings.try_recv() {
+                self.record(recording);
+            }
+            while let Some(at) = self.next()
+                && let starting = self.cx.starting.load(Ordering::Relaxed)
+                && self
+                    .capacity
+                    .has_room(self.running.len(), starting, self.cx.rivals.lag())
+            {
+                self.start(at);
+            }
+            let left = self.running.len() + self.waiting.len();
+            self.progress.update(self.finished.len(), left);
+            let (id, attempt) =
+                match tokio::time::timeout(TICK, self.tasks.join_next_with_id()).await {
+                    Ok(Some(Ok(finished))) => finished,
+                    Ok(Some(Err(e))) => std::panic::resume_unwind(e.into_panic()),
+                    Ok(None) => return,
+                    Err(_) => continue,
+                };
+            let Some((case, number)) = self.running.remove(&id) else {
+                continue;
             };
             let result = &attempt.result;
-            if result.status == CaseStatus::NotReached && number < ATTEMPTS {
-                self.waiting.push_back((case, number + 1));
-            } else if self.cx.options.case.is_some() && confirm::is_safety_violation(result) {
+            let must_stop = self.cx.options.fail_fast && result.failure.is_some();
+            if result.status == CaseStatus::NotReached && number < ATTEMPTS && !case.is_alone() {
+                self.waiting.push((case, number + 1));
+            } else if confirm::is_safety_violation(result)
+                && (self.cx.options.case.is_some() || case.is_alone())
+            {
                 self.finish(case, attempt, Alone::Confirmed);
             } else {
                 self.finish(case, attempt, Alone::NotTried);
+            }
+            if must_stop {
+                return self.stop().await;
             }
         }
     }
@@ -127,23 +216,60 @@ impl Schedule {
         let result = &mut first.attempt.result;
         case::set_aside(&cx, result);
         cx.rivals.retire().await;
-        let mut again = case::run(&cx, &first.case).await;
+        let mut again = case::run(Starting::new(&cx), &first.case).await;
         if confirm::is_safety_violation(result) && !confirm::is_alike(result, &again.result) {
             result.repeat = cx.options.command(None);
             result.notes.push(NEEDS_OTHERS.into());
             first.alone = Alone::NotRepeated;
             return;
         }
-        if result.failure.is_some() && !confirm::is_bad(&again.result) {
+        let was_overloaded = !confirm::is_bad(&again.result);
+        if result.failure.is_some() && was_overloaded {
             again.result.notes.push(NOT_RECURRED.into());
         }
         let case = self.finished.remove(at).case;
         self.finish(case, again, Alone::Confirmed);
+        if was_overloaded {
+            self.requeue_doubtful();
+        }
     }
 
-    fn finish(&mut self, case: Case, mut attempt: Attempt, alone: Alone) {
-        if attempt.result.status == CaseStatus::Passed {
-            self.follow_up(&case, std::mem::take(&mut attempt.requests));
+    /// An overload can fail most cases, and running each alone would take very long. They first run
+    /// again at half the concurrency.
+    fn requeue_doubtful(&mut self) {
+        let is_doubtful = |f: &Finished| {
+            let result = &f.attempt.result;
+            f.alone == Alone::NotTried
+                && confirm::is_bad(result)
+                && !confirm::is_safety_violation(result)
+        };
+        if self.finished.iter().filter(|f| is_doubtful(f)).count() < 2 || !self.capacity.halve() {
+            return;
+        }
+        for mut doubtful in self.finished.extract_if(.., |f| is_doubtful(f)) {
+            case::set_aside(&self.cx, &mut doubtful.attempt.result);
+            self.waiting.push((doubtful.case, 1));
+        }
+    }
+
+    fn finish(&mut self, case: Case, attempt: Attempt, alone: Alone) {
+        let result = &attempt.result;
+        let counts = alone == Alone::Confirmed || confirm::is_safety_violation(result);
+        if counts {
+            self.progress.confirmed(result);
+        }
+        if result.status == CaseStatus::Passed && self.is_thorough() {
+            self.add(plan::pairs(&case, &attempt.requests));
+        }
+        // The disturbances of an operation that fails undisturbed would only repeat its failure.
+        if let Some(broken) = case
+            .records()
+            .filter(|_| counts && result.failure.is_some())
+        {
+            let is_other = |case: &Case| case.operation() != Some(broken);
+            self.waiting.retain(|(case, _)| is_other(case));
+            self.running.retain(|_, (case, _)| is_other(case));
+            self.finished.retain(|f| is_other(&f.case));
         }
         self.finished.push(Finished {
             case,
@@ -152,30 +278,51 @@ impl Schedule {
         });
     }
 
-    fn follow_up(&mut self, case: &Case, requests: Vec<RequestId>) {
-        let options = &self.cx.options;
-        let Case::Operation(finished, steps) = case else {
-            return;
-        };
-        if !steps.is_empty() {
-            if options.pairs || options.case.is_some() {
-                self.add(plan::pairs(case, &requests));
-            }
+    fn requests(&self, of: (Mode, Operation)) -> Option<&[RequestId]> {
+        let recording = self.recorded.iter().find(|(operation, _)| *operation == of);
+        recording.map(|(_, requests)| &requests[..])
+    }
+
+    /// Adds the cases that a recording makes possible.
+    fn record(&mut self, recording: Recording) {
+        let (mode, new) = recording.0;
+        if self.requests(recording.0).is_some() {
             return;
         }
-        self.recorded.insert(*finished, requests);
-        for operation in Operation::ALL {
-            let baseline = match operation.baseline() {
-                Some(baseline) => self.recorded.get(&baseline).map(Vec::as_slice),
-                None => Some(&[][..]),
+        self.recorded.push(recording);
+        for operation in Operation::ALL
+            .iter()
+            .filter(|op| **op == new || op.baseline() == Some(new))
+        {
+            let baseline = operation
+                .baseline()
+                .map_or(Some(&[][..]), |op| self.requests((mode, op)));
+            if let Some((requests, baseline)) = self.requests((mode, *operation)).zip(baseline) {
+                let cases = plan::disturbed((mode, *operation), requests, baseline);
+                let combined = cases.iter().filter(|_| self.is_thorough());
+                self.add(combined.flat_map(plan::after_steps).collect());
+                self.add(cases);
+            }
+        }
+    }
+
+    /// The commands of each undisturbed operation.
+    pub(super) fn operations(&self) -> Vec<Recorded> {
+        let all = Mode::ALL
+            .iter()
+            .flat_map(|mode| Operation::ALL.iter().map(|op| (*mode, *op)));
+        let recorded = |(mode, operation): (Mode, Operation)| {
+            let commands = self
+                .requests((mode, operation))?
+                .iter()
+                .map(|r| r.command.clone());
+            let name = match mode {
+                Mode::Exclusive => operation.to_string(),
+                _ => format!("{mode}/{operation}"),
             };
-            let is_news = operation == finished || operation.baseline() == Some(*finished);
-            if let (true, Some(requests), Some(baseline)) =
-                (is_news, self.recorded.get(operation), baseline)
-            {
-                self.add(plan::disturbed(*operation, requests, baseline));
-            }
-        }
+            Some(Recorded::new(&name, commands.collect()))
+        };
+        all.filter_map(recorded).collect()
     }
 
     /// Puts the cases that best explain a bug first. A case about the faulty method explains it
@@ -206,8 +353,10 @@ impl Schedule {
             .collect()
     }
 
-    /// Ends the cases that are still running.
+    /// Ends the cases that are still running, and puts them back in the queue.
     pub(super) async fn stop(&mut self) {
-        self.running.shutdown().await;
+        self.tasks.shutdown().await;
+        self.waiting
+            .extend(self.running.drain().map(|(_, case)| case));
     }
 }

@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_history::Refusal;
+use fencepost_history::{Refusal, words};
 use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Write};
 
 use super::history::Actor::{self, A, A2, B, B2, C, C2};
-use super::plan::Script;
+use super::history::Grant;
+use super::lock::Need;
+use super::operation::Operation;
 use super::stage::{SLACK, Stage, Stop};
 
 /// The lease of [`Script::FractionalLease`] exceeds the usual one by this much. Both truncation and
@@ -19,6 +21,84 @@ const RACING: Duration = Duration::from_secs(3);
 /// A race at a handoff is repeated for longer if it has had fewer rounds, up to `LONGEST_RACING`.
 const FEWEST_ROUNDS: u32 = 200;
 const LONGEST_RACING: Duration = Duration::from_secs(15);
+
+words! {
+    /// A case that does not aim at one request.
+    #[derive(PartialOrd, Ord)]
+    Script {
+        LongHold = "long-hold",
+        FractionalLease = "fractional-lease",
+        StaleRelease = "stale-release",
+        StaleRenew = "stale-renew",
+        ReleaseTwice = "release-twice",
+        CrashAfterRenewal = "crash-after-renewal",
+        OutageAfterRenewal = "outage-after-renewal",
+        TwoCallers = "two-callers",
+        DeadHolderWaiters = "dead-holder-waiters",
+        DeadHolderRace = "dead-holder-race",
+        WaiterGivesUp = "waiter-gives-up",
+        ExpiredWaiter = "expired-waiter",
+        KleppmannPause = "kleppmann-pause",
+        TimeoutAtHandoff = "timeout-at-handoff",
+        CancelAtHandoff = "cancel-at-handoff",
+        Contention = "contention",
+    }
+}
+
+impl Script {
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::LongHold => "A holds the lock across several renewals",
+            Self::FractionalLease => {
+                "A is paused with a lease that is not a whole number of seconds"
+            }
+            Self::StaleRelease => "A releases its expired lock while B holds it",
+            Self::StaleRenew => "A renews its expired lock while B holds it, and again afterwards",
+            Self::ReleaseTwice => "A releases the lock a second time while B holds it",
+            Self::CrashAfterRenewal => "A is killed after a renewal",
+            Self::OutageAfterRenewal => "A loses its connections after a renewal",
+            Self::TwoCallers => "Two callers in one process use the lock, and A's lease expires",
+            Self::DeadHolderWaiters => "A is killed, and several clients wait for its lock",
+            Self::DeadHolderRace => {
+                "A is killed with many locks, and several clients race for each"
+            }
+            Self::WaiterGivesUp => "A waits behind C, whose wait times out while B holds the lock",
+            Self::ExpiredWaiter => "A is paused past its lease while it waits behind B",
+            Self::KleppmannPause => "A is paused past its lease just before it writes",
+            Self::TimeoutAtHandoff => "A's wait times out just as B releases the lock",
+            Self::CancelAtHandoff => "A's wait is cancelled just as B releases the lock",
+            Self::Contention => "Three clients take the lock as fast as they can",
+        }
+    }
+
+    /// The method of the lock that it is about.
+    pub(super) fn operation(self) -> Operation {
+        match self {
+            Self::StaleRelease | Self::ReleaseTwice => Operation::Release,
+            Self::LongHold
+            | Self::StaleRenew
+            | Self::CrashAfterRenewal
+            | Self::OutageAfterRenewal => Operation::Renew,
+            _ => Operation::Acquire,
+        }
+    }
+
+    pub(super) fn needs(self) -> &'static [Need] {
+        match self {
+            Self::FractionalLease
+            | Self::ExpiredWaiter
+            | Self::StaleRelease
+            | Self::KleppmannPause => &[Need::Lease],
+            Self::StaleRenew => &[Need::Renewal, Need::RenewalOnRequest],
+            Self::CrashAfterRenewal => &[Need::Renewal],
+            Self::OutageAfterRenewal => &[Need::Server, Need::Renewal],
+            Self::DeadHolderRace => &[Need::NoServer],
+            Self::TwoCallers => &[Need::TwoClients],
+            Self::CancelAtHandoff => &[Need::Cancellation],
+            _ => &[],
+        }
+    }
+}
 
 pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
     match script {
@@ -51,6 +131,7 @@ pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
         }
         Script::TwoCallers => two_callers(stage).await?,
         Script::DeadHolderWaiters => dead_holder(stage).await?,
+        Script::DeadHolderRace => dead_holder_race(stage).await?,
         Script::WaiterGivesUp => {
             stage.take(B).await?;
             stage.acquire(C, stage.leases(0.6));
@@ -71,20 +152,11 @@ pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Waits until B has taken the lock from a paused A.
-async fn taken_over(stage: &mut Stage) -> Result<(), Stop> {
-    stage.contend(&[B]);
-    let limit = stage.lock.expiry() * 3 + SLACK;
-    let taken = stage.until(limit, Stage::rival_holds).await;
-    let not_taken = || Stop::NotReached("the lock did not expire while A was paused".into());
-    taken.then_some(()).ok_or_else(not_taken)
-}
-
 /// A acquires the lock, and is paused until B holds it.
 async fn expire(stage: &mut Stage) -> Result<(), Stop> {
     stage.take(A).await?;
     let pause = stage.pause().await?;
-    let taken = taken_over(stage).await;
+    let taken = stage.taken_over().await;
     stage.resume(pause);
     // A's timers fire, and it notices its loss.
     stage.sleep(stage.leases(0.25)).await;
@@ -158,6 +230,27 @@ async fn dead_holder(stage: &mut Stage) -> Result<(), Stop> {
     Ok(())
 }
 
+/// Without a proxy, only repetition can hit the moment between a waiter's check of a stale lock and
+/// its removal of that lock. One crash leaves enough stale locks for all rounds.
+async fn dead_holder_race(stage: &mut Stage) -> Result<(), Stop> {
+    const ROUNDS: usize = 100;
+    let names: Vec<_> = (1..=ROUNDS).map(|n| stage.other_name(n)).collect();
+    for name in &names {
+        stage.take_named(A, name.clone()).await?;
+    }
+    stage.kill(A).await?;
+    stage.sleep(stage.lock.expiry().mul_f64(1.3)).await;
+    for name in &names {
+        for waiter in [B, C, B2, C2] {
+            stage.acquire_named(waiter, name.clone(), Duration::ZERO);
+        }
+        let tried = |s: &Stage| s.rivals().iter().all(|r| s.client(*r).call.is_none());
+        stage.until(stage.leases(0.1), tried).await;
+        stage.drain().await;
+    }
+    Ok(())
+}
+
 /// The session of a waiter expires. Its place in the queue must expire with it.
 async fn expired_waiter(stage: &mut Stage) -> Result<(), Stop> {
     stage.take(B).await?;
@@ -200,7 +293,7 @@ async fn kleppmann_pause(stage: &mut Stage) -> Result<(), Stop> {
         return Err(Stop::NotReached("A did not stop before its write".into()));
     };
     let pause = stage.pause().await?;
-    let taken = taken_over(stage).await;
+    let taken = stage.taken_over().await;
     write(stage, B, None);
     stage.returned(B, stage.lock.timeout()).await;
     stage.resume(pause);
@@ -286,7 +379,11 @@ async fn contention(stage: &mut Stage) {
     let end = Instant::now() + RACING / 2;
     while Instant::now() < end && stage.history.state().failure.is_none() {
         for actor in [A, B, C] {
-            if stage.client(actor).owes_release {
+            if stage
+                .client(actor)
+                .grant(&stage.name)
+                .is_some_and(Grant::owes_release)
+            {
                 stage.release(actor);
             } else {
                 stage.acquire(actor, stage.leases(0.25));

@@ -3,17 +3,19 @@
 //! A script starts operations without waiting for them, and then waits with [`Stage::until`] for a
 //! state of the history. Meanwhile the contenders keep trying for the lock.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{F, Refusal, names};
+use fencepost_history::{F, names};
+use fencepost_nemesis::Handle;
 use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op, Renew};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::cluster::{Cluster, WorkerSpec};
-use super::history::Actor::{self, A, A2, B, B2, C, C2};
-use super::history::{Client, History};
+use super::history::Actor::{self, A, A2, B, B2, C, C2, D};
+use super::history::{Client, Grant, History};
 use super::lock::Lock;
 use super::rivals::Seats;
 use super::worker::Worker;
@@ -21,12 +23,11 @@ use super::worker::Worker;
 /// How long an operation may take on a busy machine, beyond any lease or timeout.
 pub(super) const SLACK: Duration = Duration::from_secs(1);
 
-/// Attempts to release one grant. An application retries a release that failed.
-const RELEASES: u32 = 3;
+/// The permits of a semaphore. C2 holds one of them throughout a case.
+pub(super) const PERMITS: u32 = 2;
 
-/// How often an acquire that sets a case up is repeated after an error. A client with short
-/// timeouts has such errors on a busy machine.
-const TAKE_RETRIES: u32 = 2;
+/// Follows the name of a case's lock in the names of its other locks.
+pub(super) const OTHER: &str = "-other";
 
 /// Why a script did not run to its end.
 #[derive(Debug, thiserror::Error)]
@@ -48,29 +49,40 @@ struct Seat {
 pub(super) struct Stage {
     pub history: Arc<History>,
     pub lock: Lock,
+    pub cluster: Arc<Cluster>,
+    /// The name of the lock that the script is about.
+    pub name: Arc<str>,
+    /// The mode in which A acquires it.
+    pub mode: Mode,
     /// The process of A, which is the only one that is disturbed.
     pub victim: Arc<Worker>,
     /// Behaviour that is worth knowing, but is not a failure.
     pub notes: Vec<String>,
-    /// When each fault was healed, if it was.
-    pub faults: Vec<Option<Instant>>,
+    /// Checks whose violations are notes in this case, and the note.
+    pub waived: Option<(&'static [&'static str], &'static str)>,
+    /// When each fault began, and when it was healed, if it was.
+    pub faults: Vec<(Instant, Option<Instant>)>,
+    /// Keeps a skew of A's clock in place.
+    pub skew: Mutex<Option<Box<dyn Handle>>>,
     /// Where the trace of a finding starts, in nanoseconds.
     pub trace_from: i64,
     /// The contenders do not try before this time.
     pub contend_from: Instant,
+    /// The folder of the workers' logs.
+    logs: PathBuf,
     seats: [Option<Seat>; Actor::ALL.len()],
     /// Each with the time of its next attempt.
     contenders: Vec<(Actor, Instant)>,
     /// Every client releases what it holds.
     draining: bool,
-    /// When the last rival began to try for the lock.
-    finishing: Option<Instant>,
+    /// The contenders try for the locks that A's process holds in turn.
+    turn: usize,
 }
 
 impl Stage {
     /// Starts the process of A, whose acquires request `ttl`.
     pub(super) async fn open(
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
         lock: &Lock,
         ttl: Option<Duration>,
         name: &str,
@@ -90,6 +102,12 @@ impl Stage {
         let mut stage = Stage {
             history: Arc::new(History::new(name.into(), activity)),
             lock: lock.clone(),
+            cluster: cluster.clone(),
+            name: name.into(),
+            mode: Mode::Exclusive,
+            waived: None,
+            skew: Mutex::default(),
+            logs: log.parent().unwrap_or(log).into(),
             victim: victim.clone(),
             notes: Vec::new(),
             faults: Vec::new(),
@@ -98,20 +116,33 @@ impl Stage {
             seats: Default::default(),
             contenders: Vec::new(),
             draining: false,
-            finishing: None,
+            turn: 0,
         };
         stage.seat(&[A, A2][..clients as usize], &victim, 0, ttl);
         Ok((stage, hello))
     }
 
-    /// Assigns actors to consecutive clients of their worker.
-    pub(super) fn seat(
+    /// Gives an actor a process of its own, whose acquires request `ttl`.
+    pub(super) async fn start_worker(
         &mut self,
-        actors: &[Actor],
-        worker: &Arc<Worker>,
-        first: u32,
+        actor: Actor,
         ttl: Option<Duration>,
-    ) {
+    ) -> Result<(), String> {
+        let spec = WorkerSpec {
+            number: actor.worker(),
+            clients: 1,
+            ttl,
+            timeout: self.lock.timeout(),
+            log: self.logs.join(format!("worker-{}.log", actor.worker())),
+            activity: Arc::default(),
+        };
+        let (worker, _) = self.cluster.start_worker(spec).await?;
+        self.seat(&[actor], &worker, 0, ttl);
+        Ok(())
+    }
+
+    /// Assigns actors to consecutive clients of their worker.
+    fn seat(&mut self, actors: &[Actor], worker: &Arc<Worker>, first: u32, ttl: Option<Duration>) {
         worker.join(&self.history, actors[0].worker());
         for (actor, client) in actors.iter().zip(first..) {
             let worker = worker.clone();
@@ -153,11 +184,38 @@ impl Stage {
     }
 
     pub(super) fn holds(&self, actor: Actor) -> bool {
-        self.history.state().client(actor).holds
+        self.holds_named(actor, &self.name)
+    }
+
+    pub(super) fn holds_named(&self, actor: Actor, name: &str) -> bool {
+        self.client(actor).grant(name).is_some_and(|g| g.holds)
+    }
+
+    /// The names that the clients of A's process hold.
+    pub(super) fn held_by_victim(&self) -> Vec<Arc<str>> {
+        let clients = [A, A2].map(|actor| self.client(actor));
+        let grants = clients.iter().flat_map(|client| client.grants.iter());
+        grants
+            .filter(|g| g.holds)
+            .map(|g| g.hold.key.clone())
+            .collect()
+    }
+
+    /// The clients that compete with A.
+    pub(super) fn rivals(&self) -> &'static [Actor] {
+        match self.mode {
+            Mode::Semaphore => &[B2, C, B],
+            _ => &[C2, B2, C, B],
+        }
     }
 
     pub(super) fn rival_holds(&self) -> bool {
-        [B, B2, C, C2].into_iter().any(|rival| self.holds(rival))
+        self.rivals().iter().any(|rival| self.holds(*rival))
+    }
+
+    /// Another name of this case.
+    pub(super) fn other_name(&self, number: usize) -> Arc<str> {
+        format!("{}{OTHER}{number}", self.history.lock).into()
     }
 
     pub(super) fn leases(&self, factor: f64) -> Duration {
@@ -175,25 +233,42 @@ impl Stage {
     }
 
     pub(super) fn acquire(&self, actor: Actor, wait: Duration) {
-        self.acquire_named(actor, self.history.lock.clone(), wait);
+        self.acquire_named(actor, self.name.clone(), wait);
     }
 
-    fn acquire_named(&self, actor: Actor, key: Arc<str>, wait: Duration) {
+    /// Only A's process reads, so that its rivals are writers.
+    pub(super) fn acquire_named(&self, actor: Actor, key: Arc<str>, wait: Duration) {
+        let writes = self.mode == Mode::Shared && actor.worker() != A.worker();
+        self.acquire_in(
+            actor,
+            if writes { Mode::Exclusive } else { self.mode },
+            key,
+            wait,
+        );
+    }
+
+    pub(super) fn acquire_in(&self, actor: Actor, mode: Mode, key: Arc<str>, wait: Duration) {
         self.start(actor, |seat| {
             Some(Op::Acquire(Acquire {
                 client: seat.client,
                 key,
-                mode: Mode::Exclusive,
+                mode,
                 ttl_ms: seat.ttl.map(|ttl| ttl.as_millis() as u64),
                 wait_ms: wait.as_millis() as u64,
-                permits: None,
+                permits: (mode == Mode::Semaphore).then_some(PERMITS),
             }))
         });
     }
 
     /// Starts an operation under the client's last grant.
     pub(super) fn with_grant(&self, actor: Actor, op: impl FnOnce(Hold) -> Op) {
-        self.start(actor, |_| self.client(actor).grant.map(op));
+        self.with_grant_of(actor, &self.name, op);
+    }
+
+    pub(super) fn with_grant_of(&self, actor: Actor, name: &str, op: impl FnOnce(Hold) -> Op) {
+        self.start(actor, |_| {
+            Some(op(self.client(actor).grant(name)?.hold.clone()))
+        });
     }
 
     pub(super) fn renew(&self, actor: Actor) {
@@ -203,16 +278,6 @@ impl Stage {
 
     pub(super) fn release(&self, actor: Actor) {
         self.with_grant(actor, Op::Release);
-    }
-
-    /// Releases the lock if the client holds it, and returns whether it did.
-    pub(super) async fn release_if_held(&mut self, actor: Actor) -> bool {
-        let holds = self.holds(actor);
-        if holds {
-            self.release(actor);
-            self.returned(actor, SLACK).await;
-        }
-        holds
     }
 
     /// Cancels the open acquire of A, if it has one.
@@ -235,44 +300,6 @@ impl Stage {
             .last
             .filter(|_| returned)
             .map(|(_, answer)| answer)
-    }
-
-    /// Acquires the lock, which should be free.
-    pub(super) async fn take(&mut self, actor: Actor) -> Result<(), Stop> {
-        self.take_named(actor, self.history.lock.clone()).await
-    }
-
-    async fn take_named(&mut self, actor: Actor, key: Arc<str>) -> Result<(), Stop> {
-        let wait = self.leases(2.0);
-        let mut retries = TAKE_RETRIES;
-        let why = loop {
-            self.acquire_named(actor, key.clone(), wait);
-            let limit = wait + self.lock.timeout() + SLACK;
-            match self.returned(actor, limit).await {
-                Some(Answer::Granted(_)) => return Ok(()),
-                Some(Answer::Fail(why) | Answer::Info(why)) => {
-                    if retries == 0 || Refusal::Busy.is(&why) {
-                        break why;
-                    }
-                }
-                _ => break "no response".into(),
-            }
-            retries -= 1;
-            self.sleep(self.leases(0.1)).await;
-        };
-        Err(Stop::NotReached(format!(
-            "{actor} could not acquire a free lock: {why}"
-        )))
-    }
-
-    /// Has A use another lock once, so that its connections and sessions exist before the case.
-    pub(super) async fn warm_up(&mut self) -> Result<(), Stop> {
-        self.take_named(A, format!("{}-warmup", self.history.lock).into())
-            .await?;
-        self.release(A);
-        self.returned(A, self.lock.timeout() + SLACK).await;
-        self.trace_from = self.history.time(Instant::now());
-        Ok(())
     }
 
     /// These rivals try for the lock at once, and then at intervals. A rival that gets it keeps it.
@@ -323,23 +350,19 @@ impl Stage {
 
     /// Starts the operations that are due. Returns when the next attempt is due.
     fn drive(&mut self) -> Option<Instant> {
-        let owes = |actor: Actor| {
-            let client = self.client(actor);
-            client.owes_release && client.releases < RELEASES
-        };
         // A releases last, so that a faulty release shows only in the cases that are about it.
-        let rivals_done = ![B, B2, C, C2].into_iter().any(owes);
-        for actor in Actor::ALL {
-            let due = match actor {
+        let rivals_done = !self.draining || self.rivals().iter().all(|r| self.owed(*r).is_none());
+        for actor in [A, A2, D].iter().chain(self.rivals()) {
+            let is_due = |grant: &Grant| match actor {
                 A | A2 => self.draining && rivals_done,
-                _ => self.draining || !self.holds(actor),
+                _ => self.draining || !grant.holds,
             };
-            if due && owes(actor) {
-                self.release(actor);
+            if let Some(grant) = self.owed(*actor).filter(is_due) {
+                self.start(*actor, |_| Some(Op::Release(grant.hold)));
             }
         }
         let (now, interval) = (Instant::now(), self.lock.lease / 8);
-        let mut contenders = std::mem::take(&mut self.contenders);
+        let (mut contenders, mut turn) = (std::mem::take(&mut self.contenders), self.turn);
         // Contenders take turns, unless one blocks. A race between two of them could fail any case
         // by chance, and that case would not point at the bug.
         let is_trying = |rival| {
@@ -350,12 +373,15 @@ impl Stage {
         for (rival, next) in &mut contenders {
             *next = (*next).max(self.contend_from);
             let has_turn = *next <= now && ![B, B2, C, C2].into_iter().any(is_trying);
-            if has_turn && self.is_idle(*rival) && !self.holds(*rival) {
-                self.acquire(*rival, self.contender_wait());
+            if has_turn && self.is_idle(*rival) && self.owed(*rival).is_none() {
+                let held = self.held_by_victim();
+                turn += 1;
+                let name = held.get(turn % held.len().max(1)).unwrap_or(&self.name);
+                self.acquire_named(*rival, name.clone(), Duration::ZERO);
                 *next = now + interval;
             }
         }
-        self.contenders = contenders;
+        (self.contenders, self.turn) = (contenders, turn);
         self.contenders
             .iter()
             .map(|(_, next)| *next)
@@ -363,14 +389,13 @@ impl Stage {
             .min()
     }
 
-    /// Contenders do not wait, except at the end. Some clients try a lock by waiting for a few
-    /// milliseconds, which on a busy machine is too short even for a free lock. The last rival
-    /// therefore waits longer with each refusal.
-    fn contender_wait(&self) -> Duration {
-        let refused_for = self
-            .finishing
-            .map_or(Duration::ZERO, |since| since.elapsed());
-        (refused_for / 2).min(self.leases(0.5))
+    /// The first grant that a client has still to release.
+    fn owed(&self, actor: Actor) -> Option<Grant> {
+        self.client(actor)
+            .grants
+            .iter()
+            .find(|g| g.owes_release())
+            .cloned()
     }
 
     /// Lets B and C try for the lock for a while, so that a second holder can show.
@@ -380,45 +405,26 @@ impl Stage {
         self.contenders_tried(self.leases(0.5)).await;
     }
 
-    /// Has everyone release the lock, and then has a client that took no part acquire it. Returns
-    /// whether that succeeded. If not, it tries until the checks can call the lock stuck.
-    pub(super) async fn finish(&mut self) -> bool {
+    /// Has A and its rivals release everything, including grants that they have lost. An operation
+    /// that takes too long is recorded as overdue, and its client is not used again.
+    pub(super) async fn drain(&mut self) {
         self.contend(&[]);
         self.draining = true;
-        self.settle().await;
-        let Some(last) = [C2, B2, C, B]
-            .into_iter()
-            .find(|rival| self.is_idle(*rival))
-        else {
-            return false;
-        };
-        self.draining = false;
-        self.contend(&[last]);
-        self.finishing = Some(Instant::now());
-        let due = self.lock.expiry() * 2 + SLACK / 2;
-        let deadline = Instant::now() + due;
-        let decided = |s: &Stage| s.holds(last) || s.attempted_since(last, deadline);
-        self.until(due + self.lock.timeout() + SLACK, decided).await;
-        let granted = self.holds(last);
-        self.contend(&[]);
-        self.draining = true;
-        self.settle().await;
-        granted
-    }
-
-    /// Waits until nothing is held or in progress. An operation that takes too long is recorded as
-    /// overdue, and its client is not used again.
-    async fn settle(&mut self) {
         let patience = self.lock.timeout() * 3 + self.lock.expiry() + SLACK;
-        let is_done = |client: Client| {
-            client.call.is_none() && !(client.owes_release && client.releases < RELEASES)
+        let is_done = |s: &Stage, actor: Actor| {
+            !s.is_usable(actor) || (s.is_idle(actor) && s.owed(actor).is_none())
         };
-        let done = |s: &Stage| {
-            Actor::ALL
-                .iter()
-                .all(|a| !s.is_usable(*a) || is_done(s.client(*a)))
+        let done = |s: &Stage| [A, A2, D].iter().chain(s.rivals()).all(|a| is_done(s, *a));
+        // A client with hundreds of locks may need longer for all than for any one.
+        let is_progressing = |s: &Stage| {
+            let call = s.client(A).call;
+            call.is_some_and(|call| call.f == F::Release && call.invoked.elapsed() < SLACK)
         };
-        self.until(patience, done).await;
+        while !self.until(patience, done).await
+            && is_progressing(self)
+            && self.history.state().failure.is_none()
+        {}
+        self.draining = false;
         for actor in Actor::ALL {
             let Some(call) = self.client(actor).call else {
                 continue;

@@ -1,18 +1,21 @@
 //! Merges what the proxies saw with the history of a case, into the lines of `trace.jsonl`.
 
 use std::collections::HashMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fencepost_history::body::{Action, Body, FaultStatus, worker_named};
 use fencepost_history::{Event, EventType, F, Process, Refusal, names};
 use fencepost_reports::suite::{LineKind, TraceLine};
 
 use super::history::Actor;
-use super::stage::Stage;
+use super::stage::{OTHER, Stage};
 use crate::proxy::{Exchange, Purpose};
 
 /// Requests of one process that a trace keeps. The history is always complete.
 const MAX_REQUESTS: usize = 5000;
+
+/// A request or response of A that the proxy held for longer is shown as delayed.
+const NOTICEABLE: Duration = Duration::from_millis(100);
 
 pub(super) fn lines(stage: &Stage, events: &[Event]) -> Vec<TraceLine> {
     let mut lines = of_history(events);
@@ -66,7 +69,8 @@ fn of_exchange(stage: &Stage, actor: Actor, exchange: &Exchange, numbered: bool)
         line
     };
     let delay = |from: Instant, to: Instant| {
-        (actor == Actor::A && stage.healed_between(from, to)).then(|| span(time(to) - time(from)))
+        let is_delayed = stage.healed_between(from, to) || to - from > NOTICEABLE;
+        (actor == Actor::A && is_delayed).then(|| span(time(to) - time(from)))
     };
     let forwarded = match (exchange.forwarded, &exchange.request) {
         (Some(forwarded), _) => forwarded,
@@ -74,6 +78,7 @@ fn of_exchange(stage: &Stage, actor: Actor, exchange: &Exchange, numbered: bool)
         (None, Some(_)) => return vec![line(exchange.seen, None, Some("never arrived".into()))],
     };
     let fate = match (exchange.responded, exchange.delivered) {
+        _ if exchange.is_refused => Some("injected error".into()),
         (Some(_), None) => Some("response lost".into()),
         (Some(responded), Some(delivered)) => {
             delay(responded, delivered).map(|held| format!("response delayed {held}"))
@@ -115,6 +120,12 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                     ("pause", Action::Install, Some(FaultStatus::Installed)) => "is paused",
                     ("pause", Action::Heal, Some(FaultStatus::Started)) => "is resumed",
                     ("kill", _, Some(FaultStatus::Installed)) => "is killed",
+                    ("restart", _, Some(FaultStatus::Installed)) => {
+                        "loses its servers, which restart"
+                    }
+                    (names::WALL_CLOCK, _, Some(FaultStatus::Installed)) => {
+                        "has its wall clock skewed"
+                    }
                     (name, Action::Install, Some(FaultStatus::Installed)) => {
                         match name.strip_prefix(names::PROXY) {
                             Some("outage") => "cannot reach any server",
@@ -129,13 +140,17 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                     .targets
                     .first()
                     .and_then(|t| of_worker(t.strip_prefix("worker:")?));
-                lines.extend(target.map(|actor| line(actor, LineKind::Event, text.into())));
+                lines.push(line(
+                    target.unwrap_or(Actor::A),
+                    LineKind::Event,
+                    text.into(),
+                ));
             }
             (Process::Named(name), body) => {
                 let (kind, text) = match body {
                     Body::Lost { reason, .. } => (
                         LineKind::Event,
-                        format!("gives up the lock ({})", reason.unwrap_or_default()),
+                        format!("gives up {} ({})", lock(event), reason.unwrap_or_default()),
                     ),
                     Body::OwnRenewal { ok: Some(true), .. } => {
                         (LineKind::Renewal, "renews its lease".into())
@@ -153,22 +168,30 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
     lines
 }
 
+fn lock(event: &Event) -> &'static str {
+    match &event.key {
+        Some(name) if name.contains(OTHER) => "the other lock",
+        _ => "the lock",
+    }
+}
+
 /// The result of an operation, as a sentence whose subject is the client.
 fn result(event: &Event, body: &Body) -> (LineKind, String) {
     let error = event.error.as_deref().unwrap_or_default();
+    let lock = lock(event);
     let text = match (body, event.kind) {
         (Body::Granted(granted), _) => match granted.fence {
-            Some(token) => format!("acquires the lock, with token {token}"),
-            None => "acquires the lock".into(),
+            Some(token) => format!("acquires {lock}, with token {token}"),
+            None => format!("acquires {lock}"),
         },
         (Body::Released { held: Some(false) }, _) => {
-            "releases the lock, which it no longer held".into()
+            format!("releases {lock}, which it no longer held")
         }
-        (Body::Released { .. }, _) => "releases the lock".into(),
+        (Body::Released { .. }, _) => format!("releases {lock}"),
         (Body::Renewed { .. }, _) => "renews its lease".into(),
         (_, EventType::Ok) => format!("completes its {}", event.f),
         _ if F::Acquire.is(&event.f) && event.says(Refusal::Busy) => {
-            return (LineKind::Refusal, "is refused the lock".into());
+            return (LineKind::Refusal, format!("is refused {lock}"));
         }
         _ if names::worker_gone(Some(error)) => format!("never returns from {}()", event.f),
         _ if error.starts_with(names::OVERDUE) => format!("is still inside {}()", event.f),

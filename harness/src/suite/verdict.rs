@@ -4,15 +4,20 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::judge;
-use fencepost_checker::verdict::{Outcome, Role, Verdict, VerdictFile};
+use fencepost_checker::verdict::{Outcome, Role, Symptom, Verdict, VerdictFile};
 use fencepost_history::Reader;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 
 use super::operation::Operation;
 
 /// Checks the folder, writes its `verdict.json`, and updates `result`. A violation or a harness
-/// failure overrides the status that the script gave.
-pub(super) fn judge_case(dir: &Path, result: &mut CaseResult) -> Result<(), String> {
+/// failure overrides the status that the script gave. `waived` has the note for the checks that
+/// only this case waives.
+pub(super) fn judge_case(
+    dir: &Path,
+    result: &mut CaseResult,
+    waived: Option<(&[&str], &str)>,
+) -> Result<(), String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
     let verdict = judge(dir).map_err(|e| failed(&e))?;
     // A read-only copy of a folder can still be checked.
@@ -28,7 +33,7 @@ pub(super) fn judge_case(dir: &Path, result: &mut CaseResult) -> Result<(), Stri
         _ if result.status == CaseStatus::Failed => result.status = CaseStatus::Passed,
         _ => {}
     }
-    for note in notes(&verdict) {
+    for note in notes(&verdict, waived) {
         if result.failure.is_none() && !result.notes.contains(&note) {
             result.notes.push(note);
         }
@@ -59,6 +64,7 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     {
         Some(Role::StaleRelease) => Operation::Release.method(),
         Some(Role::StaleRenewal | Role::IgnoredRenewal) => Operation::Renew.method(),
+        _ if result.details.symptom == Some(Symptom::Lost) => Operation::Renew.method(),
         // The call that hangs is often a rival's.
         _ if check == checks::RETURNS_IN_TIME => {
             let invocation = result.evidence.first();
@@ -82,17 +88,22 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     }
     let mut failure = Failure::new(check, method, explanation, at.unwrap_or(i64::MAX));
     failure.assumes_token_order = result.details.assumes_token_order;
+    failure.symptom = result.details.symptom;
     Some(failure)
 }
 
-fn notes(verdict: &VerdictFile) -> Vec<String> {
+fn notes(verdict: &VerdictFile, waived: Option<(&[&str], &str)>) -> Vec<String> {
     let violated = |check: &str| {
         verdict
             .checks
             .get(check)
             .is_some_and(|c| c.verdict == Verdict::Violated)
     };
-    let note = if violated(checks::LOST_UPDATE) {
+    let note = if let Some((_, note)) =
+        waived.filter(|(checks, _)| checks.iter().any(|check| violated(check)))
+    {
+        note
+    } else if violated(checks::LOST_UPDATE) {
         "A client that was paused past its lease overwrote another client's write. Every lease allows this. Only a fencing token that the store checks prevents it."
     } else if violated(checks::LEASE_OVERRUN) {
         "A client that was paused past its lease sent a late write, and the store rejected its fencing token. Your own store must check the token too."

@@ -7,7 +7,7 @@ use std::sync::{Arc, Once, Weak};
 use std::time::{Duration, Instant};
 
 use fencepost_history::{Stamp, names};
-use fencepost_nemesis::Stat;
+use fencepost_nemesis::{Members, Proc, ProcId, Stat};
 use fencepost_workloads::protocol::{Answer, Hello, Init, Op};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -113,6 +113,30 @@ impl Worker {
     /// order, so it has then read every earlier line.
     pub(super) fn has_read(&self, time: Instant) -> bool {
         self.state.lock().session.responsive_at > self.stamp(time).time
+    }
+
+    /// By how much its last answered ping is older than it would be on an idle machine.
+    pub(super) fn lag(&self) -> Duration {
+        let answered = self.state.lock().session.responsive_at.unsigned_abs();
+        self.epoch
+            .elapsed()
+            .saturating_sub(Duration::from_nanos(answered) + PING)
+    }
+
+    pub(super) fn has_synchronised_clocks(&self) -> bool {
+        self.state.lock().session.synchronised_clocks
+    }
+
+    /// Its processes, as a fault sees them.
+    pub(super) fn proc(&self, number: usize) -> Proc {
+        Proc {
+            id: ProcId::Worker(number as u32),
+            root: self.group.as_raw(),
+            members: Members::Group(self.group.as_raw()),
+            netns: None,
+            addr: None,
+            port: None,
+        }
     }
 
     /// From now on its claims and events go into this history, as worker `number`.

@@ -90,6 +90,8 @@ pub(crate) struct Session {
     is_ping_open: bool,
     /// When the last ping that the worker answered was sent.
     pub responsive_at: i64,
+    /// The worker has promised that its clients' wall clocks agree.
+    pub synchronised_clocks: bool,
 }
 
 impl Session {
@@ -114,6 +116,7 @@ impl Session {
             output_empty: None,
             is_ping_open: false,
             responsive_at: 0,
+            synchronised_clocks: false,
         }
     }
 
@@ -259,7 +262,10 @@ impl Session {
                 continue;
             }
             let op_of = |id| self.pending.get(&id).map(|asked| asked.op);
-            match FromWorker::parse(line, op_of) {
+            let is_greeting = op_of(self.first_id) == Some(OpName::Init);
+            let stripped = is_greeting.then(|| without_clock_promise(line)).flatten();
+            self.synchronised_clocks |= stripped.as_ref().is_some_and(|(_, promised)| *promised);
+            match FromWorker::parse(stripped.as_ref().map_or(line, |(rest, _)| rest), op_of) {
                 Ok(said) => each(self.take(said)?),
                 Err(e) => return Err(self.rubbish(e.to_string())),
             }
@@ -371,4 +377,13 @@ impl Session {
             text,
         }
     }
+}
+
+/// Takes `synchronised_clocks` out of a response to `init`, because the released type `Promises`
+/// cannot get another field. Returns the rest of the line, and the value.
+fn without_clock_promise(line: &[u8]) -> Option<(Vec<u8>, bool)> {
+    let mut reply: serde_json::Value = serde_json::from_slice(line).ok()?;
+    let promises = reply.pointer_mut("/value/promises")?.as_object_mut()?;
+    let promised = promises.remove("synchronised_clocks")?.as_bool()?;
+    Some((serde_json::to_vec(&reply).ok()?, promised))
 }

@@ -229,6 +229,21 @@ fn folders_form_no_new_cycles() {
     }
 }
 
+#[test]
+fn the_drivers_share_only_the_testbed() {
+    let (src, files) = sources("harness");
+    let modules = tidy::modules::Modules::read(&src, &files);
+    assert!(modules.imports("suite", "testbed") && modules.imports("run", "testbed"));
+    for (from, to) in [
+        ("suite", "run"),
+        ("run", "suite"),
+        ("testbed", "run"),
+        ("testbed", "suite"),
+    ] {
+        assert!(!modules.imports(from, to), "{from} must not import {to}");
+    }
+}
+
 fn doc(name: &str) -> String {
     std::fs::read_to_string(root().join("docs").join(name)).unwrap()
 }
@@ -324,9 +339,7 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
     use fencepost_workloads::stores::store::Home;
     let excused = [
         // The witness as a process: its subcommand, its unit and its log.
-        "harness/src/cli/worker_check.rs",
         "harness/src/host/id.rs",
-        "harness/src/run/testbed.rs",
         "reports/src/pages/report.rs",
         // A worker's `init`, in a test.
         "workloads/src/worker/bench.rs",

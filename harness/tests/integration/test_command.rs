@@ -87,6 +87,54 @@ fn each_kind_of_bug_fails_its_case_and_a_correct_lock_passes_it() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn bugs_that_take_several_operations_fail_their_cases() {
+    require(&["python3", "redis-server"]);
+    for (bug, case, check) in [
+        (
+            "error-reply-is-success",
+            "acquire/1/error-reply",
+            "double-holder",
+        ),
+        (
+            "owner-per-client",
+            "release/1/late-request",
+            "double-holder",
+        ),
+        ("one-owner-for-all-names", "second-name", "usable"),
+        ("script-loaded-once", "server-restart", "usable"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = test(dir.path(), &format!("--system redis --case {case}"), bug);
+        let results = json(&dir.path().join("out/test.json"));
+        let cases = results["cases"].as_array().unwrap();
+        let failure = &cases.iter().find(|c| c["id"] == case).unwrap()["failure"];
+        let failed = failure["check"].as_str().unwrap_or_default();
+        assert!(failed.starts_with(check), "{bug}: {}", told(&out));
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis --fail-fast", "get-then-set");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let results = json(&dir.path().join("out/test.json"));
+    assert_eq!(results["stopped_early"], true);
+    let cases = results["cases"].as_array().unwrap();
+    let failed = cases.iter().find(|c| c["status"] == "failed").unwrap();
+    let options = format!("--system redis --case {}", failed["id"].as_str().unwrap());
+    let again = test(
+        tempfile::tempdir().unwrap().path(),
+        &options,
+        "get-then-set",
+    );
+    assert_eq!(code(&again), 1, "{}", told(&again));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn correct_locks_with_quirks_pass() {
     require(&["python3", "redis-server"]);
     for (lock, case) in [

@@ -18,6 +18,7 @@ class Redis(Lock):
         super().__init__(setup)
         self.local = threading.local()
         self.has_failed = False
+        self.last = None
 
     def call(self, *words):
         """Sends one command on this thread's connection, and returns the response or None."""
@@ -27,6 +28,8 @@ class Redis(Lock):
         stream.write((f"*{len(words)}\r\n" + "".join(f"${len(str(w))}\r\n{w}\r\n" for w in words)).encode())
         stream.flush()
         line = stream.readline().decode().strip()
+        if line.startswith("-") and BUG == "error-reply-is-success":
+            line = "+OK"
         if not line or line.startswith("-"):
             raise ConnectionError(line)
         if line.startswith("$") and line != "$-1":
@@ -35,6 +38,10 @@ class Redis(Lock):
         return None if line in ("$-1", ":0") else line[1:]
 
     def value(self, owner):
+        if BUG == "owner-per-client":
+            return f"{os.getpid()}-{id(self)}"
+        if BUG == "one-owner-for-all-names":
+            return self.last
         return os.getpid() if BUG == "owner-per-process" else owner
 
     def lease_ms(self, requested):
@@ -50,7 +57,7 @@ class Redis(Lock):
         return self.call("SET", key, value, "NX", "PX", ms)
 
     def acquire(self, ask):
-        owner = secrets.token_hex(8)
+        owner = self.last = secrets.token_hex(8)
         if BUG == "first-call-fails" and not self.has_failed:
             self.has_failed = True
             raise NoEffect("connection timed out")
@@ -86,6 +93,17 @@ class Redis(Lock):
         if BUG == "get-then-delete":
             return self.call("GET", held.key) == held.owner and bool(self.call("DEL", held.key))
         return bool(self.call("EVAL", IF_OWNER.format("'del',KEYS[1]"), 1, held.key, self.value(held.owner)))
+
+
+class LoadsScriptOnce(Redis):
+    """Does not load its script again when the server has forgotten it."""
+
+    digest = None
+
+    def take(self, key, value, ms):
+        script = "return redis.call('set',KEYS[1],ARGV[1],'NX','PX',ARGV[2])"
+        self.digest = self.digest or self.call("SCRIPT", "LOAD", script)
+        return self.call("EVALSHA", self.digest, 1, key, value, ms)
 
 
 class Flock(Lock):
@@ -135,5 +153,9 @@ REDIS = [
     "get-then-expire",
     "swallowed-renewal-error",
     "get-then-delete",
+    "error-reply-is-success",
+    "owner-per-client",
+    "one-owner-for-all-names",
 ]
-run({**dict.fromkeys(REDIS, Redis), "flock": Flock, "lock-file": LockFile}[BUG])
+OTHERS = {"script-loaded-once": LoadsScriptOnce, "flock": Flock, "lock-file": LockFile}
+run({**dict.fromkeys(REDIS, Redis), **OTHERS}[BUG])

@@ -105,7 +105,16 @@ fn every_output_shows_the_requests_and_the_repeat_command() {
 #[test]
 fn a_finding_links_a_report_that_names_clients_as_the_trace_does() {
     let dir = tempfile::tempdir().unwrap();
-    let [html, ..] = written(dir.path(), &failing(dir.path(), "DEL orders"));
+    let results = failing(dir.path(), "DEL orders");
+    // The checker names the clients, if the folder is a test's case.
+    let folder = dir.path().join("cases/one");
+    let run = std::fs::read_to_string(folder.join("run.json")).unwrap();
+    let mut run: serde_json::Value = serde_json::from_str(&run).unwrap();
+    run["command"] = json!(["fencepost", "test"]);
+    std::fs::write(folder.join("run.json"), run.to_string()).unwrap();
+    let verdict = fencepost_checker::judge::judge(&folder).unwrap();
+    std::fs::write(folder.join("verdict.json"), verdict.to_json()).unwrap();
+    let [html, ..] = written(dir.path(), &results);
     assert!(html.contains("href=\"./cases/one/report.html\""));
     assert!(dir.path().join("cases/one/report.html").is_file());
     let summary = std::fs::read_to_string(dir.path().join("cases/one/summary.md")).unwrap();

@@ -10,4 +10,5 @@ mod refusals;
 pub(super) mod returns_in_time;
 pub(super) mod servers;
 pub(super) mod serving;
+pub(super) mod usable;
 mod vacancy;

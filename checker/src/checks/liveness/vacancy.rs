@@ -148,7 +148,8 @@ impl Vacancies {
             self.longest_ttl
         };
         let lease = (ttl > 0).then(|| allowance(run, ttl));
-        let session = run.system.ends_with_connection;
+        // In a test, a lock that nothing frees after its holder's death is a violation too.
+        let session = run.system.ends_with_connection || run.is_test_case();
         let timeout = lease.or(session.then(|| millis(run.allow.recovery_ms)));
         let after = |at: Stamp, time: Option<i64>| time.map(|t| at.time.saturating_add(t));
 

@@ -139,3 +139,10 @@ fn during_a_fault_an_answer_may_take_a_second_longer_than_the_wait() {
     assert_eq!(open(3500).found(CHECK), 0);
     open(3501).answers(CHECK, Violated, "no answer");
 }
+
+#[test]
+fn a_failed_release_of_a_grant_that_has_ended_is_no_outage() {
+    let released = script().grant(0, "a", 1).rel(0, "a", 1).held(0, true);
+    let again = |s: Script, _| s.rel(0, "a", 1).fail(0, "LockError");
+    assert_eq!((0..5).fold(released, again).found(CHECK), 0);
+}

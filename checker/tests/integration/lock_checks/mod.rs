@@ -38,4 +38,5 @@ mod serving;
 mod simulation;
 mod stale_fence;
 mod tried;
+mod usable;
 mod waiters;

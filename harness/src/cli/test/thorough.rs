@@ -62,6 +62,10 @@ pub(super) fn run(
         let started = Instant::now();
         let (dir, mut results) = first_stage().await?;
         results.command.insert(2, "--thorough".into());
+        if options.fail_fast && results.exit_code() == exit::VIOLATED {
+            results.stopped_early = true;
+            return Ok((dir, results));
+        }
         match server_stage(request, options, system, &dir, results.interrupted).await {
             Ok(interrupted) => results.interrupted = interrupted,
             Err(e) => results.failure = Some(e),

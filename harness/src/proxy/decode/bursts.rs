@@ -28,6 +28,8 @@ impl Decoder for Bursts {
         vec![Request {
             id: self.requests,
             offset: 0,
+            end: None,
+            error_reply: None,
             command: UNDECODED.into(),
             text: format!("{} bytes", bytes.len()),
             purpose: Purpose::Operation,

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use super::error_reply::ErrorReply;
 use super::http2::{Event, Frames, Headers};
 use super::input::{Input, Partial, Stop, big_endian, require};
 use super::message::Purpose;
@@ -66,6 +67,8 @@ struct Stream {
     requests: Messages,
     responses: Messages,
     unanswered: VecDeque<u64>,
+    /// The server has sent its headers.
+    has_headers: bool,
 }
 
 impl Stream {
@@ -161,6 +164,10 @@ impl Protocol for Grpc {
                         &stream.method,
                         &text,
                     );
+                    output.can_fail(ErrorReply::Grpc {
+                        stream: number as u32,
+                        has_headers: stream.has_headers,
+                    });
                     if stream.unanswered.len() == MAX_UNANSWERED {
                         stream.unanswered.pop_front();
                     }
@@ -185,6 +192,10 @@ impl Protocol for Grpc {
                 return Ok(());
             }
             (Event::Headers(headers), _) if headers.ends_stream => describe_status(&headers),
+            (Event::Headers(_), Some(stream)) => {
+                stream.has_headers = true;
+                return Ok(());
+            }
             (Event::Reset, _) => "RST_STREAM".into(),
             _ => return Ok(()),
         };

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::error_reply::ErrorReply;
 use super::input::{Input, KEPT, Stop, keep, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
@@ -169,6 +170,7 @@ impl Protocol for Http {
                 let id =
                     output.request(self.requests.start, head.purpose, &head.command, &head.text);
                 output.await_body();
+                output.can_fail(ErrorReply::Http);
                 self.pending.push_back(Pending {
                     id: Some(id),
                     is_head: head.command.starts_with("HEAD "),

@@ -1,5 +1,7 @@
 //! What a decoder reports, and its interface.
 
+use super::error_reply::ErrorReply;
+
 /// The command of every request of an unknown protocol.
 pub(crate) const UNDECODED: &str = "bytes";
 
@@ -21,6 +23,9 @@ pub(crate) struct Request {
     pub id: u64,
     /// Where it starts in the bytes that were passed to the decoder, or 0 if it started earlier.
     pub offset: usize,
+    /// Where it ends in those bytes, unless it started earlier.
+    pub end: Option<usize>,
+    pub error_reply: Option<ErrorReply>,
     /// What identifies it across runs, such as `SET`. It contains no lock name, owner or time.
     pub command: String,
     /// One line for the trace, without credentials.

@@ -4,6 +4,7 @@
 
 mod body;
 mod bursts;
+mod error_reply;
 mod grpc;
 mod http;
 mod http2;
@@ -23,6 +24,7 @@ mod websocket;
 mod zookeeper;
 
 use bursts::Bursts;
+pub(crate) use error_reply::Substitute;
 use input::{Input, Partial, Stop};
 use message::Response;
 pub(crate) use message::{Decoder, Purpose, Request, UNDECODED};
@@ -82,8 +84,14 @@ impl Decoder for Detecting {
         let mut input = Input::new(first_bytes.as_deref().unwrap_or(bytes), &mut self.client);
         let (start, stop) = loop {
             let start = input.position();
+            let known = self.output.requests.len();
             if let Err(stop) = protocol.client(&mut input, &mut self.output) {
                 break (start, stop);
+            }
+            for request in &mut self.output.requests[known..] {
+                request.end = request
+                    .end
+                    .and(Some((input.position() - self.output.read_start) as usize));
             }
         };
         let mut requests = std::mem::take(&mut self.output.requests);

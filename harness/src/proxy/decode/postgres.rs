@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use super::error_reply::ErrorReply;
 use super::input::{Fields, Input, Stop, big_endian, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
@@ -266,6 +267,16 @@ impl Postgres {
             text => (Purpose::Operation, &*batch.command, text),
         };
         let id = Some(output.request(batch.start, purpose, command, text));
+        // The end of a transaction takes effect even if it reports an error.
+        let first = command.split([' ', ';']).next().unwrap_or_default();
+        let is_control = [
+            "BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SYNC",
+        ]
+        .iter()
+        .any(|word| first.eq_ignore_ascii_case(word));
+        if purpose == Purpose::Operation && unanswered.is_none() && !is_control {
+            output.can_fail(ErrorReply::Postgres);
+        }
         self.pending.push_back(Pending {
             id,
             unanswered,

@@ -1,5 +1,6 @@
 //! The interface of a known protocol.
 
+use super::error_reply::ErrorReply;
 use super::input::{Input, Stop};
 use super::message::{Purpose, Request, Response};
 use super::text;
@@ -38,12 +39,25 @@ impl Output {
         self.requests.push(Request {
             id: self.last_id,
             offset: start.saturating_sub(self.read_start) as usize,
+            end: (start >= self.read_start).then_some(0),
+            error_reply: None,
             command: text::line(command, text::COMMAND_WIDTH),
             text: text::line(text, text::REQUEST_WIDTH),
             purpose,
             is_partial: false,
         });
         self.last_id
+    }
+
+    /// States how the last request can be answered with an error.
+    pub(super) fn can_fail(&mut self, reply: ErrorReply) {
+        if let Some(request) = self
+            .requests
+            .last_mut()
+            .filter(|r| r.purpose != Purpose::Handshake)
+        {
+            request.error_reply = Some(reply);
+        }
     }
 
     /// Marks the last request as partial, until [`Output::complete`].

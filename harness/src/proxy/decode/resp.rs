@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::error_reply::ErrorReply;
 use super::input::{Input, Stop, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
@@ -11,6 +12,12 @@ use super::text;
 /// Scalars that are kept of one message.
 const MAX_SCALARS: usize = 32;
 const MAX_DEPTH: usize = 32;
+
+/// Commands that a replica serves, so that they fail only while it loads its data.
+const READS: &str = "GET MGET EXISTS TTL PTTL TYPE KEYS SCAN HGET HMGET HGETALL HEXISTS HLEN LLEN \
+    LINDEX LRANGE SCARD SISMEMBER SMEMBERS ZCARD ZCOUNT ZRANGE ZRANK ZSCORE";
+const NEVER_REFUSED: &str =
+    "PING INFO TIME WATCH UNWATCH WAIT SCRIPT PUBLISH SENTINEL CLUSTER QUIT";
 
 /// The kind of an inline command, which has no type byte.
 const INLINE: u8 = 0;
@@ -151,6 +158,7 @@ struct Transaction {
     command: String,
     text: String,
     secret: bool,
+    queued: usize,
 }
 
 #[derive(Default)]
@@ -189,6 +197,9 @@ impl Protocol for Resp {
                     &whole.command,
                     &whole.text,
                 ));
+                output.can_fail(ErrorReply::RedisTransaction(whole.queued));
+            } else if let Some(open) = &mut self.transaction {
+                open.queued += 1;
             }
         } else if name == "MULTI" {
             self.transaction = Some(Transaction {
@@ -196,6 +207,7 @@ impl Protocol for Resp {
                 command,
                 text,
                 secret,
+                queued: 0,
             });
         } else {
             let purpose = match &*name {
@@ -206,6 +218,12 @@ impl Protocol for Resp {
                 _ => Purpose::Operation,
             };
             id = Some(output.request(message.start, purpose, &command, &text));
+            let is_in = |names: &str| names.split(' ').any(|known| known == name);
+            if !is_in(NEVER_REFUSED) && !name.ends_with("SUBSCRIBE") {
+                output.can_fail(ErrorReply::Redis {
+                    writes: !is_in(READS),
+                });
+            }
         }
         let subscription = name.ends_with("SUBSCRIBE").then(|| (name, message.word(1)));
         self.pending.push_back(Pending {

@@ -4,12 +4,12 @@ pub(super) use std::time::{Duration, Instant};
 
 pub(super) use async_trait::async_trait;
 
-pub(super) use crate::proxy::{RequestId, StopAt};
+pub(super) use crate::proxy::{Refused, RequestId, StopAt};
 use crate::suite::faults::Active;
 pub(super) use crate::suite::history::Actor::{A, B, C};
 pub(super) use crate::suite::lock::Need;
 pub(super) use crate::suite::operation::{Operation, Running};
-pub(super) use crate::suite::stage::{Stage, Stop};
+pub(super) use crate::suite::stage::{SLACK, Stage, Stop};
 
 /// Something that happens to one request of A.
 #[async_trait]
@@ -39,6 +39,8 @@ pub(in crate::suite) struct About {
     pub starts_pair: bool,
     /// `--thorough` applies it to such requests.
     pub ends_pair: bool,
+    /// It finds many of the bugs of the track record, so its cases start early.
+    pub is_fruitful: bool,
 }
 
 /// Where a request stands in its operation.
@@ -48,6 +50,7 @@ pub(in crate::suite) struct Position {
     pub is_last: bool,
     /// No simpler operation begins with the same requests up to this one.
     pub is_new: bool,
+    pub has_error_reply: bool,
 }
 
 /// An operation whose traffic the proxy holds.
@@ -55,6 +58,8 @@ pub(in crate::suite) struct Held<'a> {
     pub(super) stage: &'a mut Stage,
     pub(super) running: &'a mut Running,
     pub(super) since: Instant,
+    /// The position of the request in A's capture.
+    pub(super) exchange: usize,
     /// How long the rivals try for the lock after the operation.
     pub watch: Duration,
     /// Whether the rivals leave the lock to A until the operation has ended.
@@ -67,6 +72,7 @@ impl<'a> Held<'a> {
     pub(in crate::suite) fn new(
         stage: &'a mut Stage,
         running: &'a mut Running,
+        exchange: usize,
         name: &'static str,
         next_trap: Option<(RequestId, StopAt)>,
     ) -> Held<'a> {
@@ -76,6 +82,7 @@ impl<'a> Held<'a> {
             leaves_free: running.operation == Operation::Wait,
             stage,
             running,
+            exchange,
             name,
             next_trap,
         }

@@ -22,7 +22,8 @@ impl Disturbance for Delay {
             // A late renewal can cut a rival's lease down to A's.
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
             ends_pair: self.0 == StopAt::Request,
-            starts_pair: false,
+            is_fruitful: true,
+            ..About::default()
         }
     }
 
@@ -30,16 +31,26 @@ impl Disturbance for Delay {
         let fault = held.begin()?;
         held.rival_acts().await;
         let (stage, operation) = (&mut *held.stage, held.running.operation);
-        let limit = stage.lock.expiry().mul_f64(1.7);
-        stage.until(limit, Stage::rival_holds).await;
+        // The lease that the service really grants can be longer than it promises.
+        let measured = *stage.lock.measured.expiry.wait().await;
+        let lease = measured
+            .unwrap_or_default()
+            .mul_f64(1.15)
+            .max(stage.leases(1.3));
+        let limit = stage.lock.expiry().mul_f64(1.7).max(lease);
+        let has_ended = stage.until(limit, Stage::rival_holds).await;
         // An acquire starts its lease, or its session's, only now.
         if operation.acquires() {
-            let left = stage.leases(1.3).saturating_sub(held.since.elapsed());
-            stage.sleep(left).await;
+            stage
+                .sleep(lease.saturating_sub(held.since.elapsed()))
+                .await;
         } else if self.about().long_lease_in == Some(operation) {
             held.watch = stage.leases(1.3);
         }
         held.deliver(fault);
-        Ok(())
+        let not_ended = || Stop::NotReached("no rival got the lock while A was delayed".into());
+        (has_ended || operation.acquires())
+            .then_some(())
+            .ok_or_else(not_ended)
     }
 }

@@ -13,6 +13,7 @@ impl Disturbance for Interleave {
             // A waiter may sleep until the holder's lease would have ended.
             long_lease_in: Some(Operation::Wait),
             ends_pair: true,
+            is_fruitful: true,
             ..About::default()
         }
     }
@@ -29,14 +30,6 @@ impl Disturbance for Interleave {
             held.rival_acts().await;
         }
         held.deliver(fault);
-        if waits {
-            let (stage, healed) = (&mut *held.stage, Instant::now());
-            held.running.proceed(stage).await;
-            if !stage.rival_holds() && healed.elapsed() > stage.leases(2.0) {
-                let note = "A waiter missed a release, and slept although the lock was free.";
-                stage.notes.push(note.into());
-            }
-        }
         Ok(())
     }
 }

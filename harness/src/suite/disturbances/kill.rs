@@ -15,7 +15,7 @@ impl Disturbance for Kill {
             name,
             description,
             stop_at: self.0,
-            needs: &[Need::Crash],
+            is_fruitful: self.0 == StopAt::Request,
             ends_pair: self.0 == StopAt::Request,
             ..About::default()
         }

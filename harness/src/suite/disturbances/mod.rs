@@ -3,12 +3,16 @@
 mod api;
 mod cancel;
 mod delay;
+mod error_reply;
 mod interleave;
 mod interleave_cycle;
 mod kill;
+mod late_request;
 mod no_response;
 mod outage;
 mod reset;
+mod slow_response;
+mod slow_servers;
 
 pub(super) use self::api::{Disturbance, Held, Position};
 use crate::proxy::StopAt::{Request, Response};
@@ -26,6 +30,11 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &reset::Reset(Response),
     &outage::Outage,
     &no_response::NoResponse,
+    &error_reply::ErrorReply { is_lasting: false },
+    &error_reply::ErrorReply { is_lasting: true },
+    &slow_response::SlowResponse,
+    &slow_servers::SlowServers,
+    &late_request::LateRequest,
 ];
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ impl Disturbance for Reset {
             stop_at: self.0,
             starts_pair: true,
             ends_pair: true,
+            is_fruitful: true,
             ..About::default()
         }
     }

@@ -90,6 +90,13 @@ impl Modules {
         self.0.iter().map(|m| (m.0.clone(), of(m))).collect()
     }
 
+    /// Whether any file of the top-level module `from` uses one of `to`.
+    pub fn imports(&self, from: &str, to: &str) -> bool {
+        let is_in = |name: &Name, top: &str| name.first().is_some_and(|first| first == top);
+        let mut uses = self.uses().into_iter();
+        uses.any(|(name, used)| is_in(&name, from) && used.iter().any(|name| is_in(name, to)))
+    }
+
     /// Groups of files each of which uses all others of its group, directly or not.
     pub fn circles(&self) -> Vec<Vec<String>> {
         cycles(&self.uses())

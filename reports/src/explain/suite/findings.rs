@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, plural};
 use fencepost_checker::exit;
+use fencepost_checker::verdict::Symptom;
 use fencepost_history::F;
 
 use super::excerpt::{self, Row, excerpt};
@@ -74,7 +75,7 @@ impl Failure {
         if self.assumes_token_order {
             return "The holder's fencing token was lower than another client's.";
         }
-        headline(&self.check)
+        self.symptom.map_or_else(|| headline(&self.check), symptom)
     }
 }
 
@@ -88,6 +89,16 @@ impl CaseResult {
             let same_cause = own.method == other.method || F::Acquire.is(&self.id);
             own.headline() == other.headline() && same_cause
         })
+    }
+}
+
+pub(crate) fn symptom(symptom: Symptom) -> &'static str {
+    match symptom {
+        Symptom::Lost => "A holder lost its lock without any fault.",
+        Symptom::Leak => headline(checks::FREED_IN_TIME),
+        Symptom::Timeout => "A wait lasted much longer than its timeout.",
+        Symptom::Wakeup => "A waiter slept through a release.",
+        _ => "A client could not get a free lock.",
     }
 }
 
@@ -236,6 +247,7 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
     let count = |status| results.with_status(status).count();
     Some(match results.exit_code() {
         _ if results.interrupted => "The test was interrupted before all cases had run.".into(),
+        _ if results.stopped_early => "The test stopped at its first finding (--fail-fast).".into(),
         exit::OK | exit::VIOLATED => return None,
         exit::HARNESS => format!(
             "{} ended with an error.",

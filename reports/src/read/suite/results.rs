@@ -3,6 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::exit;
+use fencepost_checker::verdict::Symptom;
 use fencepost_history::run::Facts;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,9 @@ pub struct Failure {
     /// Tokens that were issued out of order would explain the violation too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub assumes_token_order: bool,
+    /// Which rule of `usable` is violated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub symptom: Option<Symptom>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -88,6 +92,9 @@ pub struct Results {
     pub cases: Vec<CaseResult>,
     pub seconds: f64,
     pub interrupted: bool,
+    /// `--fail-fast` ended the test at its first finding.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped_early: bool,
     /// A failure of the harness or a server that concerns the whole test.
     pub failure: Option<String>,
 }
@@ -100,6 +107,7 @@ impl Failure {
             explanation,
             time,
             assumes_token_order: false,
+            symptom: None,
         }
     }
 }
@@ -153,6 +161,7 @@ impl Results {
             cases: Vec::new(),
             seconds: 0.0,
             interrupted: false,
+            stopped_early: false,
             failure: None,
         }
     }

@@ -1,0 +1,346 @@
+//! `usable`: while no fault is active or recent, a lock must work.
+//!
+//! Polling is not a bug, so the time limits come from the client's own [`Baseline`].
+
+use fencepost_history::stamp::millis;
+use fencepost_history::{Baseline, EventType, F, FaultKind, Refusal, RunFile, names};
+use hashbrown::HashMap;
+
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, seconds};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
+use crate::verdict::Symptom;
+
+pub(crate) const ENTRY: Entry = Entry {
+    name: "usable",
+    about: "without a fault, a lock is lost, stays taken, is refused, or keeps a waiter too long",
+    new: |_| Box::new(Usable::default()),
+    live: None,
+};
+
+/// The baseline's handoff can understate a polling interval by half of this.
+const HANDOFF_SLACK: i64 = 500_000_000;
+/// A lock may stay taken for this long after its release has returned.
+const RELEASE_SLACK: i64 = 350_000_000;
+/// A library may round a timeout up to whole seconds.
+const TIMEOUT_SLACK: i64 = 1_000_000_000;
+
+#[derive(Default)]
+struct Usable {
+    baseline: Option<Baseline>,
+    locks: HashMap<KeyId, Lock>,
+    findings: Findings,
+    exercised: u64,
+}
+
+#[derive(Default)]
+struct Lock {
+    /// The release that should have freed it, until the next grant.
+    released: Option<(GrantId, Stamp)>,
+    /// When the refusals since that release began, and when the last of them returned.
+    refusals: Option<(i64, i64)>,
+    /// When its last acquire returned, and when the last one of unknown outcome did.
+    last_response: i64,
+    uncertain: Option<i64>,
+    /// The client whose acquires have failed in a row, and the first of them.
+    failing: Option<(u64, Stamp)>,
+}
+
+/// When the last of the selected faults ended, or `i64::MAX` while one is active.
+fn calm_since(fold: &Fold, counts: impl Fn(&Fault) -> bool) -> i64 {
+    let end = |fault: &Fault| match fault.end {
+        Some(end) => end.time,
+        None if fault.is(FaultKind::ends) && !fault.nodes => fault.start.time,
+        None => i64::MAX,
+    };
+    let faults = fold.faults.all.iter().filter(|f| !f.skipped && counts(f));
+    faults.map(end).max().unwrap_or(i64::MIN)
+}
+
+fn may_lose_requests(fault: &Fault) -> bool {
+    !names::BRIEF_DELAYS.contains(&&*fault.fault)
+}
+
+/// How long the effects of a fault may last.
+fn recovery(cx: &Cx<'_>) -> i64 {
+    millis(cx.run.allow.recovery_ms)
+}
+
+/// Whether no client that believes that it holds the lock is in the way of `op`.
+fn has_room(cx: &Cx<'_>, op: &Op) -> bool {
+    let mut holders = cx
+        .fold
+        .live_of(op.key)
+        .filter(|g| g.end.is_none() && g.ok != cx.seen.now);
+    match op.mode {
+        Mode::Exclusive => holders.next().is_none(),
+        Mode::Shared => holders.all(|g| g.mode == Mode::Shared),
+        Mode::Semaphore => (holders.count() as u64) < op.permits.unwrap_or(1),
+    }
+}
+
+impl Usable {
+    fn report(&mut self, cx: &Cx<'_>, symptom: Symptom, mut finding: Finding) {
+        finding.details.symptom = Some(symptom);
+        self.findings.add(finding.at(cx.seen.now, &cx.fold.faults));
+    }
+
+    /// The holder of `g` has found that it lost the lock.
+    fn lost(&mut self, cx: &Cx<'_>, baseline: Baseline, g: &Grant, how: &str) {
+        let now = cx.seen.now;
+        let is_due = match (g.ttl, g.earliest_expiry()) {
+            (None, expiry) => expiry.is_none_or(|end| now.time < end),
+            _ if g.self_renewing => true,
+            // A worker that counts the lease from the start of a long wait has little of it left.
+            (Some(ttl), _) if baseline.renews => g.ok.time - g.asked.time < ttl / 2,
+            (Some(ttl), expiry) => expiry.is_some_and(|end| now.time < end - ttl / 2),
+        };
+        let calm = calm_since(cx.fold, |_| true).saturating_add(recovery(cx) / 2);
+        if is_due && calm <= g.acquire.time {
+            let what = format!("{} {how} lock {:?}", g.who(), g.name);
+            let after = seconds(now.time - g.ok.time);
+            let reason = format!("{what} {after} after it had acquired it, without any fault");
+            self.report(
+                cx,
+                Symptom::Lost,
+                Finding::new(reason).granted(g).tell(now, what),
+            );
+        }
+    }
+
+    fn released(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op, kind: EventType) {
+        let grant = op.grant.and_then(|id| cx.fold.grant(id));
+        let Some(g) = grant.filter(|g| g.lost.is_none() && g.release == Some(op.invoke)) else {
+            return;
+        };
+        if op.held == Some(false) {
+            return self.lost(
+                cx,
+                baseline,
+                g,
+                "was told by its release that it did not hold",
+            );
+        }
+        let is_old = |end: i64| end.saturating_add(recovery(cx)) <= op.invoke.time;
+        let should_free = if kind == EventType::Ok {
+            // What a fault left behind before an exclusive grant cannot block the lock after it.
+            let calm = calm_since(cx.fold, may_lose_requests);
+            is_old(calm) || (g.mode == Mode::Exclusive && calm <= g.ok.time)
+        } else {
+            // A release may fail on a connection that was reset, but not after an error reply.
+            let may_break = |f: &Fault| may_lose_requests(f) && *f.fault != *names::ERROR_REPLY;
+            is_old(calm_since(cx.fold, may_break))
+                && calm_since(cx.fold, |_| true) <= op.invoke.time
+        };
+        let lock = self.locks.entry(op.key).or_default();
+        let is_certain = lock.uncertain.is_none_or(is_old);
+        lock.released = (should_free && is_certain).then_some((g.id, cx.seen.now));
+        lock.refusals = None;
+    }
+
+    fn acquired(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op, kind: EventType) {
+        let now = cx.seen.now;
+        let is_answer = kind == EventType::Ok || cx.event.says(Refusal::Busy);
+        let mut open = cx.fold.open_ops();
+        let is_alone = !open.any(|other| other.f == F::Acquire && other.key == op.key);
+        let is_free = is_alone && has_room(cx, op);
+        self.exercised += u64::from(is_answer);
+        if is_answer {
+            self.overran(cx, baseline, op);
+        }
+        if is_answer && is_free {
+            self.kept_waiting(cx, baseline, op, kind);
+        }
+        if kind != EventType::Ok && is_free {
+            self.failed(cx, baseline, op);
+        }
+        let lock = self.locks.entry(op.key).or_default();
+        lock.last_response = now.time;
+        if kind == EventType::Ok || !is_free {
+            (lock.refusals, lock.failing) = (None, None);
+        }
+        if kind != EventType::Fail {
+            lock.released = None;
+        }
+        if kind == EventType::Info {
+            lock.uncertain = Some(now.time);
+        }
+    }
+
+    fn overran(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op) {
+        let Some(refusal_ms) = baseline.refusal_ms.filter(|_| op.wait() > 0) else {
+            return;
+        };
+        let (now, usual) = (
+            cx.seen.now,
+            millis(baseline.handoff_ms.saturating_add(refusal_ms)),
+        );
+        let calm = calm_since(cx.fold, |_| true).saturating_add(recovery(cx) / 2);
+        let late =
+            now.time - op.wait_over() > usual.saturating_mul(2).saturating_add(TIMEOUT_SLACK);
+        if late && calm <= op.invoke.time {
+            let (who, wait) = (cx.fold.naming.name(op.who), seconds(op.wait()));
+            let took = seconds(now.time - op.invoke.time);
+            let asks = format!("{who} asked to wait for {wait} for lock {:?}", op.name);
+            let finding = Finding::new(format!("{asks}, but the call returned only after {took}"));
+            let finding = finding.tell(op.invoke, asks).tell(now, "the call returns");
+            self.report(cx, Symptom::Timeout, finding);
+        }
+    }
+
+    /// A lone acquire of a lock that nobody holds was granted or refused.
+    fn kept_waiting(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op, kind: EventType) {
+        let (now, lock) = (cx.seen.now, self.locks.entry(op.key).or_default());
+        let Some((holder, release)) = lock.released else {
+            return;
+        };
+        let was_waiting = op.invoke.index < release.index;
+        let lossy = calm_since(cx.fold, may_lose_requests);
+        // A client whose wait was interrupted may still be reconnecting.
+        if lossy > release.time
+            || (was_waiting && lossy.saturating_add(recovery(cx)) > op.invoke.time)
+        {
+            return;
+        }
+        let free = release.time.max(calm_since(cx.fold, |_| true));
+        let from = free
+            .max(op.invoke.time)
+            .max(lock.last_response)
+            .min(now.time);
+        let earlier = lock.refusals.filter(|(first, _)| *first >= free);
+        let lasted = match earlier {
+            _ if kind != EventType::Ok => {
+                let first = earlier.map_or(from, |(first, _)| first);
+                lock.refusals = Some((first, now.time));
+                now.time - first
+            }
+            // The time of a slow try is no proof that the lock was taken.
+            Some((first, last)) if baseline.refusal_ms.is_some() => {
+                last - first + (now.time - from).min(op.wait())
+            }
+            Some((first, last)) => last - first + now.time - from,
+            None if was_waiting => now.time - from,
+            None => return,
+        };
+        let usual = [
+            baseline.handoff_ms,
+            baseline.refusal_ms.unwrap_or(0),
+            cx.run.system.lock_delay_ms,
+        ];
+        let usual = millis(usual.into_iter().fold(0, u64::saturating_add));
+        let slack = if was_waiting {
+            HANDOFF_SLACK
+        } else {
+            RELEASE_SLACK
+        };
+        // A client that backs off may sleep for as long as it has already waited.
+        let backoff = release.time - op.invoke.time;
+        if lasted <= usual.saturating_mul(2).saturating_add(slack).max(backoff) {
+            return;
+        }
+        lock.released = None;
+        self.waited(cx, op, (holder, release), lasted, baseline);
+    }
+
+    /// Reports that `op` could not get a lock for the time `lasted` after its release.
+    fn waited(
+        &mut self,
+        cx: &Cx<'_>,
+        op: &Op,
+        (holder, release): (GrantId, Stamp),
+        lasted: i64,
+        baseline: Baseline,
+    ) {
+        let kind = cx.event.kind;
+        let (symptom, what) = match (op.invoke.index < release.index, kind) {
+            (true, EventType::Ok) => (
+                Symptom::Wakeup,
+                "was waiting alone, but was granted the lock only",
+            ),
+            (true, _) => (Symptom::Refused, "was waiting alone, but was refused"),
+            (false, _) => (Symptom::Leak, "could not get the lock until at least"),
+        };
+        let who = cx.fold.naming.name(op.who);
+        let mut finding = Finding::new(format!(
+            "{who} {what} {} after the release of lock {:?}; its normal handoff takes {} ms",
+            seconds(lasted),
+            op.name,
+            baseline.handoff_ms
+        ));
+        if let Some(g) = cx.fold.grant(holder) {
+            finding = finding
+                .granted(g)
+                .tell(release, format!("the release by {} returns", g.who()));
+        }
+        let finding = finding.tell(op.invoke, format!("{who} requests the lock"));
+        self.report(cx, symptom, finding.tell(cx.seen.now, "the call returns"));
+    }
+
+    /// A lone acquire of a lock that nobody holds was refused, or ended in an error.
+    fn failed(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op) {
+        let counts = |f: &Fault| !(baseline.uses_quorum && *f.fault == *names::MAJORITY);
+        let (calm, caller) = (calm_since(cx.fold, counts), cx.fold.caller(op.process));
+        let lock = self.locks.entry(op.key).or_default();
+        lock.failing
+            .take_if(|(known, first)| *known != caller || first.time < calm);
+        let (_, first) = *lock.failing.get_or_insert((caller, op.invoke));
+        // A client that backs off may need as long to reconnect as it was disconnected.
+        let length = |f: &Fault| Some(f.end?.time - f.start.time);
+        let longest = cx
+            .fold
+            .faults
+            .all
+            .iter()
+            .filter_map(length)
+            .max()
+            .unwrap_or(0);
+        let lasted = op.invoke.time - first.time;
+        if lasted > recovery(cx).saturating_add(longest) {
+            lock.failing = None;
+            let (who, error) = (cx.fold.naming.name(op.who), cx.event.error.as_deref());
+            let finding = Finding::new(format!(
+                "{who} could not get lock {:?} for {}, although nobody held it and it could reach \
+                 the service; the last error was {:?}",
+                op.name,
+                seconds(lasted),
+                error.unwrap_or_default()
+            ));
+            let finding = finding.tell(first, format!("{who} requests the lock, and keeps trying"));
+            self.report(
+                cx,
+                Symptom::Refused,
+                finding.tell(cx.seen.now, "it fails again"),
+            );
+        }
+    }
+}
+
+impl Check for Usable {
+    fn event(&mut self, cx: &Cx<'_>) {
+        let Some(baseline) = self.baseline else {
+            self.baseline = Baseline::of(cx.event);
+            return;
+        };
+        match &cx.seen.what {
+            What::Done(..) if names::worker_gone(cx.event.error.as_deref()) => self.locks.clear(),
+            What::Done(op, kind) if op.f == F::Acquire => self.acquired(cx, baseline, op, *kind),
+            What::Done(op, kind) if op.f == F::Release => self.released(cx, baseline, op, *kind),
+            _ => {}
+        }
+        let lost = cx.seen.lost.and_then(|(id, _)| cx.fold.grant(id));
+        if let Some(g) = lost.filter(|g| g.release.is_none()) {
+            // The service may keep a lock that its holder has given up.
+            self.locks.remove(&g.key);
+            self.lost(cx, baseline, g, "reported that it lost");
+        }
+    }
+
+    fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
+        if self.baseline.is_none() {
+            return not_applicable("the history has no baseline of its client").into();
+        }
+        let holds = plural(self.exercised, "acquire") + ", and the lock worked without faults";
+        let otherwise = holds_if(self.exercised, holds, "no acquire returned");
+        self.findings.conclude(self.exercised, otherwise).into()
+    }
+}

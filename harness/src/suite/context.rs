@@ -1,0 +1,29 @@
+//! What all cases of a test share.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use fencepost_history::Mode;
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::cluster::Cluster;
+use super::lock::Lock;
+use super::operation::Operation;
+use super::options::Options;
+use super::rivals::Rivals;
+use crate::proxy::RequestId;
+
+pub(super) struct Context {
+    pub options: Options,
+    pub cluster: Arc<Cluster>,
+    pub lock: Lock,
+    pub rivals: Rivals,
+    pub dir: PathBuf,
+    /// How many attempts have started.
+    pub started: AtomicUsize,
+    /// How many of them still wait for their workers.
+    pub starting: AtomicUsize,
+    /// Receives the requests of each undisturbed operation, before the ending of its case.
+    pub recorded: UnboundedSender<((Mode, Operation), Vec<RequestId>)>,
+}

@@ -1,0 +1,63 @@
+//! The end of every case. It exposes the state that a step or a disturbance has left in A.
+
+use std::time::{Duration, Instant};
+
+use super::history::Actor::{self, A, A2};
+use super::stage::{OTHER, Stage};
+
+/// Returns whether the lock worked.
+pub(super) async fn run(stage: &mut Stage) -> bool {
+    hold(stage).await;
+    stage.drain().await;
+    let Some(rival) = stage.rivals().iter().copied().find(|r| stage.is_idle(*r)) else {
+        return false;
+    };
+    let name = stage.name.clone();
+    let clients = [A, A2].map(|actor| stage.client(actor));
+    let grants = clients.iter().flat_map(|client| client.grants.iter());
+    for other in grants
+        .map(|g| &g.hold.key)
+        .filter(|key| key.contains(OTHER))
+    {
+        if !stage.obtain(rival, other).await {
+            return false;
+        }
+        stage.let_go(rival, other).await;
+    }
+    stage.obtain(rival, &name).await && (!stage.is_idle(A) || use_again(stage, rival).await)
+}
+
+/// A keeps what it holds across renewals, while rivals try to take it.
+async fn hold(stage: &mut Stage) {
+    if !stage.held_by_victim().is_empty() {
+        let leases = if stage.lock.renews { 1.2 } else { 0.2 };
+        stage.observe(stage.leases(leases)).await;
+    }
+}
+
+/// A is refused the lock that `rival` holds, and then goes through a whole hold of its own.
+async fn use_again(stage: &mut Stage, rival: Actor) -> bool {
+    let name = stage.name.clone();
+    stage.acquire(A, Duration::ZERO);
+    stage.returned(A, stage.leases(0.3)).await;
+    // The checks excuse the loss of a lock that was requested within a lease of a fault.
+    let last_fault = stage.faults.iter().filter_map(|(_, end)| *end).max();
+    if let Some(end) = last_fault.filter(|_| stage.lock.renews) {
+        stage
+            .sleep((end + stage.lock.expiry()).saturating_duration_since(Instant::now()))
+            .await;
+    }
+    stage.let_go(rival, &name).await;
+    stage
+        .returned(A, stage.lock.timeout() + stage.lock.expiry())
+        .await;
+    if !stage.holds(A) {
+        stage.let_go(A, &name).await;
+        if !stage.obtain(A, &name).await {
+            return false;
+        }
+    }
+    hold(stage).await;
+    stage.drain().await;
+    stage.obtain(rival, &name).await
+}

@@ -1,0 +1,75 @@
+use super::*;
+
+fn requests(commands: &[&str]) -> Vec<RequestId> {
+    let id = |(at, command): (usize, &&str)| RequestId {
+        command: (*command).into(),
+        occurrence: commands[..=at].iter().filter(|c| *c == command).count(),
+        has_error_reply: false,
+    };
+    commands.iter().enumerate().map(id).collect()
+}
+
+fn ids(cases: &[Case]) -> Vec<String> {
+    cases.iter().map(Case::id).collect()
+}
+
+#[test]
+fn every_request_gets_every_disturbance_that_differs_from_another() {
+    let cases = ids(&disturbed(
+        (Mode::Exclusive, Operation::Release),
+        &requests(&["GET", "DEL"]),
+        &[],
+    ));
+    assert_eq!(cases.len(), 18);
+    assert!(cases.contains(&"release/2/delay-past-lease".into()));
+    assert!(!cases.contains(&"release/1/kill-after".into()));
+    assert!(!cases.contains(&"release/2/outage".into()));
+}
+
+#[test]
+fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
+    let (set, takeover) = (requests(&["SETNX"]), requests(&["SETNX", "GETSET"]));
+    assert!(disturbed((Mode::Exclusive, Operation::Takeover), &set, &set).is_empty());
+    let cases = ids(&disturbed(
+        (Mode::Exclusive, Operation::Takeover),
+        &takeover,
+        &set,
+    ));
+    assert!(cases.iter().all(|id| id.starts_with("takeover/2/")));
+    assert!(cases.contains(&"takeover/2/interleave".into()));
+}
+
+#[test]
+fn a_polling_loop_does_not_multiply_the_cases() {
+    let cases = |polls| {
+        disturbed(
+            (Mode::Exclusive, Operation::Wait),
+            &requests(&vec!["SET"; polls]),
+            &[],
+        )
+        .len()
+    };
+    assert_eq!(cases(10), cases(100));
+}
+
+#[test]
+fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
+    let mut cases = first_cases(Mode::ALL, true);
+    cases.retain(|case| case.leads_to("wait/2/drop-request"));
+    assert_eq!(ids(&cases), ["acquire-held", "wait"]);
+}
+
+#[test]
+fn every_case_has_its_own_name_and_leads_to_itself() {
+    let release = disturbed(
+        (Mode::Exclusive, Operation::Release),
+        &requests(&["DEL"]),
+        &[],
+    );
+    let mut cases = first_cases(Mode::ALL, true);
+    cases.extend(release.iter().flat_map(after_steps));
+    let names: std::collections::BTreeSet<String> = ids(&cases).into_iter().collect();
+    assert_eq!(names.len(), cases.len());
+    cases.retain(|case| case.leads_to("long-wait/release/1/outage"));
+    assert_eq!(ids(&cases), ["release", "long-wait/release/1/outage"]);
+}

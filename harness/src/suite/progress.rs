@@ -1,0 +1,49 @@
+//! Reports on standard error how a test is going.
+
+use std::time::{Duration, Instant};
+
+use fencepost_reports::suite::CaseResult;
+use indicatif::ProgressBar;
+
+/// How often the progress is printed if there is no terminal for a bar.
+const INTERVAL: Duration = Duration::from_secs(20);
+
+pub(super) struct Progress {
+    bar: ProgressBar,
+    printed: Instant,
+    findings: Vec<CaseResult>,
+}
+
+impl Progress {
+    pub(super) fn new(bar: &ProgressBar) -> Progress {
+        Progress {
+            bar: bar.clone(),
+            printed: Instant::now(),
+            findings: Vec::new(),
+        }
+    }
+
+    pub(super) fn update(&mut self, done: usize, left: usize) {
+        self.bar.set_length((done + left) as u64);
+        self.bar.set_position(done as u64);
+        if self.bar.is_hidden() && self.printed.elapsed() > INTERVAL {
+            self.printed = Instant::now();
+            eprintln!("{done} of {} cases have run", done + left);
+        }
+    }
+
+    /// Prints a failure that counts, unless it belongs to a finding that was printed already.
+    pub(super) fn confirmed(&mut self, result: &CaseResult) {
+        if let Some(failure) = &result.failure
+            && !self.findings.iter().any(|known| known.explains(result))
+        {
+            self.bar
+                .suspend(|| eprintln!("found in {}: {}", result.id, failure.headline()));
+            self.findings.push(result.clone());
+        }
+    }
+
+    pub(super) fn has_finding(&self) -> bool {
+        !self.findings.is_empty()
+    }
+}
