@@ -36,6 +36,9 @@ pub(crate) struct RequestId {
     /// same request to five servers has made one request.
     pub occurrence: usize,
     pub has_error_reply: bool,
+    /// A second run of the operation did not repeat it, so it is never disturbed. It still counts
+    /// in the numbers of the later requests.
+    pub is_one_time: bool,
 }
 
 /// Where the traffic stops once a request has been seen.
@@ -60,6 +63,7 @@ impl Counter {
             command: request.command.clone(),
             occurrence: *count,
             has_error_reply: request.error_reply.is_some(),
+            is_one_time: false,
         }
     }
 }

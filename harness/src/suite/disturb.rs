@@ -47,7 +47,7 @@ pub(super) async fn operation(
 }
 
 /// Runs an undisturbed operation, and returns its requests. A request that a second run on a new
-/// name does not repeat, such as one that loads a script, is not part of the operation.
+/// name does not repeat, such as one that loads a script, is marked as one-time.
 pub(super) async fn record(stage: &mut Stage, of: Operation) -> Result<Vec<RequestId>, Stop> {
     let mut requests = operation(stage, of, &[]).await?;
     if of == Operation::Takeover || stage.mode != Mode::Exclusive || requests.len() < 2 {
@@ -62,7 +62,9 @@ pub(super) async fn record(stage: &mut Stage, of: Operation) -> Result<Vec<Reque
     stage.drain().await;
     stage.name = name;
     if requests.iter().any(|request| again.contains(request)) {
-        requests.retain(|request| again.contains(request));
+        for request in &mut requests {
+            request.is_one_time = !again.contains(request);
+        }
     }
     Ok(requests)
 }

@@ -311,16 +311,16 @@ pub(super) fn disturbed(
     requests: &[RequestId],
     baseline: &[RequestId],
 ) -> Vec<Case> {
-    let covered = requests
-        .iter()
-        .zip(baseline)
-        .take_while(|(a, b)| a == b)
-        .count();
+    let regular = |request: &&RequestId| !request.is_one_time;
+    let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
+    let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
+    let shared = (numbered.zip(baseline.iter().filter(regular))).take_while(|((_, a), b)| a == b);
+    let covered = shared.last().map_or(0, |((number, _), _)| number);
     let useful = |injection: &Injection| {
         injection.disturbance.applies(&Position {
             operation,
-            is_first: injection.number == 1,
-            is_last: injection.number == requests.len(),
+            is_first: Some(&injection.number) == numbers.first(),
+            is_last: Some(&injection.number) == numbers.last(),
             is_new: injection.number > covered,
             has_error_reply: injection.request.has_error_reply,
         })
@@ -377,7 +377,7 @@ fn injections(operation: Operation, requests: &[RequestId]) -> impl Iterator<Ite
     };
     let distinct = (1..)
         .zip(requests)
-        .filter(move |(_, request)| !repeats(request));
+        .filter(move |(_, request)| !request.is_one_time && !repeats(request));
     distinct.flat_map(move |(number, request)| {
         disturbances::ALL.iter().map(move |disturbance| Injection {
             number,

@@ -5,6 +5,7 @@ fn requests(commands: &[&str]) -> Vec<RequestId> {
         command: (*command).into(),
         occurrence: commands[..=at].iter().filter(|c| *c == command).count(),
         has_error_reply: false,
+        is_one_time: *command == "SCRIPT LOAD",
     };
     commands.iter().enumerate().map(id).collect()
 }
@@ -72,4 +73,12 @@ fn every_case_has_its_own_name_and_leads_to_itself() {
     assert_eq!(names.len(), cases.len());
     cases.retain(|case| case.leads_to("long-wait/release/1/outage"));
     assert_eq!(ids(&cases), ["release", "long-wait/release/1/outage"]);
+}
+
+#[test]
+fn a_one_time_request_is_not_disturbed_and_keeps_its_number() {
+    let recorded = requests(&["SCRIPT LOAD", "EVALSHA"]);
+    let cases = ids(&disturbed((Mode::Exclusive, Operation::Renew), &recorded, &[]));
+    assert!(cases.iter().all(|id| id.starts_with("renew/2/")), "{cases:?}");
+    assert!(cases.contains(&"renew/2/outage".into()));
 }
