@@ -8,12 +8,13 @@ does not pass or a test ends without a verdict. A missed bug is reported in the 
 import argparse
 import shlex
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
 import tomllib
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from markdown_text import report_link, table
@@ -65,9 +66,9 @@ class Fencepost:
     out: Path
     jobs: int | None
 
-    def test(self, client: Client) -> Run:
+    def test(self, client: Client, *flags: str) -> Run:
         jobs = [] if self.jobs is None else ["--jobs", str(self.jobs)]
-        return self.run("test", client, [*jobs, "--", *client.command])
+        return self.run("test", client, [*flags, *jobs, "--", *client.command])
 
     def hunt(self, client: Client, seconds: float) -> Run:
         budget = ["--budget", f"{round(seconds)}s"]
@@ -95,7 +96,20 @@ def print_track_record(runs: list[Run]) -> None:
     print_table(["Client", "Bug", "Report", "Result", "First failing case", "Seconds"], map(row, runs))
 
 
+def print_time_to_finding(runs: list[Run]) -> None:
+    def row(system: str) -> list[object]:
+        seconds = [run.seconds for run in found if run.client.system == system]
+        return [system, len(seconds), f"{statistics.median(seconds):.1f}", f"{max(seconds):.1f}"]
+
+    found = [run for run in runs if run.result == "found"]
+    systems = dict.fromkeys(run.client.system for run in found)
+    print_table(["System", "Bugs found with `--fail-fast`", "Median seconds", "Longest"], map(row, systems))
+
+
 def print_benchmark(fencepost: Fencepost, tests: list[Run]) -> None:
+    quick = replace(fencepost, out=fencepost.out / "fail-fast")
+    quick.out.mkdir()
+    print_time_to_finding([quick.test(run.client, "--fail-fast") for run in tests if run.client.bug])
     correct = [run for run in tests if not run.client.bug]
     print_table(
         ["Correct client", "Seconds", "Controller's peak memory (MB)"],
@@ -125,11 +139,13 @@ def main() -> int:
     parser.add_argument("--fencepost", default="fencepost", help="the program to run (default: fencepost on the PATH)")
     parser.add_argument("--out", type=Path, default=Path("runs"), help="where to create the folder of results")
     parser.add_argument("--jobs", type=int, help="how many cases `fencepost test` runs at once")
-    parser.add_argument(
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument(
         "--benchmark",
         action="store_true",
         help="also print time, memory and proxy latency, and give `fencepost hunt` the same time on each client",
     )
+    mode.add_argument("--fail-fast", action="store_true", help="stop each test at its first finding, and time that")
     args = parser.parse_args()
     clients = [Client(**entry) for entry in tomllib.loads((HERE / "clients.toml").read_text())["client"]]
     for name in args.only:
@@ -140,9 +156,11 @@ def main() -> int:
     chosen = [client for client in clients if not args.only or {client.system, client.name, client.id} & {*args.only}]
     args.out.mkdir(parents=True, exist_ok=True)
     fencepost = Fencepost(args.fencepost, Path(tempfile.mkdtemp(prefix="track-record-", dir=args.out)), args.jobs)
-    tests = [fencepost.test(client) for client in chosen]
+    tests = [fencepost.test(client, *(["--fail-fast"] if args.fail_fast else [])) for client in chosen]
     print_track_record(tests)
-    if args.benchmark:
+    if args.fail_fast:
+        print_time_to_finding(tests)
+    elif args.benchmark:
         print_benchmark(fencepost, tests)
     return int(any(run.result not in ("found", "missed", "passed") for run in tests))
 

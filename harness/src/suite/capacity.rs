@@ -81,3 +81,24 @@ fn free_bytes() -> Option<u64> {
     let on_machine = Meminfo::current().ok().and_then(|info| info.mem_available);
     on_machine.into_iter().chain(in_container).min()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_stops_new_cases_but_never_the_first_few() {
+        let mut capacity = Capacity {
+            jobs: 10,
+            cores: 2,
+            worker_bytes: 0,
+            last_start: Instant::now(),
+            peak: 10,
+        };
+        let (idle, busy) = (Some(Duration::ZERO), Some(LAG));
+        assert!(capacity.has_room(FEWEST - 1, 0, busy) && !capacity.has_room(FEWEST, 0, busy));
+        assert!(capacity.has_room(9, 2, idle) && !capacity.has_room(9, 3, idle));
+        assert!(capacity.halve() && !capacity.has_room(5, 0, idle));
+        assert!(!capacity.halve() && capacity.has_room(4, 0, idle));
+    }
+}

@@ -51,6 +51,17 @@ pub(super) fn is_alike(known: &CaseResult, other: &CaseResult) -> bool {
     known.status == other.status && (known.failure.is_none() || known.explains(other))
 }
 
+/// Turns a failure that a busy machine can cause into an unknown result, unless it belongs to a
+/// `confirmed` finding. Only a test that ends early has such failures left.
+pub(super) fn discount(result: &mut CaseResult, confirmed: &[CaseResult]) {
+    let counts = is_safety_violation(result) || confirmed.iter().any(|c| c.explains(result));
+    if result.failure.is_some() && !counts {
+        // Without a folder, `fencepost check` does not revive the failure.
+        (result.status, result.failure, result.folder) = (CaseStatus::Unknown, None, None);
+        result.reason = "it failed beside other cases, and was not repeated alone".into();
+    }
+}
+
 /// The next case to run alone. `results` begin with those that explain a bug best. The first case
 /// of a finding that is confirmed stands for the rest, and its command repeats the finding.
 pub(super) fn next(results: &[(&CaseResult, Alone)]) -> Option<usize> {
@@ -74,14 +85,28 @@ mod tests {
     use super::Alone::*;
     use super::*;
 
+    fn failed(check: &str) -> CaseResult {
+        let mut result = CaseResult::new("long-hold", String::new(), "renew");
+        result.status = CaseStatus::Failed;
+        result.failure = Some(Failure::new(check, "renew", String::new(), 0));
+        result
+    }
+
+    #[test]
+    fn only_a_safety_violation_counts_without_confirmation() {
+        let status = |check, confirmed: &[CaseResult]| {
+            let mut result = failed(check);
+            discount(&mut result, confirmed);
+            result.status
+        };
+        let leak = "freed-in-time.leak";
+        assert_eq!(status(leak, &[]), CaseStatus::Unknown);
+        assert_eq!(status(leak, &[failed(leak)]), CaseStatus::Failed);
+        assert_eq!(status("double-holder.client", &[]), CaseStatus::Failed);
+    }
+
     #[test]
     fn each_finding_is_repeated_until_one_of_its_cases_fails_alone() {
-        let failed = |check| {
-            let mut result = CaseResult::new("long-hold", String::new(), "renew");
-            result.status = CaseStatus::Failed;
-            result.failure = Some(Failure::new(check, "renew", String::new(), 0));
-            result
-        };
         let (late, twice) = (failed("freed-in-time.leak"), failed("double-holder.client"));
         assert!(is_safety_violation(&twice) && !is_safety_violation(&late));
         let of = [(&late, Confirmed), (&late, NotTried), (&twice, NotTried)];

@@ -344,6 +344,9 @@ impl Schedule {
         self.sort();
         let confirmed = self.finished.iter().filter(|f| f.alone == Alone::Confirmed);
         let confirmed: Vec<CaseResult> = confirmed.map(|f| f.attempt.result.clone()).collect();
+        for f in self.finished.iter_mut().filter(|f| f.alone == Alone::NotTried) {
+            confirm::discount(&mut f.attempt.result, &confirmed);
+        }
         self.finished.sort_by_key(|f| {
             f.alone == Alone::NotRepeated && confirmed.iter().any(|c| c.explains(&f.attempt.result))
         });

@@ -25,8 +25,7 @@ impl Disturbance for Interleave {
     async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
         let fault = held.begin()?;
         // A waiter must notice a release by itself, so the lock is left free for it.
-        let waits = held.running.operation == Operation::Wait;
-        if !(waits && held.stage.release_if_held(B).await) {
+        if !(held.leaves_free && held.stage.release_if_held(B).await) {
             held.rival_acts().await;
         }
         held.deliver(fault);
