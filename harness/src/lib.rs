@@ -14,6 +14,7 @@ pub mod host;
 mod hunt;
 pub mod images;
 mod outputs;
+mod passwords;
 mod proxy;
 mod quantities;
 mod record;

@@ -16,6 +16,7 @@ pub mod docker;
 mod error;
 mod id;
 mod isolate;
+mod lifeline;
 mod local;
 pub(crate) mod log;
 mod machine;

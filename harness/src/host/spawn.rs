@@ -66,10 +66,15 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
         command.pre_exec(move || inside.enter());
     }
     let program = l.program.display().to_string();
-    keeper_spawn(command).await.map_err(|e| HostError::Start {
+    let failed = |e| HostError::Start {
         id,
         reason: format!("{program}: {e}"),
-    })
+    };
+    let child = keeper_spawn(command).await.map_err(failed)?;
+    if let (UnitId::Worker(_), Some(pid)) = (id, child.id()) {
+        super::lifeline::attach(Pid::from_raw(pid.cast_signed())).map_err(failed)?;
+    }
+    Ok(child)
 }
 
 /// Starts a command in the controller's own network, with pipes for its input and output. It leads

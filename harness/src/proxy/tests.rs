@@ -42,6 +42,7 @@ impl Wired {
                 command,
                 occurrence,
                 has_error_reply: false,
+                is_one_time: false,
             },
             stop_at,
         )));
@@ -108,6 +109,7 @@ fn first_put() -> RequestId {
         command: "PUT /a".into(),
         occurrence: 1,
         has_error_reply: true,
+        is_one_time: false,
     }
 }
 

@@ -60,6 +60,7 @@ impl LogLimiter {
                 let is_last = tokio::time::timeout(INTERVAL, &mut stopped).await.is_ok();
                 warnings.extend(logs_in(&dir).filter_map(|log| trim_log(&log, LIMIT)));
                 if is_last {
+                    crate::passwords::mask_logs(&dir);
                     return warnings;
                 }
             }
@@ -67,7 +68,7 @@ impl LogLimiter {
         LogLimiter { stop, task }
     }
 
-    /// Trims the logs once more, and returns a warning for each log that was ever trimmed.
+    /// Trims the logs once more and masks their passwords. Returns a warning for each log that was ever trimmed.
     pub(crate) async fn stop(self) -> BTreeSet<String> {
         drop(self.stop);
         self.task.await.unwrap_or_default()

@@ -75,7 +75,11 @@ pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Resul
     struct File<'a> {
         #[serde(flatten)]
         run: &'a RunFile,
-        scenario: &'a Scenario,
+        scenario: serde_json::Value,
+    }
+    let mut scenario = serde_json::to_value(scenario)?;
+    if let Some(system) = scenario.get_mut("system") {
+        crate::passwords::mask_settings(system);
     }
     let mut text = serde_json::to_string_pretty(&File { run, scenario })?;
     text.push('\n');

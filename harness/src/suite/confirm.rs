@@ -37,6 +37,13 @@ pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
     result.failure.as_ref().is_some_and(|f| is_safety(&f.check))
 }
 
+/// Whether an undisturbed acquire, renewal or release hangs, or ends its worker. Every other case
+/// would only wait for the same.
+pub(super) fn is_fatal(result: &CaseResult) -> bool {
+    let hangs = (result.failure.as_ref()).is_some_and(|f| f.check == checks::RETURNS_IN_TIME);
+    result.id == result.method && (hangs || result.status == CaseStatus::Error)
+}
+
 /// Whether a result would keep the test from passing.
 pub(super) fn is_bad(result: &CaseResult) -> bool {
     match result.status {

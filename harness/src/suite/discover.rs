@@ -81,6 +81,10 @@ pub(super) async fn discover(
     }
     stage.release(A);
     stage.returned(A, lock.timeout()).await;
+    stage.await_ping(A).await;
+    if let Some(failure) = stage.history.state().failure.clone() {
+        return Err(failure);
+    }
     stage.lock = lock;
     Ok((stage, hello))
 }

@@ -51,7 +51,7 @@ use self::rivals::Rivals;
 use self::schedule::Schedule;
 use crate::host::HostOptions;
 use crate::images::Say;
-use crate::record::{FolderError, RunFolder};
+use crate::record::{FolderError, LogLimiter, RunFolder};
 use crate::system::System;
 use crate::testbed::{self, RunError, Testbed, signals};
 
@@ -94,8 +94,13 @@ pub(crate) async fn run(
         ..HostOptions::default()
     };
     let mut testbed = Testbed::open(options.host, host_options).await?;
+    let logs = LogLimiter::start(folder.file("logs"));
     let results = test(options, system, &mut testbed, &run_id, &folder.dir, bar).await;
     let stopped = testbed.host.stop().await;
+    for warning in logs.stop().await {
+        eprintln!("warning: {warning}");
+    }
+    crate::passwords::mask_logs(&folder.file("cases"));
     let mut results = results?;
     if let Err(e) = stopped {
         results

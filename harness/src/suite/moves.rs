@@ -34,6 +34,16 @@ impl Stage {
         }
     }
 
+    /// If a client is in a call, waits until its worker responds to a ping or counts as frozen. Only
+    /// then is it known whether the call or the whole process hangs.
+    pub(super) async fn await_ping(&mut self, actor: Actor) {
+        if let Some(worker) = self.worker(actor).cloned() {
+            let since = Instant::now();
+            let is_known = |s: &Stage| s.client(actor).call.is_none() || worker.has_read(since);
+            self.until(worker.patience + SLACK, is_known).await;
+        }
+    }
+
     /// Has A hold the lock, whatever has happened to it.
     pub(super) async fn give_to_victim(&mut self) -> Result<(), Stop> {
         if self.holds(A) {

@@ -97,7 +97,7 @@ impl Schedule {
         }
     }
 
-    /// Runs until no case is left, or until `--fail-fast` ends the test, and returns whether it
+    /// Runs until no case is left, or until a finding ends the test early, and returns whether it
     /// did. If the future is dropped, the results so far remain.
     pub(super) async fn run(&mut self) -> bool {
         loop {
@@ -134,7 +134,8 @@ impl Schedule {
     }
 
     fn has_failed_fast(&self) -> bool {
-        self.cx.options.fail_fast && self.progress.has_finding()
+        let is_fatal = |f: &Finished| f.alone == Alone::Confirmed && confirm::is_fatal(&f.attempt.result);
+        (self.cx.options.fail_fast && self.progress.has_finding()) || self.finished.iter().any(is_fatal)
     }
 
     /// The next case whose result must be confirmed.
@@ -194,7 +195,8 @@ impl Schedule {
                 continue;
             };
             let result = &attempt.result;
-            let must_stop = self.cx.options.fail_fast && result.failure.is_some();
+            let must_stop = confirm::is_fatal(result)
+ || (self.cx.options.fail_fast && result.failure.is_some());
             if result.status == CaseStatus::NotReached && number < ATTEMPTS && !case.is_alone() {
                 self.waiting.push((case, number + 1));
             } else if confirm::is_safety_violation(result)

@@ -426,6 +426,7 @@ impl Stage {
         {}
         self.draining = false;
         for actor in Actor::ALL {
+            self.await_ping(actor).await;
             let Some(call) = self.client(actor).call else {
                 continue;
             };

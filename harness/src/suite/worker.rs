@@ -25,6 +25,10 @@ use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 /// How often a worker is asked for its claims.
 const PING: Duration = Duration::from_millis(100);
 
+/// A running worker is frozen if it ignores a ping for this long, and for four call timeouts more.
+/// A worker with one thread cannot respond to pings during a call.
+const FROZEN: Duration = Duration::from_secs(8);
+
 /// The size limit of a worker's log. It is lower than in a run, because every case has its own
 /// logs.
 const LOG_LIMIT: u64 = 2 << 20;
@@ -44,6 +48,8 @@ struct State {
     /// The cases that it serves, with its worker number in each.
     cases: Vec<(Weak<History>, usize)>,
     killed: bool,
+    /// Since when it has been able to run. `None` while it is paused.
+    running_since: Option<Instant>,
 }
 
 /// Dropping a worker kills it.
@@ -53,6 +59,8 @@ pub(super) struct Worker {
     log: PathBuf,
     /// What the times in the session's stamps count from.
     epoch: Instant,
+    /// How long it may ignore a ping.
+    pub patience: Duration,
     state: Mutex<State>,
     status: watch::Sender<Status>,
 }
@@ -76,11 +84,13 @@ impl Worker {
             group: Pid::from_raw(pid.ok_or("the worker exited at once")?),
             log,
             epoch: Instant::now(),
+            patience: FROZEN + 4 * Duration::from_millis(init.timeout_ms),
             state: Mutex::new(State {
                 session: Session::new(init.worker as usize, link),
                 calls: HashMap::new(),
                 cases: Vec::new(),
                 killed: false,
+                running_since: None,
             }),
             status: watch::Sender::new(Status::Starting),
         });
@@ -190,6 +200,7 @@ impl Worker {
 
     /// Stops the process. Returns whether the kernel shows it as stopped.
     pub(super) async fn pause(&self) -> bool {
+        self.state.lock().running_since = None;
         let _ = killpg(self.group, Signal::SIGSTOP);
         for _ in 0..1000 {
             if Stat::of(self.group.as_raw()).is_some_and(|stat| stat.is_stopped()) {
@@ -205,6 +216,7 @@ impl Worker {
         if let Err(why) = self.read() {
             return self.ended(why);
         }
+        self.state.lock().running_since = Some(Instant::now());
         let _ = killpg(self.group, Signal::SIGCONT);
     }
 
@@ -225,6 +237,11 @@ impl Worker {
             WARNED
                 .call_once(|| eprintln!("warning: {warning}; this applies to every worker's log"));
         }
+    }
+
+    fn is_frozen(&self) -> bool {
+        let since = self.state.lock().running_since;
+        since.is_some_and(|since| since.elapsed().min(self.lag()) > self.patience)
     }
 
     fn ping(&self) {
@@ -255,7 +272,10 @@ impl Worker {
         let cases = state.cases.iter();
         let cases = cases.filter_map(|(case, number)| Some((case.upgrade()?, *number)));
         match heard {
-            Heard::Hello(hello) => drop(self.status.send_replace(Status::Ready(hello))),
+            Heard::Hello(hello) => {
+                state.running_since = Some(Instant::now());
+                self.status.send_replace(Status::Ready(hello));
+            }
             Heard::Claims { claims, pinged } => {
                 cases.for_each(|(case, n)| case.claims(n, &claims, instant(pinged)));
             }
@@ -286,11 +306,14 @@ impl Worker {
         let mut state = self.state.lock();
         let _ = killpg(self.group, Signal::SIGKILL);
         let killed = state.killed;
+        let calls = state.calls.values();
+        let open = calls.filter_map(|(case, actor)| case.state().client(*actor).call.clone());
+        let during = open.min_by_key(|call| call.id).map(|call| format!(" during {}()", call.f));
         let cases = state.cases.iter();
         for (history, number) in cases.filter_map(|(case, n)| Some((case.upgrade()?, *n))) {
             history.exit(number, &why, killed);
             if !killed {
-                history.fail(self.explain(&why));
+                history.fail(self.explain(&format!("{why}{}", during.as_deref().unwrap_or_default())));
             }
         }
         for (_, (history, actor)) in state.calls.drain() {
@@ -346,7 +369,10 @@ async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
             }
             Err(why) => return worker.ended(why),
         }
-        if ping {
+        if ping && worker.is_frozen() {
+            let seconds = worker.patience.as_secs();
+            return worker.ended(format!("stopped responding, even to pings, for {seconds} s"));
+        } else if ping {
             worker.ping();
             worker.trim_log();
         }

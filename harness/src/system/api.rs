@@ -197,12 +197,14 @@ where
     F: Future<Output = Result<T, String>>,
 {
     let end = tokio::time::Instant::now() + within;
+    let mut reason = "no response".to_owned();
     loop {
-        let reason = match tokio::time::timeout_at(end, probe()).await {
+        match tokio::time::timeout_at(end, probe()).await {
             Ok(Ok(found)) => return Ok(found),
-            Ok(Err(reason)) => reason,
-            Err(_) => "no answer".into(),
-        };
+            Ok(Err(why)) => reason = crate::passwords::mask(&why),
+            // The deadline cuts the last probe short, which says nothing about the server.
+            Err(_) => {}
+        }
         if tokio::time::Instant::now() >= end {
             return Err(SystemError::NotReady {
                 system: system.into(),
@@ -224,4 +226,25 @@ pub struct SystemEntry {
     pub name: &'static str,
     pub about: &'static str,
     pub make: fn(Params) -> Result<Box<dyn System>, SystemError>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_last_real_reason_outlives_a_probe_that_the_deadline_cuts_short() {
+        let mut reasons = vec!["NOAUTH"];
+        let probe = || {
+            let reason = reasons.pop();
+            async move {
+                match reason {
+                    Some(reason) => Err::<(), _>(reason.to_owned()),
+                    None => std::future::pending().await,
+                }
+            }
+        };
+        let failed = until_ready("redis", Duration::from_millis(200), probe).await;
+        assert!(failed.is_err_and(|e| e.to_string().contains("NOAUTH")));
+    }
 }

@@ -97,12 +97,14 @@ pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
 /// A line for a message: lossy, without control characters, of bounded length.
 pub(crate) fn shown(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(SHOWN * 4)]);
+    let length = text.chars().count();
+    let text = crate::passwords::mask(&text);
     let mut out: String = text
         .chars()
         .map(|c| if c.is_control() { '·' } else { c })
         .take(SHOWN)
         .collect();
-    if line.len() > out.len() {
+    if length > SHOWN {
         out.push('…');
     }
     out

@@ -2,6 +2,7 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
+use std::sync::Arc;
 
 use fencepost_history::Stamp;
 use fencepost_workloads::protocol::{
@@ -11,6 +12,7 @@ use foldhash::HashMap;
 
 use super::error::{WorkerError, greeting, shown};
 use super::link::{Link, Reading};
+use crate::passwords;
 
 /// Stamps kept for `after`. One older than these counts as the run's beginning,
 /// which only shortens what a grant is certain to hold.
@@ -290,7 +292,10 @@ impl Session {
         }
     }
 
-    fn answer(&mut self, Reply { id, answer }: Reply) -> Result<Heard, WorkerError> {
+    fn answer(&mut self, Reply { id, mut answer }: Reply) -> Result<Heard, WorkerError> {
+        if let Answer::Fail(error) | Answer::Info(error) = &mut answer {
+            mask_passwords(error);
+        }
         let Some(asked) = self.pending.remove(&id) else {
             return Err(self.unasked(id));
         };
@@ -321,7 +326,10 @@ impl Session {
         }
     }
 
-    fn event(&mut self, event: WorkerEvent) -> Result<Heard, WorkerError> {
+    fn event(&mut self, mut event: WorkerEvent) -> Result<Heard, WorkerError> {
+        if let WorkerEvent::Lost { reason, .. } = &mut event {
+            mask_passwords(reason);
+        }
         match &event {
             WorkerEvent::Renew { after, .. } | WorkerEvent::Lost { after, .. } => {
                 if *after >= self.next_id {
@@ -373,9 +381,16 @@ impl Session {
         WorkerError::Rubbish {
             worker,
             line,
-            why,
+            why: passwords::mask(&why),
             text,
         }
+    }
+}
+
+fn mask_passwords(text: &mut Arc<str>) {
+    // Most errors are `busy`, and are read on the path that limits the request rate.
+    if text.contains(['@', '=']) {
+        *text = passwords::mask(text).into();
     }
 }
 

@@ -247,7 +247,7 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
     let count = |status| results.with_status(status).count();
     Some(match results.exit_code() {
         _ if results.interrupted => "The test was interrupted before all cases had run.".into(),
-        _ if results.stopped_early => "The test stopped at its first finding (--fail-fast).".into(),
+        _ if results.stopped_early => "The test stopped at its first failure, so not all cases have run.".into(),
         exit::OK | exit::VIOLATED => return None,
         exit::HARNESS => format!(
             "{} ended with an error.",

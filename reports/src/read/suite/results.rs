@@ -92,7 +92,7 @@ pub struct Results {
     pub cases: Vec<CaseResult>,
     pub seconds: f64,
     pub interrupted: bool,
-    /// `--fail-fast` ended the test at its first finding.
+    /// The test ended at its first failure, because of `--fail-fast` or because every case would hang.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped_early: bool,
     /// A failure of the harness or a server that concerns the whole test.
