@@ -10,6 +10,9 @@ inputs:
   gate:
     description: The gate file (see `fencepost explain ci`), relative to the checkout; gate.toml unless `system` is set
     default: ""
+  known:
+    description: A file from `fencepost accept`, whose findings do not fail the gate
+    default: ""
   out:
     description: The results folder
     default: runs/ci
@@ -56,6 +59,7 @@ runs:
         SYSTEM: ${{ inputs.system }}
         WORKER: ${{ inputs.worker }}
         GATE: ${{ inputs.gate }}
+        KNOWN: ${{ inputs.known }}
         OUT: ${{ inputs.out }}
         OPTIONS: ${{ inputs.options }}
         FENCEPOST_BINARY: ${{ inputs.binary }}
@@ -66,7 +70,7 @@ runs:
         export FENCEPOST="$GITHUB_ACTION_PATH/bin/fencepost"
         # shellcheck disable=SC2086 # OPTIONS is a list of words.
         "$GITHUB_ACTION_PATH/.ci/gate" ${GATE:+"$GATE"} ${SYSTEM:+"--system=$SYSTEM"} ${WORKER:+"--worker=$WORKER"} \
-          --out "$OUT" --format github $OPTIONS
+          ${KNOWN:+"--known=$KNOWN"} --out "$OUT" --format github $OPTIONS
     # actions/cache itself would save nothing after a gate that fails.
     - name: Save the build
       if: ${{ !cancelled() && inputs.binary == '' && steps.cache.outputs.cache-hit != 'true' }}

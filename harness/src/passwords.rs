@@ -11,7 +11,14 @@ const MASK: &str = "***";
 
 /// The endings of option and field names whose value is a password.
 const NAMES: [&str; 8] = [
-    "password", "passwd", "pass", "pwd", "secret", "auth", "token", "secret_key",
+    "password",
+    "passwd",
+    "pass",
+    "pwd",
+    "secret",
+    "auth",
+    "token",
+    "secret_key",
 ];
 
 /// The passwords in URLs, such as `redis://app:PASSWORD@db`, and in `password=PASSWORD`.
@@ -41,7 +48,9 @@ fn find(text: &[u8]) -> Vec<Range<usize>> {
         }
     };
     let urls = find_iter(text, "://").filter_map(in_url);
-    let mut found: Vec<_> = urls.chain(find_iter(text, "assword=").map(in_pair)).collect();
+    let mut found: Vec<_> = urls
+        .chain(find_iter(text, "assword=").map(in_pair))
+        .collect();
     found.retain(|range| !range.is_empty());
     found.sort_by_key(|range| range.start);
     found
@@ -71,7 +80,10 @@ pub(crate) fn mask_logs(dir: &Path) {
             Ok(())
         };
         if let Err(e) = overwrite() {
-            eprintln!("warning: {} may contain passwords: {e}", log.path().display());
+            eprintln!(
+                "warning: {} may contain passwords: {e}",
+                log.path().display()
+            );
         }
     }
 }
@@ -94,7 +106,9 @@ pub(crate) fn mask_settings(value: &mut Value) {
         Value::Array(words) => {
             let mut option = String::new();
             for word in words {
-                let own = word.as_str().filter(|w| w.starts_with('-') && !w.contains('='));
+                let own = word
+                    .as_str()
+                    .filter(|w| w.starts_with('-') && !w.contains('='));
                 // `redis-cli -a PASSWORD`
                 let next = own.map(|w| if w == "-a" { "--auth" } else { w }.to_owned());
                 mask_named(if next.is_some() { "" } else { &option }, word);
@@ -116,7 +130,10 @@ mod tests {
     #[test]
     fn only_the_password_is_masked() {
         for (text, masked) in [
-            ("no redis://app:pw@db/0 here", "no redis://app:***@db/0 here"),
+            (
+                "no redis://app:pw@db/0 here",
+                "no redis://app:***@db/0 here",
+            ),
             ("redis://:p@ss@db:1/0", "redis://:***@db:1/0"),
             ("amqp://u:a/b@db", "amqp://u:***@db"),
             ("a://u:x@h b://u:y@h", "a://u:***@h b://u:***@h"),
@@ -135,7 +152,10 @@ mod tests {
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         for _ in 0..5000 {
             let text: String = (0..9).map(|_| pieces[rng.random_range(0..10)]).collect();
-            assert!(!mask(&format!("{text} a://u:SECRET@h")).contains("SECRET"), "{text}");
+            assert!(
+                !mask(&format!("{text} a://u:SECRET@h")).contains("SECRET"),
+                "{text}"
+            );
         }
     }
 

@@ -136,6 +136,23 @@ pub fn list(items: &[&str]) -> String {
     }
 }
 
+/// Breaks a line that is wider than `width`, at a space if it has one near the end. The later lines
+/// start with `indent`.
+pub(crate) fn fold(line: &str, width: usize, indent: &str) -> Vec<String> {
+    let width = width.max(2 * indent.len() + 2);
+    let (mut lines, mut rest) = (Vec::new(), line.to_owned());
+    while let Some((end, _)) = rest.char_indices().nth(width) {
+        let end = rest[..end]
+            .rfind(' ')
+            .filter(|at| *at > width / 2)
+            .unwrap_or(end);
+        lines.push(rest[..end].to_owned());
+        rest = format!("{indent}{}", rest[end..].trim_start());
+    }
+    lines.push(rest);
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

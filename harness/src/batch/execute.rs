@@ -24,12 +24,13 @@ const ENDING: Duration = Duration::from_secs(120);
 /// `limit`.
 pub(crate) async fn run(
     planned: &Planned,
+    test_options: &[OsString],
     dir: &Path,
     limit: Duration,
     stop: watch::Receiver<bool>,
 ) -> Row {
     let started = Instant::now();
-    let mut row = match output(planned, dir, limit, stop).await {
+    let mut row = match output(planned, test_options, dir, limit, stop).await {
         Ok(output) => row(planned, &output, dir),
         Err(e) => Row::new(planned, Came::Judged(Outcome::HarnessFailure), e),
     };
@@ -46,6 +47,7 @@ pub(crate) async fn run(
 
 async fn output(
     planned: &Planned,
+    test_options: &[OsString],
     dir: &Path,
     limit: Duration,
     mut stop: watch::Receiver<bool>,
@@ -56,6 +58,9 @@ async fn output(
     let mut args: Vec<OsString> = planned.command().into_iter().map(Into::into).collect();
     // These go first, because the command of a test ends with its worker's.
     args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
+    if planned.test.is_some() {
+        args.splice(1..1, test_options.iter().cloned());
+    }
     let stopped = async {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}

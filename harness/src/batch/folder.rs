@@ -6,8 +6,9 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::judge::NO_TOKEN;
-use fencepost_checker::verdict::VerdictFile;
+use fencepost_checker::verdict::{Outcome, VerdictFile};
 use fencepost_history::run::Facts;
+use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::row::{Planned, Row};
 use fencepost_reports::summary::first_of;
@@ -52,6 +53,25 @@ pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
     read(dir, "verdict.json")
 }
 
+/// A clause for each fault of a `schedule.jsonl` that never started. The history has no event of
+/// such a fault, so the verdict can only count it.
+fn never_started(schedule: &str) -> Vec<String> {
+    let lines = read_lines(schedule).unwrap_or_default();
+    let Some(Line::Plans { plans, .. }) = lines.first() else {
+        return Vec::new();
+    };
+    let has_started =
+        |at| (lines.iter()).any(|line| matches!(line, Line::Action { plan, .. } if *plan == at));
+    let missed = plans.iter().enumerate().filter(|(at, _)| !has_started(*at));
+    let clause = |(at, plan): (usize, &Plan)| {
+        let (number, names) = (at + 1, plan.fault.as_deref().unwrap_or("a mix"));
+        format!(
+            "; fault {number} ({names}) never started, because its time or trigger did not come"
+        )
+    };
+    missed.map(clause).collect()
+}
+
 /// What came of a run that was planned so.
 ///
 /// # Errors
@@ -59,6 +79,10 @@ pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
 pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let (ran, verdict) = (ran(dir)?, verdict(dir)?);
     let mut row = Row::judged(planned, &verdict);
+    if verdict.outcome == Outcome::FaultNotApplied {
+        let schedule = fs::read_to_string(dir.join("schedule.jsonl")).unwrap_or_default();
+        row.reason.extend(never_started(&schedule));
+    }
     row.figures = figures(&read(dir, "latency.json")?, dir);
     row.undemanded = verdict.warnings.clone();
     row.undemanded.retain(|note| note.starts_with(NO_TOKEN));

@@ -50,6 +50,7 @@ pub async fn carry_out(
             running.push(tried(
                 planned,
                 results.dir().to_owned(),
+                results.test_options.clone(),
                 pool.retries,
                 stopped.clone(),
             ));
@@ -74,6 +75,7 @@ pub async fn carry_out(
 async fn tried(
     planned: Planned,
     out: std::path::PathBuf,
+    test_options: Vec<std::ffi::OsString>,
     retries: u32,
     stop: watch::Receiver<bool>,
 ) -> Row {
@@ -81,7 +83,7 @@ async fn tried(
     let mut failed = Vec::new();
     loop {
         let limit = planned.length() + SLACK;
-        let mut row = execute::run(&planned, &dir, limit, stop.clone()).await;
+        let mut row = execute::run(&planned, &test_options, &dir, limit, stop.clone()).await;
         let again =
             row.outcome == Came::Judged(Outcome::HarnessFailure) && failed.len() < retries as usize;
         if !again || *stop.borrow() {

@@ -1,6 +1,7 @@
 //! The folder of many runs: one JSON file that is always whole, and what is told from it.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -36,6 +37,8 @@ pub struct Results {
     name: &'static str,
     title: String,
     file: File,
+    /// Further options of every `fencepost test` among the runs.
+    pub(crate) test_options: Vec<OsString>,
     /// Of the folder: two programs in it would take each other's runs for leftovers.
     _lock: Claim,
 }
@@ -103,6 +106,7 @@ impl Results {
             dir: dir.canonicalize().map_err(|e| format!("{shown}: {e}"))?,
             name,
             title: title.into(),
+            test_options: Vec::new(),
             file: File {
                 format: 1,
                 planned,
@@ -149,6 +153,7 @@ impl Results {
                 .map_err(|e| format!("{}: {e}", dir.display()))?,
             name,
             title: title.into(),
+            test_options: Vec::new(),
             file,
         };
         results.take_up()?;

@@ -81,10 +81,23 @@ fn bad(rows: &[Row]) -> impl Iterator<Item = &Row> {
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
 }
 
+/// The summary of one run, with its headings two levels down.
+fn own_summary(dir: &Path, run: &str) -> String {
+    let own = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
+    let demoted = |line: &str| format!("{}{line}\n", if line.starts_with('#') { "##" } else { "" });
+    format!("\n{}", own.lines().map(demoted).collect::<String>())
+}
+
 /// What is told at length is the first finding that decides the exit code.
 fn first(dir: &Path, rows: &[Row], code: u8) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
-        return String::new();
+        // A gate that passes still shows its known findings.
+        let known = rows
+            .iter()
+            .filter(|r| r.planned.test.is_some() && !r.reason.is_empty());
+        return known
+            .map(|row| own_summary(dir, &row.planned.run))
+            .collect();
     };
     let run = &row.planned.run;
     let mut text = format!(
@@ -93,11 +106,9 @@ fn first(dir: &Path, rows: &[Row], code: u8) -> String {
         row.word(),
         md(&clip(&row.said(), REASON))
     );
-    // The run's own summary knows nothing of thresholds. Its headings go two levels down.
-    let own = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
-    for line in own.lines().filter(|_| !row.fails_by_threshold()) {
-        let heading = if line.starts_with('#') { "##" } else { "" };
-        text += &format!("{heading}{line}\n");
+    // The run's own summary knows nothing of thresholds.
+    if !row.fails_by_threshold() {
+        text += own_summary(dir, run).trim_start();
     }
     if dir.join(run).join("report.html").exists() {
         text += &format!("\nReport: {}/report.html\n", md(run));

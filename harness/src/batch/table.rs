@@ -25,6 +25,9 @@ pub(crate) const HEADER: [&str; 8] = [
 
 const PASSED: &str = "passed";
 
+/// The width of a table if the output is not a terminal.
+const REDIRECTED_WIDTH: u16 = 100;
+
 /// Seeds that a cell names.
 const NAMED: usize = 10;
 
@@ -213,6 +216,9 @@ pub fn plain<'a>(
         .load_style(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()))
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(header);
+    if table.width().is_none() {
+        table.set_width(REDIRECTED_WIDTH);
+    }
     table.add_rows(rows);
     table
 }

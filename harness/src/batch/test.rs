@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_reports::row::{Came, Planned, PlannedTest, Row};
@@ -90,7 +91,9 @@ pub(crate) fn only_case(results: &Results, dir: &Path) -> Option<PathBuf> {
 
 fn row_of(planned: &Planned, results: Results) -> Row {
     let first = |status| {
-        let mut cases = results.with_status(status);
+        let mut cases = results
+            .with_status(status)
+            .filter(|case| case.known.is_none());
         let case = cases.next()?;
         let reason = match &case.failure {
             Some(failure) => format!("{}: {}", failure.check, failure.explanation),
@@ -105,7 +108,20 @@ fn row_of(planned: &Planned, results: Results) -> Row {
     let (outcome, reason) = match results.exit_code() {
         exit::OK if must_fail => (Outcome::NotSeen, Some("the test passed".into())),
         exit::VIOLATED if must_fail => (Outcome::AsExpected, None),
-        exit::OK => (Outcome::AsExpected, None),
+        exit::OK => {
+            let known = results.findings().len() as u64;
+            (
+                Outcome::AsExpected,
+                (known > 0).then(|| plural(known, "known finding")),
+            )
+        }
+        exit::NOT_SEEN => {
+            let stale = results.stale_known.join("; ");
+            (
+                Outcome::NotSeen,
+                Some(format!("a known finding no longer occurs: {stale}")),
+            )
+        }
         exit::VIOLATED => (Outcome::Violated, first(CaseStatus::Failed)),
         exit::INTERRUPTED => (Outcome::Interrupted, Some("the test was stopped".into())),
         exit::HARNESS => (
@@ -153,7 +169,7 @@ pub(crate) fn text(planned: &Planned, batch: &Path) -> Option<String> {
 /// The arguments of `fencepost` that repeat the first failed case, if this run is a test with one.
 pub(crate) fn repeat_finding(planned: &Planned, batch: &Path) -> Option<Vec<String>> {
     let results = Results::read(&batch.join(&planned.run)).ok()?;
-    let case = results.with_status(CaseStatus::Failed).next()?;
+    let case = results.new_failures().next()?;
     Some(case.repeat.get(1..)?.to_vec())
 }
 

@@ -1,16 +1,22 @@
 //! `fencepost compare`: runs, or results of many, side by side.
 
+mod findings;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
+use fencepost_reports::suite::RESULTS_FILE;
 
 use super::process::fail;
 use crate::batch::{Results, Row, folder, noise, table};
 
-/// Show significant differences between runs, gates or matrices
+/// Show the differences between tests, runs, gates or matrices
+///
+/// For two folders of `fencepost test`, this lists the findings that are new, fixed and unchanged,
+/// and the exit code is 1 if the second has a new one.
 ///
 /// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
 /// is the subject of the comparison. A result is called better or worse only if it differs by more
@@ -18,12 +24,27 @@ use crate::batch::{Results, Row, folder, noise, table};
 /// positive rate of at most 1%.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Run folders, folders of `fencepost ci` or `fencepost matrix`, or their JSON files
+    /// Two test folders; or run folders, folders of `fencepost ci` or `fencepost matrix`, or their
+    /// JSON files
     #[arg(required = true, num_args = 2.., value_name = "RUNS")]
     runs: Vec<PathBuf>,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
+    let is_test = |path: &PathBuf| path.join(RESULTS_FILE).exists();
+    match &args.runs[..] {
+        [before, after] if is_test(before) && is_test(after) => {
+            return findings::compare(before, after)
+                .map_or_else(|e| fail(exit::MALFORMED, e), ExitCode::from);
+        }
+        runs if runs.iter().any(is_test) => {
+            return fail(
+                exit::USAGE,
+                "a test can only be compared with one other test; name two test folders",
+            );
+        }
+        _ => {}
+    }
     let all: Result<Vec<Vec<Row>>, String> = args.runs.iter().map(|path| read(path)).collect();
     let all = match all {
         Ok(all) => all,

@@ -108,7 +108,7 @@ fn table(explorer: &Explorer) -> Table {
     }
     let header = ["fault", "target"].into_iter();
     let header = header.chain(leases.iter().map(|l| when(*l)));
-    let header = header.chain(["others waiting", "together with"]);
+    let header = header.chain(["waiters", "with"]);
     let lines = all.into_iter().map(|((fault, hit), met)| {
         let times = |lease| match met.leases.get(lease) {
             Some(0) => "never".to_owned(),

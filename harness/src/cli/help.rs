@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Test a lock",
-        &["test", "run", "ci", "init", "worker-check"],
+        &["test", "run", "ci", "accept", "init", "worker-check"],
     ),
     ("Search for bugs", &["matrix", "hunt", "shrink"]),
     ("Read results", &["check", "report", "compare", "serve"]),

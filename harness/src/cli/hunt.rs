@@ -146,9 +146,9 @@ fn is_over(rows: &[Row]) -> bool {
     rows.iter().any(found) || (rows.len() >= IN_VAIN && last.all(|r| !r.is_measured()))
 }
 
-/// Only what broke, or could not run, is worth its room.
+/// Removes a run that passed. The summary prints a command for any other, which needs its scenario.
 fn forget(dir: &Path, row: &Row) -> Result<(), String> {
-    if found(row) || !row.is_measured() {
+    if row.code() != Some(exit::OK) {
         return Ok(());
     }
     let run = dir.join(&row.planned.run);

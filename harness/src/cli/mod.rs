@@ -1,5 +1,6 @@
 //! The command line: one file a subcommand, and one for the hidden ones.
 
+mod accept;
 mod bench;
 mod check;
 mod ci;
@@ -54,6 +55,7 @@ enum Cmd {
     Explain(explain::Args),
     Matrix(matrix::Args),
     Ci(ci::Args),
+    Accept(accept::Args),
     Selftest(selftest::Args),
     Compare(compare::Args),
     Hunt(hunt::Args),
@@ -90,6 +92,7 @@ pub fn main() -> ExitCode {
         Cmd::Explain(args) => explain::main(&args),
         Cmd::Matrix(args) => matrix::main(&args),
         Cmd::Ci(args) => ci::main(&args),
+        Cmd::Accept(args) => accept::main(&args),
         Cmd::Selftest(args) => selftest::main(&args),
         Cmd::Compare(args) => compare::main(&args),
         Cmd::Hunt(args) => hunt::main(&args),

@@ -2,7 +2,7 @@
 
 mod thorough;
 
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use fencepost_checker::exit;
 use fencepost_history::units;
 use fencepost_reports::row::Planned;
-use fencepost_reports::suite::{self as pages, Results};
+use fencepost_reports::suite::{self as pages, CaseStatus, Results};
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
@@ -20,7 +20,8 @@ use super::show;
 use crate::host::HostKind;
 use crate::out::raw;
 use crate::outputs;
-use crate::suite::{self, NO_SYSTEM, Options};
+use crate::suite::known::KnownFindings;
+use crate::suite::{self, NO_SYSTEM, Options, Selection};
 use crate::system::{System, Which};
 use crate::testbed::network;
 
@@ -51,9 +52,21 @@ pub(crate) struct Args {
     /// The lease to request [default: 1s, or the shortest that the service grants]
     #[arg(long, value_name = "TIME", value_parser = units::duration)]
     ttl: Option<Duration>,
-    /// Run only this case, such as release/2/delay-past-lease
-    #[arg(long, value_name = "NAME")]
-    case: Option<String>,
+    /// Run only these cases, such as release/2/delay-past-lease or 'renew/*'; may be repeated
+    #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
+    case: Vec<String>,
+    /// Run each case of --case this many times, alone, and report how often it fails
+    #[arg(long, value_name = "N", requires = "case")]
+    repeat: Option<NonZeroU32>,
+    /// Print the cases of this lock, and run only those that record its requests
+    #[arg(long, conflicts_with_all = ["thorough", "repeat", "out"])]
+    list_cases: bool,
+    /// A file from `fencepost accept`, whose findings do not fail the test
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
+    /// Fail if a known finding no longer occurs
+    #[arg(long, requires = "known")]
+    strict_known: bool,
     /// Also combine steps and disturbances, then kill, partition and skew the clocks of the
     /// servers
     #[arg(long, conflicts_with = "case")]
@@ -83,9 +96,14 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let (options, system) = match options(args) {
+    let (mut options, system) = match options(args) {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
+    };
+    let known = options.known.clone();
+    let finish = |(dir, mut results): (PathBuf, Results)| {
+        known.apply(&mut results);
+        conclude(&dir, &results, args.json)
     };
     if args.thorough && !args.first_stage {
         let request = thorough::Request {
@@ -95,7 +113,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
             progress_bar: &|| progress_bar(args.json),
         };
         let tested = thorough::run(&request, &options, system.as_deref());
-        return tested.map_or_else(|code| code, |(dir, all)| conclude(&dir, &all, args.json));
+        return tested.map_or_else(|code| code, finish);
     }
     // A lock without a server may use any service of this machine, so it keeps the machine's
     // network.
@@ -108,6 +126,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(65_536), most);
     }
+    let scratch = args.list_cases.then(tempfile::tempdir).and_then(Result::ok);
+    options.out = (scratch.as_ref().map(|dir| dir.path().into())).or(options.out);
     let bar = progress_bar(args.json);
     let tested = block_on(suite::run(options, system.map(Into::into).as_ref(), &bar));
     bar.finish_and_clear();
@@ -115,8 +135,42 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(code) => code,
         Ok(Err(e)) => fail(e.exit_code(), e),
         Ok(Ok(tested)) if args.first_stage => thorough::print_first_stage(tested),
-        Ok(Ok((dir, results))) => conclude(&dir, &results, args.json),
+        Ok(Ok((_, results))) if args.list_cases => list_cases(&results, args.json),
+        Ok(Ok(tested)) => finish(tested),
     }
+}
+
+fn list_cases(results: &Results, json: bool) -> ExitCode {
+    let cases = results.cases.iter();
+    let mut cases: Vec<_> = cases
+        .filter(|case| case.status != CaseStatus::NotApplicable)
+        .collect();
+    cases.sort_by_key(|case| &case.id);
+    if json {
+        let entries = cases
+            .iter()
+            .map(|c| serde_json::json!({"id": c.id, "description": c.description}));
+        raw(serde_json::Value::Array(entries.collect()));
+    }
+    for case in cases.iter().filter(|_| !json) {
+        println!("{}", case.id);
+        show::wrapped("    ", &case.description);
+    }
+    for case in results
+        .cases
+        .iter()
+        .filter(|case| case.folder.is_some() && case.status != CaseStatus::Passed)
+    {
+        eprintln!(
+            "warning: {} did not pass, so the cases of its requests may be missing",
+            case.id
+        );
+    }
+    ExitCode::from(if results.interrupted {
+        exit::INTERRUPTED
+    } else {
+        exit::OK
+    })
 }
 
 /// `fencepost check` on the folder of a test.
@@ -161,7 +215,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
     }
-    if let Some(name) = (args.case.as_ref()).and_then(|id| id.strip_prefix(thorough::PREFIX)) {
+    if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
         return Err(format!(
             "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
         ));
@@ -208,7 +262,13 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         start_timeout: args.start_timeout,
         jobs: args.jobs.map(NonZeroUsize::get),
         fail_fast: args.fail_fast,
-        case: args.case.clone(),
+        cases: Selection::new(&args.case)?,
+        repeat: args.repeat.map(NonZeroU32::get),
+        only_lists: args.list_cases,
+        known: KnownFindings {
+            is_strict: args.strict_known,
+            ..(args.known.as_deref()).map_or(Ok(KnownFindings::default()), KnownFindings::read)?
+        },
         thorough: args.thorough,
         out: args.out.clone(),
         flags: flags.flatten().collect(),

@@ -9,31 +9,44 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::signal::killpg;
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getpid};
 use parking_lot::Mutex;
+use tokio::process::Command;
 
 /// From `fcntl.h`. It selects the signal that replaces SIGIO.
 const F_SETSIG: libc::c_int = 10;
 
 static PIPES: Mutex<Vec<(Pid, [OwnedFd; 2])>> = Mutex::new(Vec::new());
 
-/// Has the kernel kill this process group when the current process ends.
-pub(super) fn attach(group: Pid) -> io::Result<()> {
-    let (reader, writer) = io::pipe()?;
-    let ends = [OwnedFd::from(reader), writer.into()];
-    let settings = [
-        (libc::F_SETOWN, -group.as_raw()),
-        (F_SETSIG, libc::SIGKILL),
-        (libc::F_SETFL, libc::O_ASYNC),
-    ];
-    for end in &ends {
-        for (command, value) in settings {
-            // SAFETY: the descriptor is open, and each of these commands takes an integer.
-            Errno::result(unsafe { libc::fcntl(end.as_raw_fd(), command, value) })?;
-        }
+pub(super) struct Lifeline([OwnedFd; 2]);
+
+impl Lifeline {
+    /// Ties the process group of `command` to a new pipe. The child does that itself, so that it
+    /// cannot start a process before it is tied. It must lead its group by then.
+    pub(super) fn attach(command: &mut Command) -> io::Result<Lifeline> {
+        let (reader, writer) = io::pipe()?;
+        let ends = [reader.as_raw_fd(), writer.as_raw_fd()];
+        let tie = move || {
+            let settings = [
+                (libc::F_SETOWN, -getpid().as_raw()),
+                (F_SETSIG, libc::SIGKILL),
+                (libc::F_SETFL, libc::O_ASYNC),
+            ];
+            for (end, (setting, value)) in ends.iter().flat_map(|end| settings.map(|s| (*end, s))) {
+                // SAFETY: the descriptor is open, and each of these settings is an integer.
+                Errno::result(unsafe { libc::fcntl(end, setting, value) })?;
+            }
+            Ok(())
+        };
+        // SAFETY: `tie` makes only async-signal-safe calls.
+        unsafe { command.pre_exec(tie) };
+        Ok(Lifeline([reader.into(), writer.into()]))
     }
-    let mut pipes = PIPES.lock();
-    pipes.retain(|(group, _)| killpg(*group, None).is_ok());
-    pipes.push((group, ends));
-    Ok(())
+
+    /// Keeps the pipe open for as long as `group` has processes.
+    pub(super) fn keep(self, group: Pid) {
+        let mut pipes = PIPES.lock();
+        pipes.retain(|(group, _)| killpg(*group, None).is_ok());
+        pipes.push((group, self.0));
+    }
 }

@@ -59,7 +59,10 @@ pub(crate) fn last_lines(path: &Path) -> Vec<String> {
 /// A line without colours and other control sequences.
 fn plain(line: &str) -> String {
     let text = without_colours(line.into()).replace(char::is_control, "");
-    crate::passwords::mask(text.trim()).chars().take(WIDTH).collect()
+    crate::passwords::mask(text.trim())
+        .chars()
+        .take(WIDTH)
+        .collect()
 }
 
 #[cfg(test)]

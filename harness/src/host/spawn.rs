@@ -16,6 +16,7 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::sync::{oneshot, watch};
 
+use super::lifeline::Lifeline;
 use super::namespace::NetNs;
 use super::{HostError, RunAs, Unit, UnitId, proc};
 
@@ -70,9 +71,11 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
         id,
         reason: format!("{program}: {e}"),
     };
+    let lifeline = matches!(id, UnitId::Worker(_)).then(|| Lifeline::attach(&mut command));
+    let lifeline = lifeline.transpose().map_err(failed)?;
     let child = keeper_spawn(command).await.map_err(failed)?;
-    if let (UnitId::Worker(_), Some(pid)) = (id, child.id()) {
-        super::lifeline::attach(Pid::from_raw(pid.cast_signed())).map_err(failed)?;
+    if let Some((lifeline, pid)) = lifeline.zip(child.id()) {
+        lifeline.keep(Pid::from_raw(pid.cast_signed()));
     }
     Ok(child)
 }

@@ -68,7 +68,8 @@ impl LogLimiter {
         LogLimiter { stop, task }
     }
 
-    /// Trims the logs once more and masks their passwords. Returns a warning for each log that was ever trimmed.
+    /// Trims the logs once more and masks their passwords. Returns a warning for each log that was
+    /// ever trimmed.
     pub(crate) async fn stop(self) -> BTreeSet<String> {
         drop(self.stop);
         self.task.await.unwrap_or_default()

@@ -6,21 +6,18 @@ use fencepost_reports::{ReportError, track_record};
 use super::outcome::{Row, State};
 use crate::batch::table::plain;
 
-const HEADER: [&str; 7] = [
-    "",
-    "bug",
-    "in",
-    "reported as",
-    "after",
-    "found",
-    "correct version passed",
-];
+const HEADER: [&str; 5] = ["", "bug", "reported as", "found", "correct version\npassed"];
 
 pub(crate) fn text(rows: &[Row]) -> String {
     let lines = rows.iter().map(|row| {
-        let mut cells = cells(row);
-        cells[1] = row.name.clone();
-        cells.to_vec()
+        let [mark, _, by, flagged, _, caught, clean] = cells(row);
+        vec![
+            mark,
+            format!("{}\n  in {by}", row.name),
+            flagged,
+            caught,
+            clean,
+        ]
     });
     let mut text = format!("{}\n", plain(HEADER, lines));
     for row in rows.iter().filter(|r| r.state != State::Proven) {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
-use fencepost_reports::suite::{CaseResult, CaseStatus};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
 
 use super::context::Context;
 use super::history::Actor;
@@ -62,7 +62,7 @@ impl Drop for Starting {
 pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
     let cx = &*starting.0.clone();
     let mut result = planned(cx, case);
-    let folder = format!("cases/{}", case.id().replace('/', "-"));
+    let folder = folder_of(&result.id);
     let dir = cx.dir.join(&folder);
     let number = cx.started.fetch_add(1, Ordering::Relaxed) + 1;
     let lock_name = format!("fp{}-{number:04}", cx.cluster.run_id);
@@ -105,6 +105,15 @@ pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
             .map_err(|e| format!("{}: {e}", dir.display()))?;
         verdict::judge_case(&dir, &mut result, stage.waived)
     });
+    // The disturbed request says nothing about a failure that points to another method.
+    let is_about_request = (result.failure.as_ref()).is_some_and(|f| f.method == result.method);
+    if is_about_request && !stage.sent_from.is_empty() {
+        result.source.get_or_insert_default().frames = std::mem::take(&mut stage.sent_from);
+    }
+    result.known = cx
+        .options
+        .known
+        .of(&cx.lock.facts.name, &result, case.is_race());
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
@@ -115,9 +124,35 @@ pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
     }
 }
 
+/// Runs a case in fresh processes. No other case may be running.
+pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case) -> Attempt {
+    cx.rivals.retire().await;
+    run(Starting::new(cx), case).await
+}
+
+/// Runs a case as often as `--repeat` demands. Returns its first failure, or else its last attempt.
+pub(super) async fn repeat(cx: &Arc<Context>, case: &Case) -> Attempt {
+    let mut kept = run_alone(cx, case).await;
+    let mut repeats = Repeats::default();
+    (repeats.runs, repeats.failed) = (1, kept.result.failure.is_some().into());
+    while repeats.runs < cx.options.repeat.unwrap_or(1) {
+        set_aside(cx, &mut kept.result);
+        let mut next = run_alone(cx, case).await;
+        repeats.runs += 1;
+        repeats.failed += u32::from(next.result.failure.is_some());
+        match kept.result.failure {
+            Some(_) => set_aside(cx, &mut next.result),
+            None => kept = next,
+        }
+    }
+    kept.result.repeats = Some(repeats);
+    kept
+}
+
 /// Renames the folder of an attempt, so that the next attempt does not replace it.
 pub(super) fn set_aside(cx: &Context, result: &mut CaseResult) {
-    let Some(folder) = &mut result.folder else {
+    let own = folder_of(&result.id);
+    let Some(folder) = result.folder.as_mut().filter(|folder| **folder == own) else {
         return;
     };
     let later = (2..).map(|number| format!("{folder}-attempt-{number}"));
@@ -129,10 +164,15 @@ pub(super) fn set_aside(cx: &Context, result: &mut CaseResult) {
     }
 }
 
+fn folder_of(id: &str) -> String {
+    format!("cases/{}", id.replace('/', "-"))
+}
+
 fn planned(cx: &Context, case: &Case) -> CaseResult {
     let id = case.id();
     let mut result = CaseResult::new(&id, case.describe(), case.method());
-    result.repeat = cx.options.command(Some(&id));
+    result.repeat = cx.options.command(&[id]);
+    result.request = case.injections().last().map(|i| i.request.command.clone());
     result
 }
 

@@ -47,7 +47,8 @@ pub(super) fn is_fatal(result: &CaseResult) -> bool {
 /// Whether a result would keep the test from passing.
 pub(super) fn is_bad(result: &CaseResult) -> bool {
     match result.status {
-        CaseStatus::Failed | CaseStatus::Unknown | CaseStatus::Error => true,
+        CaseStatus::Failed => result.known.is_none(),
+        CaseStatus::Unknown | CaseStatus::Error => true,
         CaseStatus::NotReached => result.id == result.method,
         _ => false,
     }

@@ -86,6 +86,11 @@ pub(super) async fn discover(
         return Err(failure);
     }
     stage.lock = lock;
+    // A broken release may have left the first name taken.
+    let name = stage.other_name(2);
+    let name = std::mem::replace(&mut stage.name, name);
+    stage.lock.helpers = stage.find_helpers().await;
+    stage.name = name;
     Ok((stage, hello))
 }
 

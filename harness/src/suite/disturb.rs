@@ -32,6 +32,7 @@ pub(super) async fn operation(
     for (nth, injection) in injections.iter().enumerate() {
         running.proceed(stage).await;
         let exchange = hold_traffic(stage, injection).await?;
+        stage.sent_from = stage.call_site(operation).await;
         let name = injection.disturbance.about().name;
         let mut held = Held::new(stage, &mut running, exchange, name, trap(nth + 1));
         injection.disturbance.apply(&mut held).await?;

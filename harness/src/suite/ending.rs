@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use fencepost_workloads::protocol::Answer;
+
 use super::history::Actor::{self, A, A2};
 use super::stage::{OTHER, Stage};
 
@@ -24,7 +26,28 @@ pub(super) async fn run(stage: &mut Stage) -> bool {
         }
         stage.let_go(rival, other).await;
     }
-    stage.obtain(rival, &name).await && (!stage.is_idle(A) || use_again(stage, rival).await)
+    let works =
+        stage.obtain(rival, &name).await && (!stage.is_idle(A) || use_again(stage, rival).await);
+    if !works {
+        ask_bystander(stage).await;
+    }
+    works
+}
+
+/// Has a client that has not failed try once. That shows whether the lock is taken, or whether only
+/// one client cannot get it.
+async fn ask_bystander(stage: &mut Stage) {
+    let has_failed = |actor| {
+        matches!(
+            stage.client(actor).last,
+            Some((_, Answer::Fail(_) | Answer::Info(_)))
+        )
+    };
+    let mut rivals = stage.rivals().iter().copied();
+    if let Some(bystander) = rivals.find(|rival| stage.is_idle(*rival) && !has_failed(*rival)) {
+        stage.acquire(bystander, Duration::ZERO);
+        stage.returned(bystander, stage.leases(0.3)).await;
+    }
 }
 
 /// A keeps what it holds across renewals, while rivals try to take it.

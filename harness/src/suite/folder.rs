@@ -72,7 +72,7 @@ fn scenario(cx: &Context, case: &Case, stage: &Stage) -> Scenario {
 }
 
 fn run_file(cx: &Context, scenario: &Scenario, stage: &Stage) -> RunFile {
-    let command = cx.options.command(Some(&scenario.name));
+    let command = cx.options.command(std::slice::from_ref(&scenario.name));
     let mut run = record::describe(
         scenario,
         cx.lock.facts.clone(),

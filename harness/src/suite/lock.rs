@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use fencepost_history::{Baseline, Mode};
+use fencepost_reports::suite::Frame;
 use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
 use tokio::sync::SetOnce;
 
@@ -58,6 +59,8 @@ pub(super) struct Lock {
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
     pub uses_quorum: bool,
+    /// The frames of the client that send every request.
+    pub helpers: Vec<Frame>,
     pub measured: Arc<Measured>,
     /// Set once an attempt just after a holder's death has been granted. All cases share it.
     pub grants_early_attempts: Arc<AtomicBool>,
@@ -80,6 +83,7 @@ impl Lock {
             synchronised_clocks: false,
             owns_servers: false,
             uses_quorum: false,
+            helpers: Vec::new(),
             measured: Arc::default(),
             grants_early_attempts: Arc::default(),
             facts,

@@ -7,6 +7,7 @@
 //! folder, and the ordinary checks give its [`verdict`].
 
 mod calibrate;
+mod call_site;
 mod capacity;
 mod case;
 mod cluster;
@@ -19,6 +20,7 @@ mod ending;
 mod faults;
 mod folder;
 mod history;
+pub(crate) mod known;
 mod lock;
 mod moves;
 mod operation;
@@ -28,6 +30,8 @@ mod progress;
 mod rivals;
 mod schedule;
 mod scripts;
+mod selection;
+mod source;
 mod stage;
 mod steps;
 mod trace;
@@ -38,7 +42,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CaseStatus, RESULTS_FILE, Results};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
 use indicatif::ProgressBar;
 
 use self::capacity::Capacity;
@@ -49,6 +53,7 @@ pub(crate) use self::options::Options;
 use self::progress::Progress;
 use self::rivals::Rivals;
 use self::schedule::Schedule;
+pub(crate) use self::selection::Selection;
 use crate::host::HostOptions;
 use crate::images::Say;
 use crate::record::{FolderError, LogLimiter, RunFolder};
@@ -167,9 +172,8 @@ async fn test(
     results.failure = exited_server(testbed).await;
     results.operations = schedule.operations();
     results.cases = schedule.into_results();
-    if let Some(id) = &cx.options.case {
-        only(&mut results, id)?;
-    }
+    only(&mut results, &cx.options.cases)?;
+    source::attach(&mut results.cases);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
 }
@@ -187,7 +191,8 @@ fn empty_results(options: &Options, lock: &lock::Lock, bar: &ProgressBar) -> Res
             eprintln!("warning: --ttl has no effect, because the lock has no lease. {advice}.")
         });
     }
-    let mut results = Results::new(options.command(options.case.as_deref()), lock.facts.clone());
+    let mut results = Results::new(options.command(&options.cases.0), lock.facts.clone());
+    results.selection.clone_from(&options.cases.0);
     results.renews = lock.renews;
     results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
     results
@@ -204,26 +209,29 @@ async fn exited_server(testbed: &Testbed) -> Option<String> {
     None
 }
 
-/// Keeps the case `id`, or the failed cases that prevented its discovery.
-fn only(results: &mut Results, id: &str) -> Result<(), RunError> {
-    let found = results.cases.iter().any(|case| case.id == id);
-    let is_bad = |status| matches!(status, CaseStatus::Failed | CaseStatus::Error);
-    results.cases.retain(|case| {
-        if found {
-            case.id == id
-        } else {
-            is_bad(case.status)
-        }
-    });
-    if results.cases.is_empty() && !results.interrupted {
-        let advice = match plan::corrected(id) {
+/// Keeps the selected cases, and the failed cases that prevented the discovery of others.
+fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
+    let has_case = |word: &&String| {
+        results
+            .cases
+            .iter()
+            .any(|case| selection::matches(word, &case.id))
+    };
+    let missing = selection.0.iter().find(|word| !has_case(word));
+    let is_bad = |case: &CaseResult| matches!(case.status, CaseStatus::Failed | CaseStatus::Error);
+    let is_explained = results.interrupted || results.cases.iter().any(is_bad);
+    if let Some(word) = missing.filter(|_| !is_explained) {
+        let advice = match plan::corrected(word) {
             Some(near) => format!("did you mean {near}?"),
-            None => format!("run the test without --case, and see {RESULTS_FILE} for the names"),
+            None => "--list-cases prints the names".into(),
         };
         return Err(RunError::Wrong(format!(
-            "this lock has no case {id:?}; {advice}"
+            "this lock has no case {word:?}; {advice}"
         )));
     }
+    results
+        .cases
+        .retain(|case| selection.has(&case.id) || (missing.is_some() && is_bad(case)));
     Ok(())
 }
 

@@ -34,8 +34,8 @@ impl Stage {
         }
     }
 
-    /// If a client is in a call, waits until its worker responds to a ping or counts as frozen. Only
-    /// then is it known whether the call or the whole process hangs.
+    /// If a client is in a call, waits until its worker responds to a ping or counts as frozen.
+    /// Only then is it known whether the call or the whole process hangs.
     pub(super) async fn await_ping(&mut self, actor: Actor) {
         if let Some(worker) = self.worker(actor).cloned() {
             let since = Instant::now();

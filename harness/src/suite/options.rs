@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::known::KnownFindings;
+use super::selection::Selection;
 use crate::host::HostKind;
 use crate::system::{Params, Which};
 
@@ -20,8 +22,12 @@ pub(crate) struct Options {
     pub jobs: Option<usize>,
     /// Stop at the first finding.
     pub fail_fast: bool,
-    /// The one case to run.
-    pub case: Option<String>,
+    pub cases: Selection,
+    /// How often each selected case runs alone, if the user wants to know how often it fails.
+    pub repeat: Option<u32>,
+    /// Run only the cases that reveal others.
+    pub only_lists: bool,
+    pub known: KnownFindings,
     /// Also combine steps and disturbances.
     pub thorough: bool,
     pub out: Option<PathBuf>,
@@ -30,11 +36,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// The command that repeats the whole test, or one case of it.
-    pub(crate) fn command(&self, case: Option<&str>) -> Vec<String> {
+    /// The command that repeats the whole test, or these cases of it.
+    pub(crate) fn command(&self, cases: &[String]) -> Vec<String> {
         let mut words = vec!["fencepost".to_owned(), "test".into()];
         words.extend(self.flags.iter().cloned());
-        words.extend(case.into_iter().flat_map(|id| ["--case".into(), id.into()]));
+        words.extend(cases.iter().flat_map(|id| ["--case".into(), id.clone()]));
         if !self.worker.is_empty() {
             words.push("--".into());
             words.extend(self.worker.iter().cloned());

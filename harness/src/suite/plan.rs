@@ -6,6 +6,7 @@ use super::disturbances::{self, Disturbance, Position};
 use super::lock::Need;
 use super::operation::Operation;
 use super::scripts::Script;
+use super::selection::{Selection, is_pattern, matches};
 use super::steps::{self, Step};
 use crate::proxy::RequestId;
 
@@ -160,7 +161,7 @@ impl Case {
         }
     }
 
-    fn injections(&self) -> &[Injection] {
+    pub(super) fn injections(&self) -> &[Injection] {
         match &self.core {
             Core::Operation(_, injections) => injections,
             _ => &[],
@@ -175,6 +176,27 @@ impl Case {
     /// Whether no other case may run beside it.
     pub(super) fn is_alone(&self) -> bool {
         self.steps.iter().any(|step| step.about().is_alone)
+    }
+
+    /// Whether only `--thorough` has it.
+    pub(super) fn is_thorough(&self) -> bool {
+        self.steps.len() + self.injections().len() > 1
+            || self.steps.iter().any(|step| step.about().is_thorough)
+    }
+
+    /// Whether it leaves the order of events to chance.
+    pub(super) fn is_race(&self) -> bool {
+        use Script::*;
+        matches!(
+            self.core,
+            Core::Script(
+                DeadHolderWaiters
+                    | DeadHolderRace
+                    | TimeoutAtHandoff
+                    | CancelAtHandoff
+                    | Contention
+            )
+        )
     }
 
     /// Whether B holds the lock with a longer lease than A's.
@@ -252,6 +274,29 @@ impl Case {
         id == own
             || (!self.injections().is_empty() && id.starts_with(&format!("{own}/")))
             || self.records().is_some_and(records_for_it)
+    }
+}
+
+impl Selection {
+    /// Whether `case` is selected, or must run to discover one that is. A pattern selects only
+    /// cases of the plain test.
+    pub(super) fn needs(&self, case: &Case) -> bool {
+        let id = case.id();
+        let may_reveal = |word: &str| {
+            let fixed = word.split(['*', '?', '[']).next().unwrap_or_default();
+            let starts_alike = |op: &&Operation| {
+                let name = format!("{}{op}/", &id[..id.rfind('/').map_or(0, |at| at + 1)]);
+                name.starts_with(fixed) || fixed.starts_with(&name)
+            };
+            let recorded = case.records().map(|(_, operation)| operation);
+            let mut revealed = Operation::ALL.iter().filter(starts_alike);
+            recorded.is_some() && revealed.any(|op| [Some(*op), op.baseline()].contains(&recorded))
+        };
+        let wants = |word: &String| match is_pattern(word) {
+            true => !case.is_thorough() && (matches(word, &id) || may_reveal(word)),
+            false => case.leads_to(word),
+        };
+        self.0.is_empty() || self.0.iter().any(wants)
     }
 }
 

@@ -78,7 +78,30 @@ fn every_case_has_its_own_name_and_leads_to_itself() {
 #[test]
 fn a_one_time_request_is_not_disturbed_and_keeps_its_number() {
     let recorded = requests(&["SCRIPT LOAD", "EVALSHA"]);
-    let cases = ids(&disturbed((Mode::Exclusive, Operation::Renew), &recorded, &[]));
-    assert!(cases.iter().all(|id| id.starts_with("renew/2/")), "{cases:?}");
+    let cases = ids(&disturbed(
+        (Mode::Exclusive, Operation::Renew),
+        &recorded,
+        &[],
+    ));
+    assert!(
+        cases.iter().all(|id| id.starts_with("renew/2/")),
+        "{cases:?}"
+    );
     assert!(cases.contains(&"renew/2/outage".into()));
+}
+
+#[test]
+fn a_pattern_selects_plain_cases_and_the_recordings_that_reveal_them() {
+    let needed = |words: &str| {
+        let selection = Selection(words.split(' ').map(Into::into).collect());
+        let cases = first_cases(&[Mode::Exclusive], true).into_iter();
+        let ids = cases
+            .filter(|case| selection.needs(case))
+            .map(|case| case.id());
+        ids.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(needed("wait/*/outage idle"), "acquire-held wait idle");
+    assert_eq!(needed("second-name*"), "second-name second-name-outlasts");
+    assert_eq!(needed("*/outage").split(' ').count(), Operation::ALL.len());
+    assert!(Selection::new(&["[".into()]).is_err());
 }

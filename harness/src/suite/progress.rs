@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::CaseResult;
+use fencepost_reports::terminal::wrap;
 use indicatif::ProgressBar;
 
 /// How often the progress is printed if there is no terminal for a bar.
@@ -37,8 +38,11 @@ impl Progress {
         if let Some(failure) = &result.failure
             && !self.findings.iter().any(|known| known.explains(result))
         {
-            self.bar
-                .suspend(|| eprintln!("found in {}: {}", result.id, failure.headline()));
+            let lines = wrap(
+                "found in ",
+                &format!("{}: {}", result.id, failure.headline()),
+            );
+            self.bar.suspend(|| eprintln!("{}", lines.join("\n")));
             self.findings.push(result.clone());
         }
     }

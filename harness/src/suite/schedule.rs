@@ -44,6 +44,8 @@ pub(super) struct Schedule {
     progress: Progress,
     /// Each with the number of its next attempt.
     waiting: Vec<(Case, u32)>,
+    /// The cases of `--repeat`, which run last.
+    repeated: Vec<Case>,
     running: HashMap<Id, (Case, u32)>,
     tasks: JoinSet<Attempt>,
     finished: Vec<Finished>,
@@ -66,6 +68,7 @@ impl Schedule {
             capacity,
             progress,
             waiting: Vec::new(),
+            repeated: Vec::new(),
             running: HashMap::new(),
             tasks: JoinSet::new(),
             finished: Vec::new(),
@@ -78,15 +81,24 @@ impl Schedule {
 
     /// `--case` can name a thorough case.
     fn is_thorough(&self) -> bool {
-        self.cx.options.thorough || self.cx.options.case.is_some()
+        self.cx.options.thorough || self.cx.options.cases.has_name()
     }
 
     fn add(&mut self, mut cases: Vec<Case>) {
-        if let Some(id) = &self.cx.options.case {
-            cases.retain(|case| case.leads_to(id));
-        }
+        let cx = self.cx.clone();
+        cases.retain(|case| cx.options.cases.needs(case));
         for case in cases {
-            match case.needs().into_iter().find_map(|n| self.cx.lock.lacks(n)) {
+            match case.needs().into_iter().find_map(|n| cx.lock.lacks(n)) {
+                None if cx.options.only_lists && case.records().is_none() => {
+                    let listed =
+                        Attempt::without_run(&cx, &case, CaseStatus::NotReached, String::new());
+                    self.finish(case, listed, Alone::NotTried);
+                }
+                None if cx.options.repeat.is_some() && cx.options.cases.has(&case.id()) => {
+                    self.waiting
+                        .extend(case.records().map(|_| (case.clone(), 1)));
+                    self.repeated.push(case);
+                }
                 None => self.waiting.push((case, 1)),
                 Some(why) => {
                     let status = CaseStatus::NotApplicable;
@@ -127,6 +139,11 @@ impl Schedule {
                     self.cx.rivals.retire().await;
                 }
                 self.start(at);
+            } else if let Some(case) = self.repeated.pop() {
+                let attempt = case::repeat(&self.cx, &case).await;
+                self.finished
+                    .retain(|f| f.attempt.result.id != attempt.result.id);
+                self.finish(case, attempt, Alone::Confirmed);
             } else {
                 return false;
             }
@@ -134,8 +151,10 @@ impl Schedule {
     }
 
     fn has_failed_fast(&self) -> bool {
-        let is_fatal = |f: &Finished| f.alone == Alone::Confirmed && confirm::is_fatal(&f.attempt.result);
-        (self.cx.options.fail_fast && self.progress.has_finding()) || self.finished.iter().any(is_fatal)
+        let is_fatal =
+            |f: &Finished| f.alone == Alone::Confirmed && confirm::is_fatal(&f.attempt.result);
+        (self.cx.options.fail_fast && self.progress.has_finding())
+            || self.finished.iter().any(is_fatal)
     }
 
     /// The next case whose result must be confirmed.
@@ -159,7 +178,8 @@ impl Schedule {
         let (cx, starting, own) = (self.cx.clone(), Starting::new(&self.cx), case.clone());
         let task = self.tasks.spawn(async move {
             // The case of `--case` must not depend on those that led to it.
-            if cx.options.case == Some(own.id()) && own.operation() != own.records() {
+            let cases = &cx.options.cases;
+            if cases.is_single() && cases.has(&own.id()) && own.operation() != own.records() {
                 cx.rivals.retire().await;
             }
             case::run(starting, &own).await
@@ -196,11 +216,14 @@ impl Schedule {
             };
             let result = &attempt.result;
             let must_stop = confirm::is_fatal(result)
- || (self.cx.options.fail_fast && result.failure.is_some());
+                || (self.cx.options.fail_fast
+                    && result.failure.is_some()
+                    && result.known.is_none());
             if result.status == CaseStatus::NotReached && number < ATTEMPTS && !case.is_alone() {
                 self.waiting.push((case, number + 1));
-            } else if confirm::is_safety_violation(result)
-                && (self.cx.options.case.is_some() || case.is_alone())
+            } else if result.known.is_some()
+                || confirm::is_safety_violation(result)
+                    && (self.cx.options.cases.is_single() || case.is_alone())
             {
                 self.finish(case, attempt, Alone::Confirmed);
             } else {
@@ -217,12 +240,19 @@ impl Schedule {
         let (cx, first) = (self.cx.clone(), &mut self.finished[at]);
         let result = &mut first.attempt.result;
         case::set_aside(&cx, result);
-        cx.rivals.retire().await;
-        let mut again = case::run(Starting::new(&cx), &first.case).await;
+        let known = cx.options.known.of(&cx.lock.facts.name, result, true);
+        let mut again = case::run_alone(&cx, &first.case).await;
+        // A known bug can fail any case by chance, and a new bug fails its case every time.
+        for _ in (1..ATTEMPTS).filter(|_| known.is_some()) {
+            if confirm::is_alike(result, &again.result) {
+                case::set_aside(&cx, &mut again.result);
+                again = case::run_alone(&cx, &first.case).await;
+            }
+        }
         if confirm::is_safety_violation(result) && !confirm::is_alike(result, &again.result) {
-            result.repeat = cx.options.command(None);
+            result.repeat = cx.options.command(&[]);
             result.notes.push(NEEDS_OTHERS.into());
-            first.alone = Alone::NotRepeated;
+            (result.known, first.alone) = (known, Alone::NotRepeated);
             return;
         }
         let was_overloaded = !confirm::is_bad(&again.result);
@@ -257,7 +287,14 @@ impl Schedule {
     fn finish(&mut self, case: Case, attempt: Attempt, alone: Alone) {
         let result = &attempt.result;
         let counts = alone == Alone::Confirmed || confirm::is_safety_violation(result);
-        if counts {
+        // A failure with a known symptom may yet turn out to be the known bug.
+        let may_be_known = self
+            .cx
+            .options
+            .known
+            .of(&self.cx.lock.facts.name, result, true)
+            .is_some();
+        if counts && result.known.is_none() && (alone == Alone::Confirmed || !may_be_known) {
             self.progress.confirmed(result);
         }
         if result.status == CaseStatus::Passed && self.is_thorough() {
@@ -346,7 +383,11 @@ impl Schedule {
         self.sort();
         let confirmed = self.finished.iter().filter(|f| f.alone == Alone::Confirmed);
         let confirmed: Vec<CaseResult> = confirmed.map(|f| f.attempt.result.clone()).collect();
-        for f in self.finished.iter_mut().filter(|f| f.alone == Alone::NotTried) {
+        for f in self
+            .finished
+            .iter_mut()
+            .filter(|f| f.alone == Alone::NotTried)
+        {
             confirm::discount(&mut f.attempt.result, &confirmed);
         }
         self.finished.sort_by_key(|f| {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{F, names};
 use fencepost_nemesis::Handle;
+use fencepost_reports::suite::Frame;
 use fencepost_workloads::protocol::{Acquire, Answer, Hello, Hold, Mode, Op, Renew};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -64,6 +65,8 @@ pub(super) struct Stage {
     pub faults: Vec<(Instant, Option<Instant>)>,
     /// Keeps a skew of A's clock in place.
     pub skew: Mutex<Option<Box<dyn Handle>>>,
+    /// The code that sent the last disturbed request.
+    pub sent_from: Vec<Frame>,
     /// Where the trace of a finding starts, in nanoseconds.
     pub trace_from: i64,
     /// The contenders do not try before this time.
@@ -111,6 +114,7 @@ impl Stage {
             victim: victim.clone(),
             notes: Vec::new(),
             faults: Vec::new(),
+            sent_from: Vec::new(),
             trace_from: 0,
             contend_from: Instant::now(),
             seats: Default::default(),

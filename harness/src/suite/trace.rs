@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use fencepost_history::body::{Action, Body, FaultStatus, worker_named};
+use fencepost_history::body::{Action, Body, Claim, FaultStatus, worker_named};
 use fencepost_history::{Event, EventType, F, Process, Refusal, names};
 use fencepost_reports::suite::{LineKind, TraceLine};
 
@@ -19,15 +19,16 @@ const NOTICEABLE: Duration = Duration::from_millis(100);
 
 pub(super) fn lines(stage: &Stage, events: &[Event]) -> Vec<TraceLine> {
     let mut lines = of_history(events);
+    lines.extend(stale_claims(events));
     for actor in [Actor::A, Actor::B, Actor::C, Actor::D] {
         let Some(worker) = stage.worker(actor) else {
             continue;
         };
         let capture = worker.proxy.capture();
-        // A rival's process serves other cases too, so only the requests that name the lock count.
+        // A rival's process may serve other cases too. Then only requests that name the lock count.
         let concerns_case = |exchange: &&Exchange| match &exchange.request {
             Some(request) if request.purpose == Purpose::Handshake => false,
-            _ if actor == Actor::A => true,
+            _ if actor == Actor::A || worker.is_private() => true,
             Some(request) => request.text.contains(&*stage.history.lock),
             None => false,
         };
@@ -168,6 +169,32 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
     lines
 }
 
+/// A line for each claim of a lock that has since been granted to another worker.
+fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
+    let (mut lines, mut holders) = (Vec::new(), HashMap::new());
+    for event in events {
+        match (&event.process, Body::decode(event)) {
+            (Process::Client(process), Body::Granted(_)) => {
+                holders.insert(event.key.clone(), Actor::of_process(*process).worker());
+            }
+            (Process::Named(name), Body::Claims { grants, .. }) => {
+                let worker = worker_named(name).unwrap_or_default() as usize;
+                let is_stale =
+                    |claim: &Claim| holders.get(&claim.key).is_some_and(|last| *last != worker);
+                let actor = Actor::ALL
+                    .get(2 * worker)
+                    .filter(|_| grants.iter().any(is_stale));
+                let text = "still claims to hold the lock";
+                lines.extend(actor.map(|a| {
+                    TraceLine::new(event.time, a.to_string(), LineKind::Claim, text.into())
+                }));
+            }
+            _ => {}
+        }
+    }
+    lines
+}
+
 fn lock(event: &Event) -> &'static str {
     match &event.key {
         Some(name) if name.contains(OTHER) => "the other lock",
@@ -193,7 +220,9 @@ fn result(event: &Event, body: &Body) -> (LineKind, String) {
         _ if F::Acquire.is(&event.f) && event.says(Refusal::Busy) => {
             return (LineKind::Refusal, format!("is refused {lock}"));
         }
-        _ if names::worker_gone(Some(error)) => format!("never returns from {}()", event.f),
+        _ if names::worker_gone(Some(error)) => {
+            format!("is inside {}() when its process ends", event.f)
+        }
         _ if error.starts_with(names::OVERDUE) => format!("is still inside {}()", event.f),
         _ => format!("gets an error from {}(): {error}", event.f),
     };

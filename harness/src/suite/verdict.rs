@@ -4,8 +4,8 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::judge;
-use fencepost_checker::verdict::{Outcome, Role, Symptom, Verdict, VerdictFile};
-use fencepost_history::Reader;
+use fencepost_checker::verdict::{GrantRecord, Outcome, Role, Symptom, Verdict, VerdictFile};
+use fencepost_history::{EventType, Reader};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 
 use super::operation::Operation;
@@ -80,16 +80,65 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     if let Some(leadership) = verdict.leadership().first()
         && check.starts_with(checks::DOUBLE_HOLDER)
     {
-        // The case may end while both still lead, so only the lower bound is of use.
+        // The case may end while both still hold it, so only the lower bound is of use.
         let ms = leadership.two_leaders.at_least.total / 1_000_000;
         if ms > 0 {
-            explanation += &format!("; there were two leaders for at least {ms} ms");
+            explanation += &format!("; both held it for at least {ms} ms");
         }
     }
     let mut failure = Failure::new(check, method, explanation, at.unwrap_or(i64::MAX));
     failure.assumes_token_order = result.details.assumes_token_order;
     failure.symptom = result.details.symptom;
+    if let (true, [holder, .., rival]) = (failure.assumes_token_order, &result.details.grants[..]) {
+        let token = |grant: &GrantRecord| {
+            let who = grant.who.actor().unwrap_or_default();
+            format!(
+                "{who} was granted token {}",
+                grant.fence.unwrap_or_default()
+            )
+        };
+        (failure.check, failure.method) = (
+            checks::FENCE_MONOTONIC.into(),
+            Operation::Acquire.method().into(),
+        );
+        failure.explanation = format!(
+            "{} and still held the lock after {}, so the tokens were not issued in the order of the grants",
+            token(holder),
+            token(rival)
+        );
+    }
+    if failure.symptom_name() == "stays-taken" && is_free_for_others(dir, failure.time) {
+        failure.symptom = Some(Symptom::Refused);
+        failure.explanation += "; another client then got the lock at its first attempt";
+    }
     Some(failure)
+}
+
+/// Whether the refusals that go on after `time` end with a grant to a client that has not tried
+/// since, just after the last of them. The lock was then free, and the refused client is the cause.
+fn is_free_for_others(dir: &Path, time: i64) -> bool {
+    const JUST_AFTER: i64 = 50_000_000;
+    let Ok(records) = Reader::open(&dir.join("history.jsonl")) else {
+        return false;
+    };
+    let (mut refused, mut last, mut tried) = (Vec::new(), i64::MIN, i64::MAX);
+    let events = records.flatten().map(|record| record.event);
+    for event in events.filter(|event| event.time >= time) {
+        match (Operation::of(&event.f), event.kind) {
+            (Some(Operation::Acquire), EventType::Invoke) => tried = event.time,
+            (Some(Operation::Acquire), EventType::Fail) => {
+                last = event.time;
+                refused.push(event.process);
+            }
+            (Some(Operation::Acquire), EventType::Ok) => {
+                return !refused.contains(&event.process)
+                    && tried < last.saturating_add(JUST_AFTER);
+            }
+            (Some(Operation::Release), _) => return false,
+            _ => {}
+        }
+    }
+    false
 }
 
 fn notes(verdict: &VerdictFile, waived: Option<(&[&str], &str)>) -> Vec<String> {

@@ -20,6 +20,7 @@ use super::history::{Actor, History};
 use crate::host::log::last_words;
 use crate::proxy::Proxy;
 use crate::record::trim_log;
+use crate::worker::stack::{STACK, Stack};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// How often a worker is asked for its claims.
@@ -47,6 +48,8 @@ struct State {
     calls: HashMap<usize, (Arc<History>, Actor)>,
     /// The cases that it serves, with its worker number in each.
     cases: Vec<(Weak<History>, usize)>,
+    /// How many cases it has served.
+    joined: usize,
     killed: bool,
     /// Since when it has been able to run. `None` while it is paused.
     running_since: Option<Instant>,
@@ -89,6 +92,7 @@ impl Worker {
                 session: Session::new(init.worker as usize, link),
                 calls: HashMap::new(),
                 cases: Vec::new(),
+                joined: 0,
                 killed: false,
                 running_since: None,
             }),
@@ -133,6 +137,24 @@ impl Worker {
             .saturating_sub(Duration::from_nanos(answered) + PING)
     }
 
+    /// Asks for its stacks, and returns false if it does not offer them.
+    pub(super) fn ask_stacks(&self) -> bool {
+        let offers = matches!(&*self.status.borrow(), Status::Ready(hello) if hello.points.contains(&STACK.into()));
+        if offers {
+            self.tell(|session| session.ask_stacks(self.stamp(Instant::now())));
+        }
+        offers
+    }
+
+    pub(super) fn stacks(&self) -> Option<Vec<Stack>> {
+        self.state.lock().session.stacks.clone()
+    }
+
+    /// Whether it has served only one case, so that all its requests belong to that case.
+    pub(super) fn is_private(&self) -> bool {
+        self.state.lock().joined == 1
+    }
+
     pub(super) fn has_synchronised_clocks(&self) -> bool {
         self.state.lock().session.synchronised_clocks
     }
@@ -154,6 +176,7 @@ impl Worker {
         let mut state = self.state.lock();
         state.cases.retain(|(case, _)| case.strong_count() > 0);
         state.cases.push((Arc::downgrade(history), number));
+        state.joined += 1;
     }
 
     /// Records and sends an operation of an idle client.
@@ -297,7 +320,7 @@ impl Worker {
                     history.call_event(*actor, &event);
                 }
             }
-            Heard::Late => {}
+            Heard::Late => cases.for_each(|(case, _)| case.changed.notify_one()),
         }
     }
 
@@ -308,12 +331,15 @@ impl Worker {
         let killed = state.killed;
         let calls = state.calls.values();
         let open = calls.filter_map(|(case, actor)| case.state().client(*actor).call.clone());
-        let during = open.min_by_key(|call| call.id).map(|call| format!(" during {}()", call.f));
+        let during = open
+            .min_by_key(|call| call.id)
+            .map(|call| format!(" during {}()", call.f));
         let cases = state.cases.iter();
         for (history, number) in cases.filter_map(|(case, n)| Some((case.upgrade()?, *n))) {
             history.exit(number, &why, killed);
             if !killed {
-                history.fail(self.explain(&format!("{why}{}", during.as_deref().unwrap_or_default())));
+                history
+                    .fail(self.explain(&format!("{why}{}", during.as_deref().unwrap_or_default())));
             }
         }
         for (_, (history, actor)) in state.calls.drain() {
@@ -371,7 +397,9 @@ async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
         }
         if ping && worker.is_frozen() {
             let seconds = worker.patience.as_secs();
-            return worker.ended(format!("stopped responding, even to pings, for {seconds} s"));
+            return worker.ended(format!(
+                "stopped responding, even to pings, for {seconds} s"
+            ));
         } else if ping {
             worker.ping();
             worker.trim_log();

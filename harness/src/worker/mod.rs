@@ -6,6 +6,7 @@ mod link;
 mod session;
 #[cfg(test)]
 mod session_tests;
+pub(crate) mod stack;
 
 pub(crate) use self::error::WorkerError;
 pub(crate) use self::link::{Link, Reading};

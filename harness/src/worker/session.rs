@@ -12,6 +12,7 @@ use foldhash::HashMap;
 
 use super::error::{WorkerError, greeting, shown};
 use super::link::{Link, Reading};
+use super::stack::{self, STACK, Stack};
 use crate::passwords;
 
 /// Stamps kept for `after`. One older than these counts as the run's beginning,
@@ -67,7 +68,7 @@ pub(crate) enum Heard {
     },
     /// `after` resolved to a stamp.
     Event { event: WorkerEvent, after: Stamp },
-    /// Too late to matter: the request was given up before.
+    /// Nothing to record: the response to `stack`, or to a request that was given up.
     Late,
     /// A point or `queued`, with the slot of the operation it names.
     Of { event: WorkerEvent, slot: usize },
@@ -94,6 +95,10 @@ pub(crate) struct Session {
     pub responsive_at: i64,
     /// The worker has promised that its clients' wall clocks agree.
     pub synchronised_clocks: bool,
+    /// The id of the open `stack` request.
+    stack_request: Option<u64>,
+    /// The response to the last `stack` request, once it has come.
+    pub stacks: Option<Vec<Stack>>,
 }
 
 impl Session {
@@ -119,6 +124,8 @@ impl Session {
             is_ping_open: false,
             responsive_at: 0,
             synchronised_clocks: false,
+            stack_request: None,
+            stacks: None,
         }
     }
 
@@ -145,19 +152,32 @@ impl Session {
 
     /// Stages a request; it leaves at the next [`send`](Self::send).
     pub(crate) fn ask(&mut self, op: Op, asked: Asked) -> u64 {
-        let id = self.next_id;
-        self.next_id += 1;
-        self.pending.insert(id, asked);
         if let Op::Init(init) = &op {
             self.refill = LINES_PER_REQUEST + LINES_PER_CLIENT * init.clients as usize;
         }
+        let id = self.new_id(asked.stamp);
+        self.pending.insert(id, asked);
+        ToWorker::Request(Request { id, op }).write_line(self.link.outbox());
+        id
+    }
+
+    /// Stages a `stack` request. A response to an earlier one is then ignored.
+    pub(crate) fn ask_stacks(&mut self, stamp: Stamp) {
+        let id = self.new_id(stamp);
+        self.abandoned.extend(self.stack_request.replace(id));
+        self.stacks = None;
+        let line = format!("{}\n", serde_json::json!({ "id": id, "op": STACK }));
+        self.link.outbox().extend(line.bytes());
+    }
+
+    fn new_id(&mut self, stamp: Stamp) -> u64 {
         self.allowance = BURST.min(self.allowance + self.refill);
         if self.stamps.len() == STAMPS {
             self.stamps.pop_front();
         }
-        self.stamps.push_back(asked.stamp);
-        ToWorker::Request(Request { id, op }).write_line(self.link.outbox());
-        id
+        self.stamps.push_back(stamp);
+        self.next_id += 1;
+        self.next_id - 1
     }
 
     /// Stages a ping, unless one is open. A stopped worker's pipe must not fill with them.
@@ -288,6 +308,12 @@ impl Session {
             FromWorker::Reply(reply) => self.answer(reply),
             FromWorker::Event(event) => self.event(event),
             FromWorker::Unasked(id) if self.abandoned.remove(&id) => Ok(Heard::Late),
+            FromWorker::Unasked(id) if self.stack_request.take_if(|open| *open == id).is_some() => {
+                let stacks = stack::parse(self.link.last_line());
+                self.stacks =
+                    Some(stacks.map_err(|e| self.rubbish(format!("in the answer to stack: {e}")))?);
+                Ok(Heard::Late)
+            }
             FromWorker::Unasked(id) => Err(self.unasked(id)),
         }
     }

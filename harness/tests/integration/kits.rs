@@ -72,6 +72,12 @@ fn tests_an_elector(system: &str, worker: &str, bug: &str) {
     outage("", None);
     outage("--poll", None);
     outage(&format!("--poll {bug}"), Some("double-holder.client"));
+    run_case(
+        system,
+        "renew/1/outage",
+        &format!("{worker} {bug}"),
+        Some("sent from "),
+    );
     passes_step(system, worker, "cancel");
 }
 

@@ -31,6 +31,7 @@ mod setup;
 mod swarm;
 mod systems;
 mod test_command;
+mod test_findings;
 mod test_gate;
 mod tidy;
 mod tutorial;

@@ -1,7 +1,7 @@
 //! `fencepost test`, from the command line.
 
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
@@ -10,12 +10,16 @@ use crate::common::*;
 /// Runs `fencepost test OPTIONS` on one of the locks of workers/locks.py, with the results in
 /// `out`.
 fn test(dir: &Path, options: &str, lock: &str) -> Output {
-    command(dir, &format!("test --out out {options} -- python3 -B"))
-        .arg(repo("harness/tests/workers/locks.py"))
-        .arg(lock)
-        .env("PYTHONPATH", repo("workloads/kits/python"))
+    test_command(dir, &format!("--out out {options}"), lock)
         .output()
         .unwrap()
+}
+
+pub fn test_command(dir: &Path, options: &str, lock: &str) -> Command {
+    let mut test = command(dir, &format!("test {options} -- python3 -B"));
+    test.arg(repo("harness/tests/workers/locks.py")).arg(lock);
+    test.env("PYTHONPATH", repo("workloads/kits/python"));
+    test
 }
 
 fn ids(results: &Value, status: &str) -> Vec<String> {
@@ -37,7 +41,7 @@ fn a_bug_is_found_at_its_request_and_again_from_the_folder() {
     assert!(text.contains("FAIL  release/2/delay-past-lease"), "{text}");
     assert!(
         text.lines()
-            .any(|l| l.contains("DEL fp") && l.contains("delayed")),
+            .any(|l| l.contains("DEL lock") && l.contains("delayed")),
         "{text}"
     );
     let results = json(&dir.path().join("out/test.json"));
@@ -171,7 +175,9 @@ fn a_token_from_a_separate_request_is_not_blamed_on_the_holder() {
         "separate-token",
     );
     assert_eq!(code(&out), 1, "{}", told(&out));
-    assert!(!stdout(&out).contains("did not hold"), "{}", told(&out));
+    for blame in ["did not hold", "owner-only"] {
+        assert!(!stdout(&out).contains(blame), "{}", told(&out));
+    }
 }
 
 #[test]

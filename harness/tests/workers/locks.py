@@ -3,6 +3,7 @@
 import fcntl
 import os
 import secrets
+import signal
 import socket
 import sys
 import threading
@@ -48,7 +49,7 @@ class Redis(Lock):
         return round((self.setup.ttl if BUG == "lease-from-init" else requested) * 1000)
 
     def take(self, key, value, ms):
-        if BUG == "get-then-set":
+        if BUG == "get-then-set" or "RACY_ACQUIRE" in os.environ:
             return not self.call("GET", key) and self.call("SET", key, value, "PX", ms)
         if BUG == "separate-expire":
             return self.call("SETNX", key, value) and self.call("PEXPIRE", key, ms)
@@ -90,6 +91,12 @@ class Redis(Lock):
             raise
 
     def release(self, held):
+        if BUG == "freezes":
+            os.kill(os.getpid(), signal.SIGSTOP)
+        if BUG == "tells-its-password":
+            raise ConnectionError("cannot reach redis://app:hunter2pw@db/0")
+        if "EXTRA_REQUEST" in os.environ:
+            self.call("EXISTS", held.key)
         if BUG == "get-then-delete":
             return self.call("GET", held.key) == held.owner and bool(self.call("DEL", held.key))
         return bool(self.call("EVAL", IF_OWNER.format("'del',KEYS[1]"), 1, held.key, self.value(held.owner)))
@@ -146,6 +153,8 @@ REDIS = [
     "separate-expire",
     "separate-token",
     "oversleeps",
+    "freezes",
+    "tells-its-password",
     "whole-seconds",
     "cleanup-after-error",
     "owner-per-process",

@@ -10,6 +10,7 @@ use crate::example::Example;
 
 const ID: &str = "release/2/delay-past-lease";
 const SET: &str = "SET fp2a7b6020-0155 b772 NX PX 1000";
+const SHOWN_SET: &str = "SET lock b772 NX PX 1000";
 
 fn words(line: &str) -> Vec<String> {
     line.split(' ').map(String::from).collect()
@@ -78,7 +79,7 @@ fn every_output_shows_the_requests_and_the_repeat_command() {
     let text = suite::text(dir.path(), &results);
     let repeat = format!("fencepost test --case {ID} -- python3 lock.py");
     for output in [&html, &markdown, &xml, &text] {
-        for wanted in ["Two clients held", SET, "delayed 1.1 s", &repeat] {
+        for wanted in ["Two clients held", SHOWN_SET, "delayed 1.1 s", &repeat] {
             assert!(output.contains(wanted), "{wanted}: {output}");
         }
     }
@@ -86,7 +87,7 @@ fn every_output_shows_the_requests_and_the_repeat_command() {
     for wanted in [
         "Client A",
         "Client B",
-        SET,
+        SHOWN_SET,
         "→ OK",
         "<g class=\"bad\">",
         "<rect class=\"held\"",

@@ -13,6 +13,11 @@ import (
 	"math/rand"
 	"net"
 	"os"
+	"reflect"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -202,7 +207,7 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 	case r.Op == "ping":
 	case r.Op == "init":
 		err := w.init(r, open)
-		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point}, "deadline": w.on("deadline_check")}
+		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack"}, "deadline": w.on("deadline_check")}
 		if len(w.clients) > 0 {
 			if lock, ok := w.clients[0].lock.(Promiser); ok {
 				w.promises = lock.Promises()
@@ -210,6 +215,8 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 			}
 		}
 		w.answer(r.ID, hello, err)
+	case r.Op == "stack":
+		w.answer(r.ID, object{"stacks": stacks()}, nil)
 	case r.Op == "close":
 		go w.close(r.ID)
 	case r.Client >= len(w.clients):
@@ -259,6 +266,37 @@ func (w *worker) ping(id int, grants []*grant) {
 		respond()
 	}()
 }
+
+// stacks reports where each goroutine is waiting, without the frames of the kit and the standard library.
+func stacks() []object {
+	dump := make([]byte, 512<<10)
+	dump = dump[:runtime.Stack(dump, true)]
+	_, kit, _, _ := runtime.Caller(0)
+	known := runtime.FuncForPC(reflect.ValueOf(fmt.Sprint).Pointer())
+	standard, _ := known.FileLine(known.Entry())
+	standard = strings.TrimSuffix(standard, "fmt/print.go") // empty in a build with -trimpath
+	call := regexp.MustCompile(`(?m)^\S*\.([^.\s]+?)(?:\.func[\d.]+)?\([^()]*\)\n\t(.+):(\d+)`)
+	all := []object{}
+	for _, goroutine := range strings.Split(string(dump), "\n\n") {
+		frames := []object{}
+		for _, found := range call.FindAllStringSubmatch(goroutine, -1) {
+			function, file := found[1], found[2]
+			line, _ := strconv.Atoi(found[3])
+			root, _, _ := strings.Cut(file, "/")
+			isStandard := strings.HasPrefix(file, standard) && (standard != "" || strings.Contains(trimmedPackages, " "+root+" "))
+			if file != kit && !isStandard {
+				frames = append(frames, object{"file": file, "line": line, "function": function})
+			}
+		}
+		if len(frames) > 0 {
+			all = append(all, object{"io": strings.Contains(goroutine, "[IO wait") || strings.Contains(goroutine, "net/http."), "frames": frames})
+		}
+	}
+	return all
+}
+
+// The standard packages in which a goroutine can wait. In a build with -trimpath, only their names identify them.
+const trimmedPackages = " bufio context crypto database encoding fmt internal io net os runtime sync syscall time "
 
 func (w *worker) selfRenewing() bool { return w.promises["self_renewing"] == true }
 

@@ -141,6 +141,7 @@ public final class Fencepost {
                     }
                 }
             }
+            case "stack" -> say("id", id, "type", "ok", "value", Json.map("stacks", stacks()));
             case "close" -> new Thread(() -> close(id)).start();
             default -> {
                 var client = clients.get((int) number(r, "client"));
@@ -176,6 +177,29 @@ public final class Fencepost {
         say("id", id, "type", "ok", "value", Json.map("claims", claims));
     }
 
+    /** Where each thread is waiting, without the frames of the kit and the standard library. */
+    private static List<Object> stacks() {
+        var stacks = new ArrayList<Object>();
+        for (var calls : Thread.getAllStackTraces().values()) {
+            var frames = new ArrayList<Object>();
+            boolean io = false;
+            for (var call : calls) {
+                String type = call.getClassName(), module = String.valueOf(call.getModuleName());
+                if (module.startsWith("java.") || module.startsWith("jdk.")) {
+                    io |= type.contains(".net.") || type.startsWith("sun.nio.ch.");
+                } else if (call.getLineNumber() > 0 && !"Fencepost.java".equals(call.getFileName())) {
+                    String folder = type.substring(0, type.lastIndexOf('.') + 1).replace('.', '/');
+                    String file = folder.concat(String.valueOf(call.getFileName()));
+                    frames.add(Json.map("file", file, "line", call.getLineNumber(), "function", call.getMethodName()));
+                }
+            }
+            if (!frames.isEmpty()) {
+                stacks.add(Json.map("io", io, "frames", frames));
+            }
+        }
+        return stacks;
+    }
+
     private void await(long millis) {
         try {
             wait(millis);
@@ -205,7 +229,7 @@ public final class Fencepost {
         var promises = clients.get(0).lock.promises();
         selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
-        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT),
+        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT, "stack"),
                 "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }
 

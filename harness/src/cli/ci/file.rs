@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fencepost_history::units::DurationText;
@@ -25,6 +26,10 @@ pub(crate) struct Gate {
     /// How often a run that the harness failed is tried again.
     #[serde(default = "one_more")]
     pub retries: u32,
+    /// The file of known findings for its tests.
+    pub known: Option<PathBuf>,
+    #[serde(default)]
+    pub strict_known: bool,
     pub runs: Vec<Runs>,
 }
 
@@ -82,6 +87,8 @@ impl Gate {
             budget: None,
             jobs: one(),
             retries: one_more(),
+            known: None,
+            strict_known: false,
             runs: vec![Runs {
                 scenarios: vec![name.into()],
                 systems: systems.to_vec(),

@@ -1,9 +1,11 @@
 //! For GitHub Actions: annotations of what failed, and the summary of the job.
 
 use std::io::Write;
+use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_history::printable;
+use fencepost_reports::suite;
 use fencepost_reports::words::clip;
 
 use crate::batch::{Results, Row, summary, table, test};
@@ -20,7 +22,10 @@ pub(crate) fn annotate(results: &Results) {
     let mut failed: Vec<&Row> = results.rows().iter().filter(bad).collect();
     // What decides the exit code comes first.
     failed.sort_by_key(|r| r.code() != Some(results.exit_code()));
-    let runs = failed.into_iter().map(|row| annotation(results, row));
+    let runs = failed.into_iter().flat_map(|row| {
+        let at_lines = at_lines(&results.dir().join(&row.planned.run));
+        at_lines.into_iter().chain([annotation(results, row)])
+    });
     let worse = results.compared().iter().filter(|c| c.is_worse());
     let mut all: Vec<String> = worse
         .map(|c| error(&c.metric, &c.said()))
@@ -50,6 +55,41 @@ pub(crate) fn annotate(results: &Results) {
             eprintln!("warning: GITHUB_STEP_SUMMARY: {e}");
         }
     }
+}
+
+/// An annotation for each new finding of the test in `dir` that was sent from a file of the
+/// project.
+fn at_lines(dir: &Path) -> Vec<String> {
+    let Ok(test) = suite::Results::read(dir) else {
+        return Vec::new();
+    };
+    // GitHub resolves a path from the root of the checkout, and a step may run in a folder below
+    // it.
+    let here = std::env::current_dir().unwrap_or_default();
+    let root = std::env::var_os("GITHUB_WORKSPACE");
+    let folder = root
+        .and_then(|root| here.strip_prefix(root).ok())
+        .unwrap_or(Path::new(""));
+    let annotate = |case: &suite::CaseResult| {
+        let failure = case.failure.as_ref().filter(|_| case.known.is_none())?;
+        let frame = case.source.as_ref()?.frames.iter().find(|f| f.in_project)?;
+        let text = format!(
+            "{}\nRepeat: {}",
+            case.description,
+            summary::shell(&case.repeat)
+        );
+        let (file, title) = (folder.join(&frame.file), property(failure.headline()));
+        let file = property(&file.to_string_lossy());
+        Some(format!(
+            "::error file={file},line={},title={title}::{}",
+            frame.line,
+            message(&text)
+        ))
+    };
+    test.findings()
+        .iter()
+        .filter_map(|cases| annotate(cases[0]))
+        .collect()
 }
 
 fn annotation(results: &Results, row: &Row) -> String {

@@ -4,6 +4,7 @@ mod file;
 mod github;
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,6 +18,7 @@ use super::{packages, show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
 use crate::out::raw;
 use crate::scenario::absolute_time;
+use crate::suite::known::KnownFindings;
 
 /// Run a gate file of tests and scenarios, with one result for CI
 ///
@@ -62,6 +64,13 @@ pub(crate) struct Args {
     /// and by more than 10%; if repeated, it must be worse than in every file
     #[arg(long = "baseline", value_name = "FILE")]
     baselines: Vec<PathBuf>,
+    /// A file from `fencepost accept`, whose findings do not fail a test, instead of the gate
+    /// file's `known`
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
+    /// Fail if a known finding no longer occurs
+    #[arg(long)]
+    strict_known: bool,
     /// What to print: text, ci.json, or text with GitHub Actions annotations
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -107,7 +116,9 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let before = baselines(&args.baselines, &planned).map_err(usage)?;
+    let test_options = known_options(args, &gate).map_err(usage)?;
     let mut results = open(args, planned).map_err(usage)?;
+    results.test_options = test_options;
     let pool = Pool {
         jobs: args.jobs.unwrap_or(gate.jobs).get(),
         until: args
@@ -141,6 +152,21 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
         }
     }
     Ok(ExitCode::from(results.exit_code()))
+}
+
+/// The options that give the file of known findings to each test.
+fn known_options(args: &Args, gate: &Gate) -> Result<Vec<OsString>, String> {
+    let is_strict = args.strict_known || gate.strict_known;
+    let Some(path) = args.known.as_ref().or(gate.known.as_ref()) else {
+        let needs_file = "--strict-known needs a file of known findings; name one with --known";
+        return (!is_strict).then(Vec::new).ok_or(needs_file.into());
+    };
+    KnownFindings::read(path)?;
+    let strict = is_strict.then(|| "--strict-known".into());
+    Ok(["--known".into(), path.into()]
+        .into_iter()
+        .chain(strict)
+        .collect())
 }
 
 fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {

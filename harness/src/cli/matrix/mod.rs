@@ -3,6 +3,7 @@
 mod args;
 mod plan;
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -24,9 +25,13 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     };
     let left_out = plan::left_out(args);
     if !left_out.is_empty() {
-        eprintln!(
-            "Not included: {}. Install their servers (see `fencepost doctor`) and use the local host, or name them in --systems.",
+        let text = format!(
+            "{}. Install their servers (see `fencepost doctor`) and use the local host, or name them in --systems.",
             left_out.join(", ")
+        );
+        eprintln!(
+            "{}",
+            fencepost_reports::terminal::wrap("Not included: ", &text).join("\n")
         );
     }
     let explored = match block_on(rounds(args, &mut results)) {
@@ -55,9 +60,17 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
 /// All runs once, and again with the next seeds until the time is over. Gives what they tried,
 /// where that was asked for.
 async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> {
+    // The verdicts follow in the table, so this only counts.
+    let (ended, failed) = (Cell::new(0), Cell::new(0));
     let tell = |row: &Row| {
+        ended.update(|n| n + 1);
+        failed.update(|n| n + u32::from(row.code().is_some_and(|code| code != exit::OK)));
         if !args.json {
-            show::progress("", row);
+            eprintln!(
+                "Runs finished: {}, with a problem: {}",
+                ended.get(),
+                failed.get()
+            );
         }
     };
     let mut pool = Pool {

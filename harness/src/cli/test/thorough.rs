@@ -207,9 +207,17 @@ pub(super) fn with_server_cases(dir: &Path, mut results: Results) -> Result<Resu
     let file = dir.join(PREFIX).join(BATCH_FILE);
     let is_server_case = |case: &CaseResult| case.id.starts_with(PREFIX);
     if file.exists() || results.cases.iter().any(is_server_case) {
-        results.cases.retain(|case| !is_server_case(case));
+        let old: Vec<_> = results
+            .cases
+            .extract_if(.., |case| is_server_case(case))
+            .collect();
         for row in batch::Results::rows_of(&file)? {
-            results.cases.push(case(dir, row)?);
+            let mut case = case(dir, row)?;
+            case.known = old
+                .iter()
+                .find(|old| old.id == case.id)
+                .and_then(|old| old.known.clone());
+            results.cases.push(case);
         }
     }
     Ok(results)

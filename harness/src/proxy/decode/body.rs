@@ -1,11 +1,14 @@
 //! Summarises the body of an HTTP or WebSocket message.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use flate2::read::GzDecoder;
 use serde_json::Value;
 
+use super::input::KEPT;
 use super::redact::{HIDDEN, is_secret};
 use super::text;
 
@@ -13,7 +16,13 @@ use super::text;
 pub(super) type Object = BTreeMap<String, Value>;
 
 pub(super) fn describe(body: &[u8]) -> String {
-    let body = body.trim_ascii();
+    // Consul compresses its responses for a client that accepts that. The start of a body is
+    // enough.
+    let mut inflated = Vec::new();
+    let _ = GzDecoder::new(body)
+        .take(KEPT as u64)
+        .read_to_end(&mut inflated);
+    let body = if inflated.is_empty() { body } else { &inflated }.trim_ascii();
     if let Ok(object) = serde_json::from_slice(body) {
         return describe_resource(&object).unwrap_or_else(|| describe_object(&object));
     }

@@ -7,7 +7,7 @@ use super::http2::{Event, Frames, Headers};
 use super::input::{Input, Partial, Stop, big_endian, require};
 use super::message::Purpose;
 use super::protocol::{Output, Protocol};
-use super::{protobuf, text};
+use super::{etcd, protobuf, text};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const MAX_STREAMS: usize = 1024;
@@ -82,22 +82,22 @@ impl Stream {
         }
     }
 
-    fn describe(&self, message: Option<&[u8]>) -> String {
+    fn describe(&self, message: Option<&[u8]>, show: fn(&str, &[u8]) -> String) -> String {
         match message {
             None => "(compressed)".into(),
             Some(bytes) if SECRET_WORDS.iter().any(|word| self.method.contains(word)) => {
                 text::hidden(bytes)
             }
-            Some(bytes) => protobuf::describe(bytes),
+            Some(bytes) => show(&self.method, bytes),
         }
     }
 
     fn describe_response(&self, message: Option<&[u8]>) -> String {
-        let contents = self.describe(message);
+        let contents = self.describe(message, etcd::response);
         // Field 2 of etcd's TxnResponse is the outcome of the comparison, and is absent if false.
         let outcome = message.filter(|_| self.method == "KV/Txn");
         match outcome.and_then(|message| protobuf::is_set(message, 2)) {
-            Some(true) => format!("succeeded {}", contents.trim_end_matches("#2=1")),
+            Some(true) => format!("succeeded {}", contents.trim_end_matches("succeeded=1")),
             Some(false) => format!("failed {contents}"),
             None if self.unanswered.is_empty() => format!("{} {contents}", self.method),
             None => format!("OK {contents}"),
@@ -157,7 +157,11 @@ impl Protocol for Grpc {
             // The headers may pass, because the server cannot act without the message.
             (Event::Data(data), Some(stream)) => {
                 for message in stream.requests.feed(&data) {
-                    let text = format!("{} {}", stream.method, stream.describe(message.as_deref()));
+                    let text = format!(
+                        "{} {}",
+                        stream.method,
+                        stream.describe(message.as_deref(), etcd::request)
+                    );
                     let id = output.request(
                         self.from_client.start,
                         stream.purpose(),

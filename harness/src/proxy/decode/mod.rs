@@ -5,10 +5,12 @@
 mod body;
 mod bursts;
 mod error_reply;
+mod etcd;
 mod grpc;
 mod http;
 mod http2;
 mod input;
+mod lua;
 mod message;
 mod postgres;
 mod protobuf;

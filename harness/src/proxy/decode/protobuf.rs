@@ -9,20 +9,26 @@ const SHORTEST_RUN: usize = 6;
 
 enum Field<'a> {
     Integer(u64, u64),
-    Bytes(&'a [u8]),
+    Bytes(u64, &'a [u8]),
 }
 
-/// The distinct strings at any depth, then the outermost integers as `#field=value`.
-pub(super) fn describe(message: &[u8]) -> String {
+/// The distinct strings at any depth, then the outermost integers as `name=value`. `names` has the
+/// names of the fields from 1 on, and any other field is shown as `#number`.
+pub(super) fn describe(message: &[u8], names: &str) -> String {
     let mut list = String::new();
     add_strings(message, 0, &mut list);
     for field in parse(message).unwrap_or_default() {
         if let Field::Integer(number, value) = field {
             // etcd prints lease ids in hexadecimal, also in the keys of locks.
+            let name = names
+                .split(' ')
+                .nth(number as usize - 1)
+                .filter(|name| name.len() > 1);
+            let name = name.map_or(format!("#{number}"), Into::into);
             let item = if value > u32::MAX.into() {
-                format!("#{number}=0x{value:x}")
+                format!("{name}=0x{value:x}")
             } else {
-                format!("#{number}={value}")
+                format!("{name}={value}")
             };
             text::append(&mut list, " ", &item);
         }
@@ -39,6 +45,26 @@ pub(super) fn is_set(message: &[u8], number: u64) -> Option<bool> {
     )
 }
 
+/// The contents of the fields with this number in the outermost message.
+pub(super) fn nested(message: &[u8], number: u64) -> Vec<&[u8]> {
+    let fields = parse(message).unwrap_or_default().into_iter();
+    let contents = fields.filter_map(|field| match field {
+        Field::Bytes(n, bytes) if n == number => Some(bytes),
+        _ => None,
+    });
+    contents.collect()
+}
+
+/// An integer field of the outermost message, which is 0 if it is absent.
+pub(super) fn integer(message: &[u8], number: u64) -> u64 {
+    let mut fields = parse(message).unwrap_or_default().into_iter();
+    let value = fields.find_map(|field| match field {
+        Field::Integer(n, value) if n == number => Some(value),
+        _ => None,
+    });
+    value.unwrap_or_default()
+}
+
 fn add_strings(bytes: &[u8], depth: usize, list: &mut String) {
     if depth > 0 && text::is_printable(bytes) {
         add_string(bytes, list);
@@ -46,7 +72,7 @@ fn add_strings(bytes: &[u8], depth: usize, list: &mut String) {
         && let Some(fields) = parse(bytes)
     {
         for field in fields {
-            if let Field::Bytes(bytes) = field {
+            if let Field::Bytes(_, bytes) = field {
                 add_strings(bytes, depth + 1, list);
             }
         }
@@ -73,7 +99,7 @@ fn parse(message: &[u8]) -> Option<Vec<Field<'_>>> {
             1 => _ = input.take(8)?,
             2 => {
                 let length = usize::try_from(varint(&mut input)?).ok()?;
-                fields.push(Field::Bytes(input.take(length)?));
+                fields.push(Field::Bytes(key >> 3, input.take(length)?));
             }
             5 => _ = input.take(4)?,
             _ => return None,

@@ -7,7 +7,7 @@ use super::input::{Input, Stop, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::redact::HIDDEN;
-use super::text;
+use super::{lua, text};
 
 /// Scalars that are kept of one message.
 const MAX_SCALARS: usize = 32;
@@ -292,8 +292,8 @@ fn describe_command(name: &str, message: &Message) -> (String, String, bool) {
                 text::append(&mut line, " ", HIDDEN);
                 break;
             }
-            ("EVAL" | "EVAL_RO", 1) | ("SCRIPT LOAD", 2) => script_calls(bytes),
-            ("EVALSHA" | "EVALSHA_RO", 1) => text::escape(&bytes[..bytes.len().min(8)]),
+            ("EVAL" | "EVAL_RO", 1) | ("SCRIPT LOAD", 2) => lua::describe(bytes),
+            ("EVALSHA" | "EVALSHA_RO", 1) => lua::describe_digest(bytes),
             // The number of keys.
             ("EVAL" | "EVAL_RO" | "EVALSHA" | "EVALSHA_RO" | "FCALL" | "FCALL_RO", 2) => continue,
             _ => text::argument(bytes),
@@ -301,27 +301,6 @@ fn describe_command(name: &str, message: &Message) -> (String, String, bool) {
         text::append(&mut line, " ", &argument);
     }
     (command, line, hidden != usize::MAX)
-}
-
-/// Abbreviates a Lua script to the commands that it calls, such as `{get,del}`.
-fn script_calls(script: &[u8]) -> String {
-    let mut calls = Vec::new();
-    for at in memchr::memmem::find_iter(script, b"call") {
-        if let [b'(', arguments @ ..] = script[at + 4..].trim_ascii_start()
-            && let [b'"' | b'\'', name @ ..] = arguments.trim_ascii_start()
-        {
-            let letters = name.iter().take_while(|byte| byte.is_ascii_alphabetic());
-            let name: String = letters.map(|b| b.to_ascii_lowercase() as char).collect();
-            if !calls.contains(&name) {
-                calls.push(name);
-            }
-        }
-    }
-    let mut abbreviation = format!("{{{}}}", text::shorten(&calls.join(","), 40));
-    if let Some(name) = text::find_lock_name(script) {
-        text::append(&mut abbreviation, " ", &text::escape(&script[name]));
-    }
-    abbreviation
 }
 
 fn describe_reply(message: &Message) -> String {

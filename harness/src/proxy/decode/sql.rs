@@ -2,7 +2,7 @@
 
 use super::text;
 
-const SQL_WIDTH: usize = 84;
+const SQL_WIDTH: usize = 140;
 
 /// A statement that contains one of these words has its literals, parameters and results hidden.
 const SECRET_WORDS: [&str; 7] = [

@@ -6,9 +6,9 @@ use std::ops::Range;
 use super::redact::{HIDDEN, redact};
 
 pub(super) const COMMAND_WIDTH: usize = 80;
-pub(super) const REQUEST_WIDTH: usize = 120;
-pub(super) const RESPONSE_WIDTH: usize = 60;
-const ARGUMENT_WIDTH: usize = 40;
+pub(super) const REQUEST_WIDTH: usize = 200;
+pub(super) const RESPONSE_WIDTH: usize = 100;
+const ARGUMENT_WIDTH: usize = 64;
 
 /// Finds the name of a test case's lock, such as `fp2a7b6020-0155` or `fp2a7b6020-probe`.
 pub(super) fn find_lock_name(bytes: &[u8]) -> Option<Range<usize>> {

@@ -203,7 +203,7 @@ fn describe_request(operation: &str, fields: &mut Fields, line: &mut String) -> 
             }
             match fields.i32()? {
                 1 => add("ephemeral"),
-                2 | 5 => add("sequential"),
+                2 | 6 => add("sequential"),
                 3 => add("ephemeral sequential"),
                 _ => {}
             }

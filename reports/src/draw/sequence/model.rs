@@ -45,7 +45,7 @@ pub(crate) enum What {
         from: Place,
         to: Place,
     },
-    /// A request to the lock service. Its `outcome` is written below the arrow.
+    /// A request to the lock service. Its `outcome` is written below its text.
     Request {
         from: Place,
         answered: bool,

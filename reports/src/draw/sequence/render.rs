@@ -5,12 +5,12 @@ use std::fmt::Write;
 
 use super::model::{Place, Row, Sequence, Tone, What};
 use crate::draw::svg::esc;
-use crate::words::{clip, seconds};
+use crate::words::{clip, fold, seconds};
 
 const TOP: f64 = 58.0;
 const ROW: f64 = 40.0;
-/// The height of a row that has text below its arrow too.
-const TALL_ROW: f64 = 54.0;
+/// The height of a line of a label that is set beside the lanes.
+const LINE: f64 = 16.0;
 /// Width of a character of the labels.
 const CHAR: f64 = 6.7;
 
@@ -35,7 +35,11 @@ struct Pen<'a> {
     /// Room for the times, or only for the numbers of steps.
     gutter: f64,
     narrow: bool,
-    row_height: f64,
+    /// Where the lanes end. Requests are too long to fit between them, so their labels follow
+    /// here.
+    lanes_end: f64,
+    /// The height at which each row is drawn.
+    heights: Vec<f64>,
     out: String,
 }
 
@@ -49,16 +53,24 @@ pub(crate) fn draw(
 ) -> String {
     let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
     let has_requests = (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
-    let row_height = if has_requests { TALL_ROW } else { ROW };
+    let lane = if narrow { 28.0 } else { 84.0 };
+    let gutter = if narrow && has_requests { 0.0 } else { gutter };
+    let beside = gutter + lane * (it.clients.len() + 1) as f64;
     let mut pen = Pen {
         it,
         width,
         gutter,
         narrow,
-        row_height,
+        lanes_end: if has_requests { beside } else { width },
+        heights: Vec::new(),
         out: String::new(),
     };
-    let height = TOP + row_height * it.rows.len() as f64 + 14.0;
+    let mut height = TOP;
+    for row in &it.rows {
+        pen.heights.push(height + ROW / 2.0 + 6.0);
+        height += ROW.max(LINE * pen.side_label(row).len() as f64 + 10.0);
+    }
+    height += 14.0 + if has_requests { LINE } else { 0.0 };
     pen.lanes(height);
     pen.holds(height);
     pen.gaps(height);
@@ -91,12 +103,29 @@ impl Pen<'_> {
             Place::Service => 1.min(clients),
             Place::Store => clients + 1,
         };
-        let room = (self.width - self.gutter) / columns as f64;
+        let room = (self.lanes_end - self.gutter) / columns as f64;
         self.gutter + room * (at as f64 + 0.5)
     }
 
     fn y(&self, row: usize) -> f64 {
-        TOP + self.row_height * (row as f64 + 0.5) + 6.0
+        self.heights[row]
+    }
+
+    fn has_side_labels(&self) -> bool {
+        self.lanes_end < self.width
+    }
+
+    /// The lines of a row's label, if labels are set beside the lanes.
+    fn side_label(&self, row: &Row) -> Vec<String> {
+        // Requests have more capitals and digits than prose, and those are wider.
+        let room = ((self.width - self.lanes_end - 8.0) / (1.15 * CHAR)) as usize;
+        let outcome = match &row.what {
+            What::Request { outcome, .. } => outcome,
+            _ => "",
+        };
+        let texts = [&*row.text, outcome].into_iter();
+        let texts = texts.filter(|text| self.has_side_labels() && !text.is_empty());
+        texts.flat_map(|text| fold(text, room, "")).collect()
     }
 
     /// Where a moment lies between the rows.
@@ -106,19 +135,29 @@ impl Pen<'_> {
     }
 
     fn lanes(&mut self, height: f64) {
+        let is_tight = self.narrow && self.has_side_labels();
         let mut heads: Vec<(Place, String, String)> = Vec::new();
         for (n, client) in self.it.clients.iter().enumerate() {
-            let title = format!("Client {}", client.name);
+            let title = format!("{}{}", if is_tight { "" } else { "Client " }, client.name);
             heads.push((Place::Client(n), title, client.caption.clone()));
         }
-        let service = if self.narrow { "Lock" } else { "Lock service" };
+        let service = if self.narrow || self.has_side_labels() {
+            "Lock"
+        } else {
+            "Lock service"
+        };
         heads.push((Place::Service, service.into(), self.it.service.clone()));
         if let Some(store) = &self.it.store {
             heads.push((Place::Store, "Store".into(), store.clone()));
         }
         for (place, title, sub) in heads {
             let x = self.x(place);
-            let room = if self.narrow { 14 } else { 26 };
+            let room = if self.narrow || self.has_side_labels() {
+                14
+            } else {
+                26
+            };
+            let sub = if is_tight { String::new() } else { sub };
             let (title, sub) = (esc(&title), esc(&clip(&sub, room)));
             self.add(format_args!(
                 "<line class=\"life\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"46\" y2=\"{:.1}\"/>\
@@ -239,11 +278,8 @@ impl Pen<'_> {
             What::Stops(client) | What::GoesOn(client) => self.x(Place::Client(client)),
         };
         match &row.what {
+            _ if self.has_side_labels() => self.write_side_label(row, y),
             What::Call { .. } | What::Answer { .. } => self.label(&row.text, middle, y - 8.0),
-            What::Request { outcome, .. } => {
-                self.label(&row.text, middle, y - 8.0);
-                self.label(outcome, middle, y + 17.0);
-            }
             // Beside the line, which goes on behind.
             _ => {
                 let width = row.text.chars().count() as f64 * CHAR;
@@ -292,6 +328,16 @@ impl Pen<'_> {
             "<path class=\"tip\" d=\"M{x:.1} {y:.1}l{:.1}-4.5v9z\"/>",
             -9.0 * way
         ));
+    }
+
+    fn write_side_label(&mut self, row: &Row, y: f64) {
+        let x = self.lanes_end + 4.0;
+        for (nth, line) in self.side_label(row).iter().enumerate() {
+            let (y, line) = (y + 4.0 + LINE * nth as f64, esc(line));
+            self.add(format_args!(
+                "<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{line}</text>"
+            ));
+        }
     }
 
     /// A text around `middle`, within the figure.

@@ -84,7 +84,7 @@ const COUNTER: Remedy = advised(
     "Derive tokens from state that survives a server failure, such as a replicated log position or a counter that is synced \
      to disk.",
 );
-const COUNT: Remedy = advised(
+pub(crate) const COUNT: Remedy = advised(
     "Keep one counter for each lock, and increment it in the same atomic step that grants the lock.",
 );
 const ORDER: Remedy = proved(

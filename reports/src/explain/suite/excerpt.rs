@@ -2,11 +2,28 @@
 
 use fencepost_history::printable;
 
-use crate::read::suite::{LineKind, TraceLine};
-use crate::words::of;
+use super::aliases::Aliases;
+use crate::read::suite::{Failure, LineKind, TraceLine};
+use crate::words::{fold, of};
 
 /// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
 const ROWS: usize = 14;
+
+/// The first words of responses with which servers refuse a request.
+const REFUSALS: [&str; 12] = [
+    "nil",
+    "0",
+    "[0",
+    "f",
+    "false",
+    "failed",
+    "409",
+    "412",
+    "423",
+    "NodeExists",
+    "ERR",
+    "ERROR",
+];
 
 /// A row of an excerpt.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,14 +83,17 @@ fn same_process(a: &TraceLine, b: &TraceLine) -> bool {
     a.actor.chars().next() == b.actor.chars().next()
 }
 
-/// The rows up to `end`: all that the client under test did, and what changed for its rivals.
-pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
+/// The rows up to a failure: all that the client under test did, and what changed for its rivals.
+pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
+    let end = failure.time;
     let trace = &trace[..trace.partition_point(|line| line.time <= end)];
     let under_test = |line: &TraceLine| line.actor.starts_with('A');
     // A refusal matters only if it is the violation.
     let last = trace.last().filter(|line| line.kind == LineKind::Refusal);
+    let causes = earlier_refusals(trace, failure);
     let results: Vec<&TraceLine> = (trace.iter().filter(|line| line.kind == LineKind::Result))
         .chain(last)
+        .chain(causes.iter().copied())
         .collect();
     let belongs_to = |request: &TraceLine, result: &TraceLine| {
         same_process(request, result)
@@ -105,21 +125,64 @@ pub(crate) fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
             let has_result = results.iter().any(|result| belongs_to(line, result));
             under_test(line) || (has_result && !is_superseded(line))
         }
-        LineKind::Refusal => under_test(line) || last == Some(line),
+        LineKind::Refusal => under_test(line) || last == Some(line) || causes.contains(line),
+        LineKind::Claim => line.time == end,
         LineKind::Renewal => under_test(line),
         LineKind::Result | LineKind::Event => true,
     };
-    shorten(rows(trace.iter().filter(relevant)))
+    let (mut rows, mut aliases) = (
+        shorten(rows(trace.iter().filter(relevant))),
+        Aliases::default(),
+    );
+    for row in rows.iter_mut().filter(|row| row.is_request()) {
+        row.line.text = aliases.apply(&row.line.text);
+        row.line.response = (row.line.response.as_ref()).map(|text| aliases.apply(text));
+    }
+    rows
+}
+
+/// A refused attempt can leave something behind, such as a place in a queue. If a free lock cannot
+/// be had, this is each client's last refusal before the last operation that succeeded.
+fn earlier_refusals<'a>(trace: &'a [TraceLine], failure: &Failure) -> Vec<&'a TraceLine> {
+    let mut refusals: Vec<&TraceLine> = Vec::new();
+    if ["stays-taken", "refused", "unfair"].contains(&failure.symptom_name()) {
+        let earlier = trace
+            .iter()
+            .rev()
+            .skip_while(|line| line.kind != LineKind::Result);
+        for line in earlier.filter(|line| line.kind == LineKind::Refusal) {
+            if refusals.iter().all(|known| known.actor != line.actor) {
+                refusals.push(line);
+            }
+        }
+    }
+    refusals
+}
+
+/// Whether `result` can be shown as the outcome of `request`. A success must not label a request
+/// that was refused or disturbed, or that belongs to another call.
+fn concludes(result: &TraceLine, request: &TraceLine) -> bool {
+    let response = request.response.as_deref().unwrap_or_default();
+    let mut words = response
+        .split([' ', ',', ']'])
+        .filter(|word| *word != "200");
+    let is_refused = words.next().is_some_and(|word| REFUSALS.contains(&word));
+    let agrees = result.kind == LineKind::Refusal || !is_refused;
+    let is_own = result.invoked.is_none_or(|start| start <= request.time);
+    is_request(request) && is_own && agrees && request.disturbed.is_none()
 }
 
 /// Joins each result to its last request, and repeated lines to each other.
 fn rows<'a>(lines: impl Iterator<Item = &'a TraceLine>) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for line in lines {
-        let ends_operation = !is_request(line) && line.kind != LineKind::Event;
+        let ends_operation = matches!(
+            line.kind,
+            LineKind::Result | LineKind::Refusal | LineKind::Renewal
+        );
         let open = |row: &&mut Row| row.result.is_none() && same_process(&row.line, line);
         match rows.last_mut().filter(open) {
-            Some(row) if ends_operation && row.is_request() => {
+            Some(row) if ends_operation && concludes(line, &row.line) => {
                 row.result = Some(format!("{} {}", line.actor, line.text));
                 row.end = line.time;
             }
@@ -199,11 +262,53 @@ pub(crate) fn text(rows: &[Row], width: usize) -> Vec<String> {
         }
     }
     lines
+        .iter()
+        .flat_map(|line| fold(line, width, "       "))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
+        super::excerpt(
+            trace,
+            &Failure::new("double-holder", "", String::new(), end),
+        )
+    }
+
+    #[test]
+    fn a_refused_request_is_never_labelled_as_the_grant() {
+        for refusal in ["nil", "0", "200 false", "failed key"] {
+            let trace = [
+                request(2, "A", "SET k", refusal),
+                result(1, 3, "A", LineKind::Result, "acquires the lock"),
+            ];
+            assert_eq!(text(&excerpt(&trace, 3), 80)[1], "A  acquires the lock");
+        }
+    }
+
+    #[test]
+    fn a_stuck_lock_shows_the_refused_attempt_that_came_before() {
+        let trace = [
+            request(2, "B", "RPUSH line b", "1"),
+            result(1, 3, "B", LineKind::Refusal, "is refused the lock"),
+            result(4, 5, "A", LineKind::Result, "releases the lock"),
+            result(6, 7, "C", LineKind::Refusal, "is refused the lock"),
+        ];
+        let leak = Failure::new("freed-in-time.leak", "", String::new(), 7);
+        assert!(text(&super::excerpt(&trace, &leak), 80)[0].contains("RPUSH"));
+        assert_eq!(excerpt(&trace, 7).len(), 2);
+    }
+
+    #[test]
+    fn a_long_request_is_folded_and_loses_nothing() {
+        let long = "é".repeat(100) + " and more";
+        let lines = text(&excerpt(&[request(1, "A", &long, "OK")], 1), 40);
+        assert!(lines.iter().all(|line| line.chars().count() <= 40));
+        assert_eq!(lines.concat().matches('é').count(), 100);
+    }
 
     fn request(time: i64, actor: &str, text: &str, response: &str) -> TraceLine {
         let mut line = TraceLine::new(time, actor.into(), LineKind::Request, text.into());

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use fencepost_checker::checks::{self, plural};
+use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
-use fencepost_checker::verdict::Symptom;
-use fencepost_history::F;
 
 use super::excerpt::{self, Row, excerpt};
 use crate::read::metadata::shell_line;
@@ -40,6 +38,38 @@ impl<'a> Finding<'a> {
         format!("{}: {reason}.", self.failure.check)
     }
 
+    /// `sent from shop/locks.py:41 in release`, and then the callers.
+    pub(crate) fn sent_from(&self) -> Vec<String> {
+        let frames = self.case.source.iter().flat_map(|source| &source.frames);
+        let verbs = ["sent", "called", "called"].iter();
+        (verbs
+            .zip(frames)
+            .map(|(verb, frame)| format!("{verb} from {frame}")))
+        .collect()
+    }
+
+    /// The lines of source around that call: whether it is the call's, its number and its text.
+    pub(crate) fn source_lines(&self) -> Vec<(bool, u32, &'a str)> {
+        let Some(source) = &self.case.source else {
+            return Vec::new();
+        };
+        let call = source.frames.first().map(|frame| frame.line);
+        let lines = source.lines.iter();
+        (lines.map(|(number, text)| (Some(*number) == call, *number, &**text))).collect()
+    }
+
+    /// What the file of known findings says about it.
+    pub(crate) fn known(&self) -> Option<String> {
+        let known = self.case.known.as_ref()?;
+        let text = format!("{} {}", known.reason.trim(), known.link.trim());
+        Some(
+            Some(text.trim())
+                .filter(|text| !text.is_empty())
+                .unwrap_or("No reason is recorded.")
+                .into(),
+        )
+    }
+
     pub(crate) fn other_ids(&self) -> Vec<&'a str> {
         self.others.iter().map(|case| &*case.id).collect()
     }
@@ -65,60 +95,34 @@ impl<'a> Finding<'a> {
     pub(crate) fn rows(&self, test: &Path) -> Result<Vec<Row>, String> {
         let dir = self.case.dir(test).ok_or("the case has no folder")?;
         let trace = read_trace(&dir).map_err(|e| e.to_string())?;
-        Ok(excerpt(&trace, self.failure.time))
+        Ok(excerpt(&trace, self.failure))
     }
 }
 
-impl Failure {
-    /// The symptom in one sentence.
-    pub fn headline(&self) -> &'static str {
-        if self.assumes_token_order {
-            return "The holder's fencing token was lower than another client's.";
-        }
-        self.symptom.map_or_else(|| headline(&self.check), symptom)
-    }
-}
-
-impl CaseResult {
-    /// Whether `other` belongs to the finding of this case: it shows the same symptom, and points
-    /// to the same method of the lock. Every case acquires the lock, so a symptom of the
-    /// undisturbed acquire explains them all.
-    pub fn explains(&self, other: &CaseResult) -> bool {
-        let failures = self.failure.as_ref().zip(other.failure.as_ref());
-        failures.is_some_and(|(own, other)| {
-            let same_cause = own.method == other.method || F::Acquire.is(&self.id);
-            own.headline() == other.headline() && same_cause
-        })
-    }
-}
-
-pub(crate) fn symptom(symptom: Symptom) -> &'static str {
-    match symptom {
-        Symptom::Lost => "A holder lost its lock without any fault.",
-        Symptom::Leak => headline(checks::FREED_IN_TIME),
-        Symptom::Timeout => "A wait lasted much longer than its timeout.",
-        Symptom::Wakeup => "A waiter slept through a release.",
-        _ => "A client could not get a free lock.",
-    }
-}
-
-pub(crate) fn headline(check: &str) -> &'static str {
-    match check.split('.').next().unwrap_or(check) {
-        _ if check == checks::DOUBLE_HOLDER_CLIENT => {
-            "A client went on holding a lock that it had lost."
-        }
-        checks::DOUBLE_HOLDER | checks::LINEARIZABLE => "Two clients held the lock at once.",
-        checks::FREED_IN_TIME => "The lock stayed taken although nobody held it.",
-        checks::RETURNS_IN_TIME => "A call to the lock never returned.",
-        checks::OWNER_ONLY => "A client released or renewed a lock that it did not hold.",
-        checks::FENCE_MONOTONIC => "A fencing token was missing, repeated or out of order.",
-        checks::FAIR => "A waiter lost its turn.",
-        _ => "A check was violated.",
-    }
-}
-
-/// The findings, simplest first.
+/// The findings that fail the test, simplest first.
 pub(crate) fn findings(results: &Results) -> Vec<Finding<'_>> {
+    all_findings(results)
+        .into_iter()
+        .filter(|f| f.case.known.is_none())
+        .collect()
+}
+
+pub(crate) fn known_findings(results: &Results) -> Vec<Finding<'_>> {
+    all_findings(results)
+        .into_iter()
+        .filter(|f| f.case.known.is_some())
+        .collect()
+}
+
+impl Results {
+    /// The failed cases of each finding, known or not. The simplest case and finding come first.
+    pub fn findings(&self) -> Vec<Vec<&CaseResult>> {
+        let all = all_findings(self).into_iter();
+        all.map(|f| [vec![f.case], f.others].concat()).collect()
+    }
+}
+
+fn all_findings(results: &Results) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding<'_>> = Vec::new();
     for new in results.cases.iter().filter_map(Finding::of) {
         match findings
@@ -217,8 +221,9 @@ pub(crate) fn lock(results: &Results) -> String {
 /// The outcome of a test in one word.
 pub(crate) fn status(results: &Results) -> (&'static str, Tone) {
     match results.exit_code() {
+        exit::OK if !results.selection.is_empty() => ("PASS (partial)", Tone::Good),
         exit::OK => ("PASS", Tone::Good),
-        exit::VIOLATED => ("FAIL", Tone::Bad),
+        exit::VIOLATED | exit::NOT_SEEN => ("FAIL", Tone::Bad),
         exit::INTERRUPTED => ("INTERRUPTED", Tone::Unsure),
         exit::HARNESS => ("ERROR", Tone::Bad),
         _ => ("INCONCLUSIVE", Tone::Unsure),
@@ -229,6 +234,8 @@ pub(crate) fn status(results: &Results) -> (&'static str, Tone) {
 pub(crate) fn verdict(results: &Results) -> String {
     let count = |status| of(results.with_status(status).count(), "case");
     match (results.exit_code(), &findings(results)[..]) {
+        (exit::OK, _) if !known_findings(results).is_empty() => "No new bug was found.".into(),
+        (exit::NOT_SEEN, _) => "A known finding no longer occurs.".into(),
         (exit::OK, _) => format!("No bug was found in {}.", count(CaseStatus::Passed)),
         (exit::VIOLATED, [only]) => only.headline().into(),
         (exit::VIOLATED, []) => format!("The lock failed {}.", count(CaseStatus::Failed)),
@@ -247,8 +254,13 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
     let count = |status| results.with_status(status).count();
     Some(match results.exit_code() {
         _ if results.interrupted => "The test was interrupted before all cases had run.".into(),
-        _ if results.stopped_early => "The test stopped at its first failure, so not all cases have run.".into(),
+        _ if results.stopped_early => {
+            "The test stopped at its first failure, so not all cases have run.".into()
+        }
         exit::OK | exit::VIOLATED => return None,
+        exit::NOT_SEEN => {
+            "A known finding no longer occurs, which --strict-known makes an error.".into()
+        }
         exit::HARNESS => format!(
             "{} ended with an error.",
             of(count(CaseStatus::Error), "case")
@@ -267,10 +279,14 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
 
 /// How many cases ended in each way.
 pub(crate) fn counts(results: &Results) -> String {
+    let known = results.with_status(CaseStatus::Failed).count() - results.new_failures().count();
     let counts = CaseStatus::ALL.iter().filter_map(|status| {
         let count = results.with_status(*status).count();
         let name = match status {
             CaseStatus::Error => return (count > 0).then(|| plural(count as u64, "error")),
+            CaseStatus::Failed if known > 0 => {
+                return Some(format!("{count} failed ({known} known)"));
+            }
             _ => status.name().replace('-', " "),
         };
         (count > 0 || *status == CaseStatus::Passed).then(|| format!("{count} {name}"))
@@ -281,4 +297,25 @@ pub(crate) fn counts(results: &Results) -> String {
         results.seconds,
         counts.collect::<Vec<_>>().join(", ")
     )
+}
+
+/// Remarks on the test as a whole: that it is partial, how often repeated cases failed, and which
+/// known findings no longer occur.
+pub(crate) fn remarks(results: &Results) -> Vec<String> {
+    let selection = results.selection.join(", ");
+    let partial = format!("This test is partial: it ran only the cases that match {selection}.");
+    let repeated = results.cases.iter().filter_map(|case| {
+        let repeats = case.repeats?;
+        Some(format!(
+            "{} failed in {} of {}.",
+            case.id,
+            repeats.failed,
+            of(repeats.runs as usize, "run")
+        ))
+    });
+    let stale = (results.stale_known.iter()).map(|entry| {
+        format!("A known finding no longer occurs, so its entry can be removed: {entry}.")
+    });
+    let partial = (!selection.is_empty()).then_some(partial);
+    partial.into_iter().chain(repeated).chain(stale).collect()
 }

@@ -8,11 +8,12 @@ use crate::ReportError;
 use crate::draw::sequence;
 use crate::explain::headline::remedy;
 use crate::explain::suite::findings::{self, Finding};
+use crate::explain::suite::grid::{Grid, grid};
 use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
 use crate::read::suite::grants::read_grants;
-use crate::read::suite::{CaseStatus, Results};
+use crate::read::suite::{CaseResult, CaseStatus, Results};
 use crate::read::{Pass, Run};
 use crate::words::Tone;
 
@@ -27,6 +28,7 @@ struct Page<'a> {
     status: &'static str,
     tone: Tone,
     sections: Vec<Section<'a>>,
+    grid: Grid<'a>,
 }
 
 struct Section<'a> {
@@ -42,7 +44,8 @@ struct Section<'a> {
 /// Also writes the report of each finding's case, to which the page links.
 pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError> {
     let (status, tone) = findings::status(results);
-    let findings = findings::findings(results).into_iter();
+    let findings =
+        (findings::findings(results).into_iter()).chain(findings::known_findings(results));
     let page = Page {
         css: CSS,
         js: COPY_AND_SAVE_JS,
@@ -51,6 +54,7 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
         command: shell_line(&results.command),
         status,
         tone,
+        grid: grid(results),
         sections: findings.map(|f| section(dir, results, f)).collect(),
     };
     Ok(shown(page.render()?))
@@ -66,7 +70,10 @@ fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'
     // The trace of a server fault has no actors, and the report of its case has the diagram.
     let has_actors = rows.iter().any(|row| !row.line.actor.is_empty());
     let diagrams = has_actors.then(|| draw(false) + &draw(true));
-    let remedy = (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run));
+    let remedy = match finding.failure.assumes_token_order {
+        true => Some(remedy::COUNT),
+        false => (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run)),
+    };
     Section {
         diagrams: diagrams.unwrap_or_default(),
         trace: finding.trace(dir, 120).join("\n"),
@@ -91,11 +98,14 @@ impl Page<'_> {
     }
 }
 
-fn class(status: &CaseStatus) -> &'static str {
-    match status {
-        CaseStatus::Passed => Tone::Good.class(),
-        CaseStatus::Failed | CaseStatus::Error => Tone::Bad.class(),
-        CaseStatus::NotApplicable => "idle",
-        _ => Tone::Unsure.class(),
-    }
+/// The style, the mark and the label of a case.
+fn badge(case: &CaseResult) -> (&'static str, &'static str, &'static str) {
+    let tone = match case.status {
+        _ if case.known.is_some() => return (Tone::Unsure.class(), "k", "Known"),
+        CaseStatus::NotApplicable => return ("idle", "–", findings::label(case.status)),
+        CaseStatus::Passed => Tone::Good,
+        CaseStatus::Failed | CaseStatus::Error => Tone::Bad,
+        _ => Tone::Unsure,
+    };
+    (tone.class(), tone.mark(), findings::label(case.status))
 }

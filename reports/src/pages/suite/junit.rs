@@ -36,6 +36,7 @@ pub(super) fn junit(dir: &Path, results: &Results) -> Result<String, ReportError
 fn case(dir: &Path, result: &CaseResult) -> TestCase {
     let mut status = match result.status {
         CaseStatus::Passed => TestCaseStatus::success(),
+        CaseStatus::Failed if result.known.is_some() => TestCaseStatus::skipped(),
         CaseStatus::Failed => TestCaseStatus::non_success(NonSuccessKind::Failure),
         CaseStatus::Error => TestCaseStatus::non_success(NonSuccessKind::Error),
         _ => TestCaseStatus::skipped(),
@@ -43,7 +44,10 @@ fn case(dir: &Path, result: &CaseResult) -> TestCase {
     if let Some(finding) = Finding::of(result) {
         let lines = super::text::of_finding(dir, &finding);
         let lines: Vec<String> = lines.iter().map(|line| safe(line)).collect();
-        status.set_message(finding.headline());
+        status.set_message(match finding.known() {
+            Some(known) => safe(&format!("Known finding: {} {known}", finding.headline())),
+            None => finding.headline().into(),
+        });
         status.set_type(safe(&finding.failure.check));
         status.set_description(lines.join("\n"));
     } else if result.status != CaseStatus::Passed {

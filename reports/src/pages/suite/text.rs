@@ -7,7 +7,10 @@ use fencepost_history::printable;
 use crate::explain::suite::findings::{self, Finding, some_of};
 use crate::pages::wrap::{WIDTH, fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
-use crate::words::of;
+use crate::words::{clip, of};
+
+/// With its indentation, a trace fits 100 columns.
+const TRACE_WIDTH: usize = 96;
 
 /// What the test covered, then its findings, and last its outcome. `dir` is the test's folder.
 pub fn text(dir: &Path, results: &Results) -> String {
@@ -23,6 +26,10 @@ pub fn text(dir: &Path, results: &Results) -> String {
             lines.extend(wrap(&label, &format!("{} ({reason})", some_of(&ids))));
         }
     }
+    for finding in &findings::known_findings(results) {
+        lines.extend(title("KNOWN ", finding));
+        lines.extend(wrap("  ", &finding.known().unwrap_or_default()));
+    }
     for finding in &findings {
         lines.push(String::new());
         lines.extend(of_finding(dir, finding));
@@ -33,11 +40,9 @@ pub fn text(dir: &Path, results: &Results) -> String {
         lines.push(format!("{} findings:", findings.len()));
         lines.extend(findings.iter().flat_map(|finding| title("  ", finding)));
     }
-    lines.extend(
-        findings::why_no_verdict(results)
-            .iter()
-            .flat_map(|why| wrap("", why)),
-    );
+    let remarks = findings::remarks(results).into_iter();
+    let remarks = remarks.chain(findings::why_no_verdict(results));
+    lines.extend(remarks.flat_map(|remark| wrap("", &remark)));
     let (status, _) = findings::status(results);
     lines.extend(wrap(&format!("{status}  "), &findings::counts(results)));
     let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
@@ -60,8 +65,8 @@ fn coverage(results: &Results) -> Vec<String> {
     if !skipped.is_empty() {
         lines.extend(wrap("Not applicable: ", &skipped.join(", ")));
     }
-    for (note, _) in findings::notes(results) {
-        lines.extend(wrap("Note: ", note));
+    for (note, ids) in findings::notes(results) {
+        lines.extend(wrap("Note: ", &format!("{note} ({})", some_of(&ids))));
     }
     lines
 }
@@ -70,7 +75,17 @@ pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
     const INDENT: &str = "    ";
     let mut lines = title("FAIL  ", finding);
     lines.extend(wrap("  ", &finding.case.description));
-    let trace = finding.trace(dir, WIDTH - INDENT.len());
+    let call = finding
+        .source_lines()
+        .into_iter()
+        .find(|(is_call, ..)| *is_call);
+    let mut code =
+        call.map(|(.., text)| format!("{INDENT}> {}", clip(text.trim(), TRACE_WIDTH - 2)));
+    for frame in finding.sent_from() {
+        lines.extend(wrap("  ", &frame));
+        lines.extend(code.take());
+    }
+    let trace = finding.trace(dir, TRACE_WIDTH);
     lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
     lines.extend(wrap("  ", &finding.explanation()));
     if !finding.others.is_empty() {

@@ -2,7 +2,11 @@
 
 pub(crate) mod grants;
 mod results;
+mod source;
 pub(crate) mod trace;
 
-pub use self::results::{CaseResult, CaseStatus, Failure, RESULTS_FILE, Recorded, Results};
+pub use self::results::{
+    CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
+};
+pub use self::source::{Frame, Source};
 pub use self::trace::{LineKind, TRACE_FILE, TraceLine, read_trace};

@@ -8,6 +8,7 @@ use fencepost_history::run::Facts;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::source::Source;
 use crate::error::ReportError;
 
 pub const RESULTS_FILE: &str = "test.json";
@@ -67,6 +68,35 @@ pub struct CaseResult {
     pub folder: Option<String>,
     /// The command that runs this case alone.
     pub repeat: Vec<String>,
+    /// The command of the request that it disturbs, such as `DEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// The code that sent the disturbed request of a failed case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Source>,
+    /// Present if its failure is a known finding, which does not fail the test.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<Known>,
+    /// The result of `--repeat`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<Repeats>,
+}
+
+/// What a file of known findings says about one of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Known {
+    pub reason: String,
+    pub link: String,
+}
+
+/// How often a case ran alone, and how often it failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Repeats {
+    pub runs: u32,
+    pub failed: u32,
 }
 
 /// The commands that an undisturbed operation sent.
@@ -92,9 +122,19 @@ pub struct Results {
     pub cases: Vec<CaseResult>,
     pub seconds: f64,
     pub interrupted: bool,
-    /// The test ended at its first failure, because of `--fail-fast` or because every case would hang.
+    /// The test ended at its first failure, because of `--fail-fast` or because every case would
+    /// hang.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped_early: bool,
+    /// The names and patterns of `--case`. If there are any, the test is partial.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub selection: Vec<String>,
+    /// The entries of the file of known findings that no longer occur.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stale_known: Vec<String>,
+    /// Such an entry fails the test.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_known: bool,
     /// A failure of the harness or a server that concerns the whole test.
     pub failure: Option<String>,
 }
@@ -135,7 +175,18 @@ impl CaseResult {
             notes: Vec::new(),
             folder: None,
             repeat: Vec::new(),
+            request: None,
+            source: None,
+            known: None,
+            repeats: None,
         }
+    }
+
+    /// Its name with `N` for each request number, such as `release/N/delay-past-lease`. This does
+    /// not change if the client sends another request first.
+    pub fn stable_id(&self) -> String {
+        let stable = |part: &'_ str| part.parse::<u32>().map_or(part.to_owned(), |_| "N".into());
+        self.id.split('/').map(stable).collect::<Vec<_>>().join("/")
     }
 
     /// Its run folder, if it has one inside the test's folder `test`.
@@ -162,6 +213,9 @@ impl Results {
             seconds: 0.0,
             interrupted: false,
             stopped_early: false,
+            selection: Vec::new(),
+            stale_known: Vec::new(),
+            strict_known: false,
             failure: None,
         }
     }
@@ -185,6 +239,12 @@ impl Results {
         self.cases.iter().filter(move |case| case.status == status)
     }
 
+    /// The failed cases that are not known findings.
+    pub fn new_failures(&self) -> impl Iterator<Item = &CaseResult> {
+        let failed = self.with_status(CaseStatus::Failed);
+        failed.filter(|case| case.known.is_none())
+    }
+
     /// The first method whose undisturbed case was not reached. None of its requests was tested.
     pub fn untested_method(&self) -> Option<&str> {
         let mut unreached = self.with_status(CaseStatus::NotReached);
@@ -196,18 +256,20 @@ impl Results {
     /// cases.
     pub fn exit_code(&self) -> u8 {
         let count = |status| self.with_status(status).count();
-        if count(CaseStatus::Failed) > 0 {
+        // Where this is used, every failure is a known one.
+        let as_expected = count(CaseStatus::Passed) + count(CaseStatus::Failed);
+        if self.new_failures().next().is_some() {
             exit::VIOLATED
         } else if self.interrupted {
             exit::INTERRUPTED
         } else if self.failure.is_some() || count(CaseStatus::Error) > 0 {
             exit::HARNESS
-        } else if count(CaseStatus::NotReached) > count(CaseStatus::Passed)
-            || self.untested_method().is_some()
-        {
+        } else if count(CaseStatus::NotReached) > as_expected || self.untested_method().is_some() {
             exit::NOT_APPLIED
-        } else if count(CaseStatus::Unknown) > 0 || count(CaseStatus::Passed) == 0 {
+        } else if count(CaseStatus::Unknown) > 0 || as_expected == 0 {
             exit::UNKNOWN
+        } else if self.strict_known && !self.stale_known.is_empty() {
+            exit::NOT_SEEN
         } else {
             exit::OK
         }

@@ -29,6 +29,8 @@ words! {
         Renewal = "renewal",
         /// A fault, or a client's report that it lost the lock.
         Event = "event",
+        /// A client claims a lock that has since been granted to another.
+        Claim = "claim",
     }
 }
 

@@ -27,3 +27,12 @@ def settled(value: Any) -> Any:
 
         return asyncio.run_coroutine_threadsafe(value, _loop()).result()
     return value
+
+
+def tasks() -> list[asyncio.Task[Any]]:
+    """The unfinished tasks of the worker's event loop, if it has one."""
+    if not _loop.cache_info().currsize:
+        return []
+    import asyncio
+
+    return list(asyncio.all_tasks(_loop()))

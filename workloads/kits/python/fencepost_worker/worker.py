@@ -17,6 +17,7 @@ from .lines import Lines
 from .lock import AsyncLock, Lock, Setup
 from .monitor import refresh
 from .settle import settled
+from .stack import stacks
 from .witness import Witness
 
 Request = dict[str, Any]
@@ -66,6 +67,8 @@ class Worker:
                     self.ping(r["id"], grants)
         elif r["op"] == "init":
             self.lines.say(id=r["id"], **self.init(r))
+        elif r["op"] == "stack":
+            self.lines.say(id=r["id"], type="ok", value={"stacks": stacks()})
         elif r["op"] == "close":
             Thread(target=self.close, args=(r["id"],), daemon=True).start()
         elif r.get("client") in range(len(self.clients)):
@@ -92,7 +95,7 @@ class Worker:
             traceback.print_exc()
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
         name = getattr(self.make, "name", self.make.__name__)
-        hello = {"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": rules.deadline_check}
+        hello = {"protocol": 1, "name": name, "clients": 256, "points": [POINT, "stack"], "deadline": rules.deadline_check}
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 
     def client(self, r: Request, rules: Rules, number: int) -> Client:

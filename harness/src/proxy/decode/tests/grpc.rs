@@ -55,7 +55,10 @@ fn unary_calls_are_matched_by_stream() {
     let txn = client(
         [
             before.clone(),
-            data(1, &field(&field(LOCK.as_bytes())).repeat(2)),
+            data(
+                1,
+                &field(&[&[0x1a, LOCK.len() as u8], LOCK.as_bytes()].concat()),
+            ),
         ]
         .concat(),
     );
@@ -87,8 +90,8 @@ fn unary_calls_are_matched_by_stream() {
             server(data(5, &field(b"pw"))),
         ],
         &[
-            "1 [KV/Txn] KV/Txn LOCK",
-            "2 [Lease/LeaseRevoke] Lease/LeaseRevoke #1=7",
+            "1 [KV/Txn] KV/Txn if version(LOCK)=0",
+            "2 [Lease/LeaseRevoke] Lease/LeaseRevoke lease=7",
             "2 -> NOT_FOUND lease not found",
             "1 -> succeeded",
             "3 handshake [Auth/Authenticate] Auth/Authenticate ***",

@@ -128,7 +128,7 @@ fn credentials_are_hidden() {
 
 #[test]
 fn a_large_value_is_skipped() {
-    let expected = format!("1 [MSET] MSET k {}… LOCK 1", "v".repeat(39));
+    let expected = format!("1 [MSET] MSET k {}… LOCK 1", "v".repeat(63));
     check(
         &[
             client(command(&["MSET", "k", &"v".repeat(40_000), LOCK, "1"])),

@@ -1,0 +1,106 @@
+//! `fencepost accept`: adds the findings of a test to a file of known findings.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use fencepost_checker::exit;
+use fencepost_reports::suite::{RESULTS_FILE, Results};
+
+use super::process::fail;
+use super::show;
+use crate::suite::known::{Entry, KnownFindings};
+use crate::{batch, refusal};
+
+const HEADER: &str = "\
+# Known findings of `fencepost test`. Pass this file with --known, and they do not fail the test.
+# See `fencepost explain test`.
+";
+
+/// Record a test's findings as known, so that only new ones fail
+///
+/// The entries are appended to the file, and nothing in it is changed. Give each a reason and a
+/// link, commit the file, and pass it to `fencepost test` or `fencepost ci` with --known.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Folders of `fencepost test` or `fencepost ci`
+    #[arg(default_value = "runs/latest", value_name = "DIR")]
+    results: Vec<PathBuf>,
+    /// The file of known findings
+    #[arg(long, value_name = "FILE", default_value = "known-findings.toml")]
+    known: PathBuf,
+}
+
+pub(crate) fn main(args: &Args) -> ExitCode {
+    accept(args).map_or_else(|e| fail(exit::USAGE, e), |()| ExitCode::SUCCESS)
+}
+
+fn accept(args: &Args) -> Result<(), String> {
+    let name = args.known.display().to_string();
+    let mut text = match refusal::load(&args.known) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => HEADER.into(),
+        loaded => loaded.map_err(|e| format!("cannot read {name}: {e}"))?,
+    };
+    let mut known = KnownFindings::parse(&name, &text)?;
+    let before = known.entries.len();
+    let tests: Result<Vec<_>, _> = args.results.iter().map(|dir| tests_in(dir)).collect();
+    for results in tests?.iter().flatten() {
+        for mut cases in results.findings() {
+            cases.retain(|case| known.of(&results.lock.name, case, false).is_none());
+            let (Some(entry), Some(failure)) = (
+                Entry::new(results, &cases),
+                cases.first().and_then(|c| c.failure.as_ref()),
+            ) else {
+                continue;
+            };
+            let added = KnownFindings {
+                entries: vec![entry],
+                is_strict: false,
+            };
+            let table = toml::to_string_pretty(&added).map_err(|e| e.to_string())?;
+            text += &format!("\n# {}\n{table}", failure.headline());
+            show::wrapped(
+                "Added ",
+                &format!("{}: {}", cases[0].id, failure.headline()),
+            );
+            known.entries.extend(added.entries);
+        }
+    }
+    if known.entries.len() == before && args.known.exists() {
+        println!("{name} already has every finding, and was not changed.");
+        return Ok(());
+    }
+    // Appending can break a file that lists its findings inline.
+    KnownFindings::parse(&name, &text)
+        .map_err(|_| format!("cannot append to {name}; write its entries as [[finding]] tables"))?;
+    let target = args.known.canonicalize().unwrap_or(args.known.clone());
+    let staged = target.with_extension(format!("{}.new", std::process::id()));
+    let written = std::fs::write(&staged, text).and_then(|()| std::fs::rename(&staged, &target));
+    written.map_err(|e| format!("cannot write {name}: {e}"))?;
+    show::wrapped(
+        "",
+        &format!(
+            "Wrote {name}. Give each finding a reason, and pass the file with `--known {name}`."
+        ),
+    );
+    Ok(())
+}
+
+/// The test in `dir`, or the tests of the gate in `dir`.
+fn tests_in(dir: &Path) -> Result<Vec<Results>, String> {
+    let rows = batch::Results::rows_of(&dir.join("ci.json")).unwrap_or_default();
+    let folders = rows
+        .iter()
+        .map(|row| dir.join(&row.planned.run))
+        .chain([dir.into()]);
+    let tests = folders.filter(|folder| folder.join(RESULTS_FILE).exists());
+    let tests: Result<Vec<_>, _> = tests.map(|folder| Results::read(&folder)).collect();
+    let none = || {
+        format!(
+            "{} has no results of `fencepost test`; name the folder of a test or a gate",
+            dir.display()
+        )
+    };
+    Some(tests.map_err(|e| e.to_string())?)
+        .filter(|tests| !tests.is_empty())
+        .ok_or_else(none)
+}

@@ -1,0 +1,202 @@
+//! The file of known findings: failures that a team has accepted, and that do not fail a test.
+
+use std::path::Path;
+
+use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Results};
+use serde::{Deserialize, Serialize};
+
+use super::selection::matches;
+use crate::refusal;
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KnownFindings {
+    #[serde(default, rename = "finding")]
+    pub entries: Vec<Entry>,
+    /// An entry that no longer occurs fails the test.
+    #[serde(skip)]
+    pub is_strict: bool,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Entry {
+    symptom: String,
+    /// Without it, the entry applies to every system.
+    system: Option<String>,
+    /// Names or patterns, in which `N` stands for any request number.
+    cases: Vec<String>,
+    #[serde(default)]
+    reason: String,
+    #[serde(default)]
+    link: String,
+}
+
+impl Entry {
+    /// The entry for these failed cases of one finding. If they are most of the test, the bug shows
+    /// whatever a case does, so the entry covers every case.
+    pub(crate) fn new(results: &Results, failed: &[&CaseResult]) -> Option<Entry> {
+        let mut cases: Vec<String> = failed.iter().map(|case| case.stable_id()).collect();
+        cases.sort_unstable();
+        cases.dedup();
+        let passed = results.with_status(CaseStatus::Passed).count();
+        if failed.len() > passed && results.selection.is_empty() && !results.stopped_early {
+            cases = vec!["*".into()];
+        }
+        Some(Entry {
+            symptom: failed.first()?.failure.as_ref()?.symptom_name().into(),
+            system: Some(results.lock.name.clone()),
+            cases,
+            reason: String::new(),
+            link: String::new(),
+        })
+    }
+
+    fn is_for(&self, system: &str) -> bool {
+        self.system.as_ref().is_none_or(|own| own == system)
+    }
+
+    fn lists(&self, case: &CaseResult) -> bool {
+        let stable = case.stable_id();
+        (self.cases.iter()).any(|word| matches(word, &stable) || matches(word, &case.id))
+    }
+
+    fn has_symptom_of(&self, case: &CaseResult) -> bool {
+        (case.failure.as_ref()).is_some_and(|failure| failure.symptom_name() == self.symptom)
+    }
+}
+
+impl KnownFindings {
+    /// # Errors
+    /// A message with the place in the file.
+    pub(crate) fn read(path: &Path) -> Result<KnownFindings, String> {
+        let name = path.display().to_string();
+        let text = refusal::load(path).map_err(|e| {
+            format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
+        })?;
+        KnownFindings::parse(&name, &text)
+    }
+
+    pub(crate) fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
+        let known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
+        for (number, entry) in (1..).zip(&known.entries) {
+            let wrong = entry
+                .cases
+                .iter()
+                .find(|word| glob::Pattern::new(word).is_err());
+            if entry.cases.is_empty() || wrong.is_some() {
+                return Err(format!(
+                    "{name}: `cases` of finding {number} must list names or patterns, such as \"release/N/*\" or \"*\""
+                ));
+            }
+        }
+        Ok(known)
+    }
+
+    /// What the file says about the failure of `case`. If `by_chance`, any case with a known
+    /// symptom is taken for that finding.
+    pub(crate) fn of(&self, system: &str, case: &CaseResult, by_chance: bool) -> Option<Known> {
+        let entries = self.entries.iter();
+        let mut alike = entries.filter(|entry| entry.is_for(system) && entry.has_symptom_of(case));
+        let listing = alike.clone().find(|entry| entry.lists(case));
+        let entry = listing.or(alike.next().filter(|_| by_chance))?;
+        let mut known = Known::default();
+        (known.reason, known.link) = (entry.reason.clone(), entry.link.clone());
+        Some(known)
+    }
+
+    /// Marks the known failures of a finished test, and lists the entries that no longer occur.
+    pub(crate) fn apply(&self, results: &mut Results) {
+        let system = &results.lock.name;
+        for case in results.cases.iter_mut().filter(|case| case.known.is_none()) {
+            case.known = self.of(system, case, false);
+        }
+        // Only a case that passed, or that failed differently, is evidence against an entry.
+        let is_stale = |entry: &&Entry| {
+            let mut listed = results.cases.iter().filter(|case| entry.lists(case));
+            let has_run =
+                |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
+            entry.is_for(system)
+                && listed.clone().any(has_run)
+                && !listed.any(|case| entry.has_symptom_of(case))
+        };
+        let is_whole =
+            results.selection.is_empty() && !results.interrupted && !results.stopped_early;
+        let stale = self
+            .entries
+            .iter()
+            .filter(|entry| is_whole && is_stale(entry));
+        results.stale_known = stale
+            .map(|e| format!("{} in {}", e.symptom, e.cases.join(", ")))
+            .collect();
+        results.strict_known = self.is_strict;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_checker::exit;
+    use fencepost_history::run::Facts;
+    use fencepost_reports::suite::Failure;
+
+    use super::*;
+
+    const FILE: &str =
+        "[[finding]]\nsymptom = 'two-holders'\nsystem = 'redis'\ncases = ['release/N/outage']";
+
+    fn exit_code(system: &str, id: &str, check: Option<&str>, is_strict: bool) -> u8 {
+        let mut case = CaseResult::new(id, String::new(), "release");
+        case.failure = check.map(|check| Failure::new(check, "release", String::new(), 0));
+        case.status = check.map_or(CaseStatus::Passed, |_| CaseStatus::Failed);
+        let mut results = Results::new(Vec::new(), Facts::leased(system));
+        results.cases.push(case);
+        let known = KnownFindings {
+            is_strict,
+            ..KnownFindings::parse("k.toml", FILE).unwrap()
+        };
+        known.apply(&mut results);
+        results.exit_code()
+    }
+
+    #[test]
+    fn an_entry_covers_its_symptom_in_its_cases_at_any_request() {
+        let (twice, leak) = (Some("double-holder.service"), Some("freed-in-time.leak"));
+        assert_eq!(
+            exit_code("redis", "release/7/outage", twice, true),
+            exit::OK
+        );
+        assert_eq!(
+            exit_code("redis", "renew/1/outage", twice, false),
+            exit::VIOLATED
+        );
+        assert_eq!(
+            exit_code("redis", "release/1/outage", leak, false),
+            exit::VIOLATED
+        );
+        assert_eq!(
+            exit_code("etcd", "release/1/outage", twice, false),
+            exit::VIOLATED
+        );
+    }
+
+    #[test]
+    fn an_entry_is_stale_only_if_one_of_its_cases_ran() {
+        assert_eq!(
+            exit_code("redis", "release/1/outage", None, false),
+            exit::OK
+        );
+        assert_eq!(
+            exit_code("redis", "release/1/outage", None, true),
+            exit::NOT_SEEN
+        );
+        assert_eq!(exit_code("redis", "renew/1/outage", None, true), exit::OK);
+    }
+
+    #[test]
+    fn a_wrong_file_is_refused_with_its_place() {
+        let refused = |text: String| KnownFindings::parse("k.toml", &text).err().unwrap();
+        assert!(refused(FILE.replace("system", "sytem")).starts_with("k.toml:3:"));
+        assert!(refused(FILE.replace("release/N/outage", "[")).contains("finding 1"));
+    }
+}

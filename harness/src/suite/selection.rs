@@ -1,0 +1,42 @@
+//! The names and patterns of `--case`.
+
+use glob::Pattern;
+
+/// An empty selection has every case.
+#[derive(Default)]
+pub(crate) struct Selection(pub(super) Vec<String>);
+
+pub(super) fn is_pattern(word: &str) -> bool {
+    word.contains(['*', '?', '['])
+}
+
+/// Whether `word` is the name `id`, or a pattern for it. `*` also matches `/`.
+pub(super) fn matches(word: &str, id: &str) -> bool {
+    Pattern::new(word).is_ok_and(|pattern| pattern.matches(id))
+}
+
+impl Selection {
+    /// # Errors
+    /// If a word is not a valid pattern.
+    pub(crate) fn new(words: &[String]) -> Result<Selection, String> {
+        for word in words {
+            Pattern::new(word)
+                .map_err(|e| format!("--case {word:?} is not a pattern: {}", e.msg))?;
+        }
+        Ok(Selection(words.to_vec()))
+    }
+
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.0.is_empty() || self.0.iter().any(|word| matches(word, id))
+    }
+
+    /// Whether it names one case, which then runs alone.
+    pub(super) fn is_single(&self) -> bool {
+        matches!(&self.0[..], [word] if !is_pattern(word))
+    }
+
+    /// Whether it has an exact name, which may be that of a thorough case.
+    pub(super) fn has_name(&self) -> bool {
+        !self.0.iter().all(|word| is_pattern(word))
+    }
+}

@@ -1,0 +1,33 @@
+//! The optional operation `stack`, with which a worker reports where its threads are waiting.
+
+use fencepost_reports::suite::Frame;
+use serde::Deserialize;
+
+/// A worker that supports the operation lists this among its `points`. Unlike a new field, that
+/// does not make an older controller reject the worker.
+pub(crate) const STACK: &str = "stack";
+
+/// One thread or task, without the frames of the kit and the standard library.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Stack {
+    /// The innermost call comes first.
+    pub frames: Vec<Frame>,
+    /// It is in the network code of the standard library.
+    #[serde(default)]
+    pub io: bool,
+}
+
+/// Reads the response to `stack`. A response without a value has no stacks.
+pub(super) fn parse(line: &[u8]) -> Result<Vec<Stack>, serde_json::Error> {
+    #[derive(Deserialize)]
+    struct Value {
+        stacks: Vec<Stack>,
+    }
+    #[derive(Deserialize)]
+    struct Response {
+        value: Option<Value>,
+    }
+    let response: Response = serde_json::from_slice(line)?;
+    Ok(response.value.map_or(Vec::new(), |value| value.stacks))
+}

@@ -1,0 +1,163 @@
+//! What a team does with the results of `fencepost test`.
+
+use std::fs;
+use std::path::Path;
+
+use crate::common::*;
+use crate::test_command::test_command;
+
+const CASES: &str = "--system redis --case release/*/delay-past-lease acquire/*/interleave";
+
+fn read(dir: &Path, file: &str) -> String {
+    fs::read_to_string(dir.join(file)).unwrap()
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let run = |options: &str, change: &str| {
+        let mut test = test_command(dir, &format!("{CASES} {options}"), "get-then-delete");
+        test.env(change, "1").output().unwrap()
+    };
+    let first = run("--out first", "UNCHANGED");
+    assert_eq!(code(&first), 1, "{}", told(&first));
+    assert!(
+        unwrapped(&first).contains("in release > return self.call(\"GET\""),
+        "{}",
+        told(&first)
+    );
+    assert!(read(dir, "first/report.html").contains("<mark>"));
+
+    assert_eq!(code(&fencepost(dir, "accept first")), 0);
+    let file =
+        read(dir, "known-findings.toml").replace("reason = \"\"", "reason = \"<upstream>\" # mine");
+    fs::write(dir.join("known-findings.toml"), &file).unwrap();
+    assert_eq!(code(&fencepost(dir, "accept first")), 0);
+
+    let shifted = run("--out shifted --known known-findings.toml", "EXTRA_REQUEST");
+    assert_eq!(code(&shifted), 0, "{}", told(&shifted));
+    assert!(
+        stdout(&shifted).contains("KNOWN release/3/")
+            && stdout(&shifted).contains("PASS (partial)")
+    );
+    for report in ["test.json", "junit.xml", "summary.md", "report.html"] {
+        let text = read(dir, &format!("shifted/{report}"));
+        assert!(
+            text.contains("upstream") && !text.contains("<failure"),
+            "{report}: {text}"
+        );
+    }
+    assert!(!read(dir, "shifted/report.html").contains("<upstream>"));
+    assert_eq!(code(&fencepost(dir, "check shifted")), 0);
+
+    let worse = run("--out worse --known known-findings.toml", "RACY_ACQUIRE");
+    assert_eq!(code(&worse), 1, "{}", told(&worse));
+    assert!(
+        stdout(&worse).contains("FAIL  acquire/2/interleave"),
+        "{}",
+        told(&worse)
+    );
+    assert_eq!(read(dir, "known-findings.toml"), file);
+
+    for (folders, exit, tally) in [
+        ("first shifted", 0, "0 new, 0 fixed, 1 unchanged"),
+        ("first worse", 1, "1 new, 0 fixed, 1 unchanged"),
+        (
+            "worse first",
+            0,
+            "0 new, 0 fixed, 1 unchanged, 1 not tested again",
+        ),
+    ] {
+        let out = fencepost(dir, &format!("compare {folders}"));
+        assert!(
+            code(&out) == exit && stdout(&out).contains(tally),
+            "{}",
+            told(&out)
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn cases_can_be_listed_and_repeated() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let run = |options| {
+        test_command(dir.path(), options, "get-then-set")
+            .output()
+            .unwrap()
+    };
+    let listed = run("--system redis --list-cases");
+    assert!(
+        stdout(&listed).contains("\nacquire/2/interleave\n"),
+        "{}",
+        told(&listed)
+    );
+    assert!(!dir.path().join("runs").exists());
+    let repeated = run("--system redis --case acquire/2/interleave --repeat 2");
+    assert!(
+        stdout(&repeated).contains("failed in 2 of 2 runs"),
+        "{}",
+        told(&repeated)
+    );
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_frozen_worker_ends_the_test() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test_command(dir.path(), "--system redis --ttl 300ms", "freezes")
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    assert!(stderr(&out).contains("during release()"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn no_password_reaches_the_results() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(
+        dir.path().join("own.toml"),
+        "like = 'redis'\nargs = ['--masterauth', 'hunter2pw']",
+    )
+    .unwrap();
+    let options = "--system own.toml --ttl 300ms --case release --out out";
+    let out = test_command(dir.path(), options, "tells-its-password")
+        .output()
+        .unwrap();
+    assert!(!told(&out).contains("hunter2pw"), "{}", told(&out));
+    assert!(read(dir.path(), "out/cases/release/trace.jsonl").contains("app:***@db"));
+    for file in walkdir::WalkDir::new(dir.path().join("out"))
+        .into_iter()
+        .flatten()
+    {
+        let text = fs::read_to_string(file.path()).unwrap_or_default();
+        assert!(!text.contains("hunter2pw"), "{}", file.path().display());
+    }
+}
+
+#[test]
+fn the_children_of_a_worker_end_with_a_killed_controller() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = "sleep 600 & echo $! >pid.new; mv pid.new pid; wait";
+    let mut test = command(dir.path(), "test --system none -- sh -c");
+    // No other command may clean up after this one.
+    let mut controller = test
+        .arg(script)
+        .env("XDG_RUNTIME_DIR", dir.path())
+        .spawn()
+        .unwrap();
+    wait_until("the worker has a child", || dir.path().join("pid").exists());
+    let stat = format!("/proc/{}/stat", read(dir.path(), "pid").trim());
+    controller.kill().unwrap();
+    controller.wait().unwrap();
+    wait_until("the child has ended", || {
+        fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "))
+    });
+}

@@ -1,0 +1,74 @@
+//! Shortens generated lock names and random tokens, so that a trace shows which are equal.
+
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
+
+/// The name of a case's lock, a hexadecimal token, or a base64 one. The proxy may have cut the
+/// middle out of a hexadecimal token.
+static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
+    let hex = "[0-9a-f]{6}…[0-9a-f]{4}|(?:0x)?[0-9a-f]{8,}(?:-[0-9a-f]{4,})*";
+    let pattern = format!(r"(fp[0-9a-f]{{8}}-[0-9]{{4,}})|\b(?:{hex})\b|\b[\w+/]{{20,}}=");
+    Regex::new(&format!("{pattern}=?")).expect("invariant: the pattern is valid")
+});
+
+#[derive(Default)]
+pub(super) struct Aliases {
+    /// The first six and the last four characters of each token, in order of appearance.
+    tokens: Vec<String>,
+}
+
+impl Aliases {
+    /// Replaces the lock's name with `lock`, and tokens with `<id1>`, `<id2>` and so on.
+    pub(super) fn apply(&mut self, text: &str) -> String {
+        let alias = |found: &Captures<'_>| {
+            let token = found[0].trim_start_matches("0x");
+            let is_cut = found
+                .get(0)
+                .is_some_and(|all| text[all.end()..].starts_with('…'));
+            if found.get(1).is_some() {
+                return "lock".into();
+            }
+            // A long number is more likely a time or a sequence number.
+            if is_cut || token.bytes().all(|b| b.is_ascii_digit() || b == b'-') {
+                return found[0].to_owned();
+            }
+            let ends = [&token[..6], &token[token.len() - 4..]].concat();
+            let known = self.tokens.iter().position(|known| *known == ends);
+            let number = known.unwrap_or_else(|| {
+                self.tokens.push(ends);
+                self.tokens.len() - 1
+            });
+            format!("<id{}>", number + 1)
+        };
+        GENERATED.replace_all(text, alias).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_tokens_get_equal_aliases_and_numbers_stay() {
+        let mut aliases = Aliases::default();
+        for (text, wanted) in [
+            (
+                "SET a:fp0d3ec5bc-0002 09ac9ac3 PX 1000",
+                "SET a:lock <id1> PX 1000",
+            ),
+            ("GET 0123ab…ffee 09ac9ac3", "GET <id2> <id1>"),
+            ("\"0123abcd-0000-1111-2222-33334444ffee\"", "\"<id2>\""),
+            (
+                "fp0d3ec5bc-0002-other1 1798364694000",
+                "lock-other1 1798364694000",
+            ),
+            (
+                "id=0x694d7a3b5c6e8f01 k/694d7a3b5c6e8f01",
+                "id=<id3> k/<id3>",
+            ),
+        ] {
+            assert_eq!(aliases.apply(text), wanted);
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The place in a client's source code that sent a request.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// One call on a worker's stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Frame {
+    pub file: String,
+    pub line: u32,
+    pub function: String,
+    /// `file` is relative to the folder in which the test ran.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_project: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Source {
+    /// The call that sent the request, and then its callers.
+    pub frames: Vec<Frame>,
+    /// The lines around the first frame, each with its number, if its file could be read.
+    pub lines: Vec<(u32, String)>,
+}
+
+impl fmt::Display for Frame {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{} in {}", self.file, self.line, self.function)
+    }
+}
