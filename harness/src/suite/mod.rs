@@ -19,6 +19,7 @@ mod disturbances;
 mod ending;
 mod faults;
 mod folder;
+mod free_lock;
 mod history;
 pub(crate) mod known;
 mod lock;

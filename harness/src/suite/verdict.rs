@@ -5,9 +5,10 @@ use std::path::Path;
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{GrantRecord, Outcome, Role, Symptom, Verdict, VerdictFile};
-use fencepost_history::{EventType, Reader};
+use fencepost_history::Reader;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 
+use super::free_lock;
 use super::operation::Operation;
 
 /// Checks the folder, writes its `verdict.json`, and updates `result`. A violation or a harness
@@ -107,38 +108,13 @@ fn failure(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
             token(rival)
         );
     }
-    if failure.symptom_name() == "stays-taken" && is_free_for_others(dir, failure.time) {
+    if (check.starts_with(checks::FREED_IN_TIME) || failure.symptom == Some(Symptom::Leak))
+        && let Some(evidence) = free_lock::evidence(dir, failure.time)
+    {
         failure.symptom = Some(Symptom::Refused);
-        failure.explanation += "; another client then got the lock at its first attempt";
+        failure.explanation += &format!("; {evidence}");
     }
     Some(failure)
-}
-
-/// Whether the refusals that go on after `time` end with a grant to a client that has not tried
-/// since, just after the last of them. The lock was then free, and the refused client is the cause.
-fn is_free_for_others(dir: &Path, time: i64) -> bool {
-    const JUST_AFTER: i64 = 50_000_000;
-    let Ok(records) = Reader::open(&dir.join("history.jsonl")) else {
-        return false;
-    };
-    let (mut refused, mut last, mut tried) = (Vec::new(), i64::MIN, i64::MAX);
-    let events = records.flatten().map(|record| record.event);
-    for event in events.filter(|event| event.time >= time) {
-        match (Operation::of(&event.f), event.kind) {
-            (Some(Operation::Acquire), EventType::Invoke) => tried = event.time,
-            (Some(Operation::Acquire), EventType::Fail) => {
-                last = event.time;
-                refused.push(event.process);
-            }
-            (Some(Operation::Acquire), EventType::Ok) => {
-                return !refused.contains(&event.process)
-                    && tried < last.saturating_add(JUST_AFTER);
-            }
-            (Some(Operation::Release), _) => return false,
-            _ => {}
-        }
-    }
-    false
 }
 
 fn notes(verdict: &VerdictFile, waived: Option<(&[&str], &str)>) -> Vec<String> {

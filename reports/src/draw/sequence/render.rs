@@ -53,7 +53,7 @@ pub(crate) fn draw(
 ) -> String {
     let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
     let has_requests = (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
-    let lane = if narrow { 28.0 } else { 84.0 };
+    let lane = if narrow { 36.0 } else { 84.0 };
     let gutter = if narrow && has_requests { 0.0 } else { gutter };
     let beside = gutter + lane * (it.clients.len() + 1) as f64;
     let mut pen = Pen {
