@@ -120,7 +120,9 @@ impl Client {
     }
 
     fn granted(&mut self, call: &Call, granted: &Granted) {
-        let outer = self.grant(&call.key).filter(|grant| grant.holds);
+        let outer = self.grant(&call.key).filter(|grant| {
+            grant.holds || (grant.releases == 0 && grant.hold.owner == granted.owner)
+        });
         let grant = Grant {
             hold: Hold {
                 client: call.client,

@@ -22,6 +22,7 @@ words! {
         Takeover = "takeover",
         Wait = "wait",
         WaitTimeout = "wait-timeout",
+        Reacquire = "reacquire",
         Renew = "renew",
         Release = "release",
     }
@@ -35,6 +36,7 @@ impl Operation {
             Operation::Takeover => "A takes over the lock of a crashed holder",
             Operation::Wait => "A waits for a lock that B releases",
             Operation::WaitTimeout => "A waits for a lock until its wait times out",
+            Operation::Reacquire => "A acquires the lock that it already holds",
             Operation::Renew => "A renews its lease",
             Operation::Release => "A releases its lock",
         }
@@ -54,6 +56,7 @@ impl Operation {
 
     pub(super) fn needs(self) -> &'static [Need] {
         match self {
+            Operation::Reacquire => &[Need::Reentrant],
             Operation::Renew => &[Need::Renewal],
             _ => &[],
         }
@@ -87,7 +90,9 @@ impl Running {
             Operation::AcquireHeld | Operation::Wait | Operation::WaitTimeout => {
                 stage.take(B).await
             }
-            Operation::Renew | Operation::Release => stage.give_to_victim().await,
+            Operation::Reacquire | Operation::Renew | Operation::Release => {
+                stage.give_to_victim().await
+            }
             Operation::Takeover => {
                 stage.take(D).await?;
                 stage.kill(D).await?;

@@ -306,6 +306,7 @@ pub(super) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
     let recordings = modes.iter().flat_map(|mode| {
         Operation::ALL
             .iter()
+            .filter(|op| **op != Operation::Reacquire || *mode == Mode::Exclusive)
             .map(|op| Case::of(*mode, Core::Operation(*op, Vec::new())))
     });
     let quorums = [Acquire, Renew, Release].into_iter().flat_map(|op| {
@@ -366,7 +367,7 @@ pub(super) fn disturbed(
             operation,
             is_first: Some(&injection.number) == numbers.first(),
             is_last: Some(&injection.number) == numbers.last(),
-            is_new: injection.number > covered,
+            is_new: injection.number > covered && operation != Operation::Reacquire,
             has_error_reply: injection.request.has_error_reply,
         })
     };

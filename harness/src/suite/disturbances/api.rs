@@ -48,7 +48,8 @@ pub(in crate::suite) struct Position {
     pub operation: Operation,
     pub is_first: bool,
     pub is_last: bool,
-    /// No simpler operation begins with the same requests up to this one.
+    /// No simpler operation begins with the same requests up to this one. This is false in a
+    /// re-entry, because nobody knows how often to release a lock after one that ends in an error.
     pub is_new: bool,
     pub has_error_reply: bool,
 }

@@ -27,6 +27,10 @@ impl Disturbance for Delay {
         }
     }
 
+    fn applies(&self, at: &Position) -> bool {
+        at.is_new || (at.operation == Operation::Reacquire && self.0 == StopAt::Request)
+    }
+
     async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
         let fault = held.begin()?;
         held.rival_acts().await;

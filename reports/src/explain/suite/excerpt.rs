@@ -7,7 +7,9 @@ use crate::read::suite::{Failure, LineKind, TraceLine};
 use crate::words::{fold, of};
 
 /// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
-const ROWS: usize = 14;
+const ROWS: usize = 12;
+/// Rows that are kept after the first disturbance.
+const REACTION: usize = 5;
 
 /// The first words of responses with which servers refuse a request.
 const REFUSALS: [&str; 12] = [
@@ -209,16 +211,17 @@ fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
         == (&b.actor, &b.text, &b.response, b.disturbed.is_some())
 }
 
-/// Keeps the last rows, the first few that show what was done to the client, and the row before
-/// those.
+/// Keeps the last rows, and the first few that show what was done to the client. The rows around
+/// the first of those show how the client reacted.
 fn shorten(rows: Vec<Row>) -> Vec<Row> {
     let is_cause = |row: &Row| row.line.disturbed.is_some() || row.line.kind == LineKind::Event;
     let tail = rows.len().saturating_sub(ROWS);
     let first_cause = rows.iter().position(is_cause);
     let (mut kept, mut cut) = (Vec::new(), 0);
     for (nth, row) in rows.into_iter().enumerate() {
-        if nth >= tail || first_cause == Some(nth + 1) || (is_cause(&row) && kept.len() < ROWS / 2)
-        {
+        let is_near =
+            first_cause.is_some_and(|cause| (cause..=cause + REACTION + 1).contains(&(nth + 1)));
+        if nth >= tail || is_near || (is_cause(&row) && kept.len() < ROWS) {
             kept.push(Row {
                 cut_before: std::mem::take(&mut cut),
                 ..row
@@ -355,7 +358,8 @@ mod tests {
         assert_eq!(lines[0].trim(), "(4 lines not shown)");
         assert!(lines[1].contains("GET 4"), "{lines:?}");
         assert!(lines[2].ends_with("response lost"), "{lines:?}");
-        assert_eq!(lines.len(), ROWS + 4);
+        assert!(lines[3].contains("GET 6"), "{lines:?}");
+        assert_eq!(lines.len(), ROWS + REACTION + 4);
     }
 
     #[test]
