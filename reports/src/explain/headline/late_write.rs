@@ -22,7 +22,6 @@ pub struct Late<'a> {
     /// The fault that kept the writer from noticing the expiry.
     pub fault: Option<&'a Fault>,
     pub store: Option<Store>,
-    naming: Naming,
 }
 
 impl<'a> Late<'a> {
@@ -60,7 +59,6 @@ impl<'a> Late<'a> {
                 newer,
                 fault: fault.filter(|f| f.sure.is_some() && f.start.index < at.index),
                 store: run.store.late(&write.op),
-                naming: run.naming(),
             })
         };
         close.acts.iter().rev().find_map(late)
@@ -68,7 +66,7 @@ impl<'a> Late<'a> {
 
     /// The names of the writer and its rival.
     pub fn names(&self) -> (String, String) {
-        name_pair(self.naming, self.held.who, self.rival.who)
+        name_pair(Naming::default(), self.held.who, self.rival.who)
     }
 
     pub fn refused(&self) -> bool {
@@ -88,8 +86,8 @@ impl<'a> Late<'a> {
     }
 
     /// When the rival acquired the lock, what became of the write, and the bound on the lease.
-    pub(super) fn account(&self) -> String {
-        let (writer, rival) = self.names();
+    pub(super) fn account(&self, naming: Naming) -> String {
+        let (writer, rival) = name_pair(naming, self.held.who, self.rival.who);
         let (held, at) = (self.held, seconds(self.at().time));
         let write = format!("a write by {writer}{}", token(held.fence));
         let result = match (self.refused(), self.newer.and_then(|w| w.answered)) {

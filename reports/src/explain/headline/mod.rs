@@ -177,7 +177,7 @@ fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
     };
     Headline {
         remedy: remedy::of(&check.name, run),
-        ..Headline::new(Tone::Bad, format!("{client} {what}."), late.account())
+        ..Headline::new(Tone::Bad, format!("{client} {what}."), late.account(run.naming()))
     }
 }
 
@@ -188,7 +188,7 @@ fn saved(run: &Run, late: &Late<'_>) -> Headline {
     );
     Headline {
         remedy: Some(remedy::PROTECTED),
-        ..Headline::new(Tone::Good, what, late.account())
+        ..Headline::new(Tone::Good, what, late.account(run.naming()))
     }
 }
 
