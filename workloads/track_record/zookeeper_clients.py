@@ -10,15 +10,17 @@ from typing import TypeVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionLoss, NoNodeError
+from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionMovedError
 
 T = TypeVar("T")
+# After either error the session lives on, and so do its nodes.
+INTERRUPTED = (ConnectionLoss, SessionMovedError)
 
 
 def retried(request: Callable[[], T]) -> T:
     """Repeats a request until it gets a response or the session expires. kazoo queues it while it reconnects."""
     while True:
-        with suppress(ConnectionLoss):
+        with suppress(*INTERRUPTED):
             return request()
 
 
@@ -45,7 +47,7 @@ class Correct(Lock):
 
     def enqueue(self, parent: str, name: str) -> str:
         while True:
-            with suppress(ConnectionLoss):
+            with suppress(*INTERRUPTED):
                 return self.create(parent, name)
             # The create may have been applied although its response was lost.
             retried(lambda: self.zk.sync(parent))
