@@ -40,8 +40,14 @@ def is_standard(file: str) -> bool:
     return file.startswith("<") or (file.startswith(STANDARD_LIBRARY) and "-packages" not in file)
 
 
+def function_name(frame: FrameType) -> str:
+    """A lambda or a comprehension is named after the function that contains it, from Python 3.11 on."""
+    parts: list[str] = getattr(frame.f_code, "co_qualname", "").split(".")
+    return next((part for part in reversed(parts) if part.isidentifier()), frame.f_code.co_name)
+
+
 def describe(frames: list[FrameType]) -> dict[str, Any]:
-    calls = [(frame.f_code.co_filename, frame.f_lineno or 0, frame.f_code.co_name) for frame in frames]
+    calls = [(frame.f_code.co_filename, frame.f_lineno or 0, function_name(frame)) for frame in frames]
     return {
         "io": any(is_standard(file) and file.endswith(NETWORK_MODULES) for file, _, _ in calls),
         "frames": [
