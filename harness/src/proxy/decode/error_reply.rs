@@ -12,6 +12,13 @@ pub(crate) enum ErrorReply {
     /// `MULTI`, this many commands, and `EXEC`.
     RedisTransaction(usize),
     Postgres,
+    /// Whether a query begins with its attributes.
+    MySql {
+        has_attributes: bool,
+    },
+    MongoDb {
+        request: u32,
+    },
     Http,
     Grpc {
         stream: u32,
@@ -58,6 +65,8 @@ impl ErrorReply {
                     vec![],
                 )
             }
+            Self::MySql { has_attributes } => (mysql(has_attributes), vec![]),
+            Self::MongoDb { request } => (vec![], mongodb(request)),
             Self::Http => {
                 let status = if lasting {
                     "503 Service Unavailable"
@@ -96,6 +105,29 @@ fn redis(error: &str) -> Vec<u8> {
         script.len()
     )
     .into_bytes()
+}
+
+/// This error ends only the statement, and not its transaction.
+fn mysql(has_attributes: bool) -> Vec<u8> {
+    let sql = "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Lock wait timeout exceeded'";
+    let query: &[u8] = if has_attributes { &[3, 0, 1] } else { &[3] };
+    [
+        &[(query.len() + sql.len()) as u8, 0, 0, 0],
+        query,
+        sql.as_bytes(),
+    ]
+    .concat()
+}
+
+/// An OP_MSG with the error ShutdownInProgress.
+fn mongodb(request: u32) -> Vec<u8> {
+    let fields =
+        b"\x10ok\0\0\0\0\0\x10code\0\x5b\0\0\0\x02errmsg\0\x15\0\0\0shutdown in progress\0\0";
+    let length = fields.len() as u32 + 4;
+    let header = [21 + length, 0, request, 2013, 0]
+        .map(u32::to_le_bytes)
+        .concat();
+    [&header[..], &[0], &length.to_le_bytes(), fields].concat()
 }
 
 /// A frame that cancels the stream for the server, and one that ends it for the client.

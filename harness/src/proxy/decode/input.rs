@@ -79,12 +79,25 @@ pub(super) fn big_endian(bytes: &[u8]) -> usize {
         .fold(0, |value, byte| value << 8 | usize::from(*byte))
 }
 
+pub(super) fn little_endian(bytes: &[u8]) -> usize {
+    (bytes.iter().rev()).fold(0, |value, byte| value << 8 | usize::from(*byte))
+}
+
 /// Reads the big-endian fields of a message, whose end may have been skipped.
 pub(super) struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {
     pub(super) fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         self.0.split_off(..length)
+    }
+
+    pub(super) fn little_endian(&mut self, length: usize) -> Option<usize> {
+        self.take(length).map(little_endian)
+    }
+
+    /// As much as was kept of the next `length` bytes.
+    pub(super) fn take_kept(&mut self, length: usize) -> &'a [u8] {
+        self.take(length.min(self.0.len())).unwrap_or_default()
     }
 
     pub(super) fn u16(&mut self) -> Option<usize> {

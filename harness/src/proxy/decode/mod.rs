@@ -3,6 +3,7 @@
 //! A decoder only observes. The proxy forwards every byte whether or not it was understood.
 
 mod body;
+mod bson;
 mod bursts;
 mod error_reply;
 mod etcd;
@@ -12,6 +13,8 @@ mod http2;
 mod input;
 mod lua;
 mod message;
+mod mongodb;
+mod mysql;
 mod postgres;
 mod protobuf;
 mod protocol;

@@ -2,7 +2,7 @@
 
 use super::input::KEPT;
 use super::protocol::Protocol;
-use super::{grpc, http, postgres, resp, zookeeper};
+use super::{grpc, http, mongodb, mysql, postgres, resp, zookeeper};
 
 pub(super) enum Sniffed {
     Undecided,
@@ -19,15 +19,23 @@ const FIRST_WORDS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS LOCK UNLOCK PR
 pub(super) fn sniff(bytes: &[u8]) -> Sniffed {
     match bytes {
         [] | [b'*'] => Sniffed::Undecided,
+        // A MongoDB header: the length, an id, no response to anything, and OP_MSG or OP_QUERY.
+        [_, _, _, 0, _, _, _, _, 0, 0, 0, 0, 0xdd | 0xd4, 7, 0, 0, ..] => {
+            known::<mongodb::MongoDb>()
+        }
         [b'*', b'1'..=b'9', ..] => known::<resp::Resp>(),
         [0, ..] => sniff_binary(bytes),
         _ => sniff_text(bytes),
     }
 }
 
-/// An HTTP/2 server may send its SETTINGS frame before the client has sent anything.
+/// A MySQL server speaks first, and an HTTP/2 server may.
 pub(super) fn sniff_server(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
-    matches!(bytes, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]).then(|| Box::<grpc::Grpc>::default() as _)
+    match bytes {
+        [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => Some(Box::<grpc::Grpc>::default()),
+        [_, 0 | 1, 0, 0, 10, b'1'..=b'9', ..] => Some(Box::<mysql::MySql>::default()),
+        _ => None,
+    }
 }
 
 /// PostgreSQL and ZooKeeper both start with a length and a protocol version.

@@ -5,7 +5,8 @@ use super::text;
 const SQL_WIDTH: usize = 140;
 
 /// A statement that contains one of these words has its literals, parameters and results hidden.
-const SECRET_WORDS: [&str; 7] = [
+const SECRET_WORDS: [&str; 8] = [
+    "identified",
     "password",
     "passwd",
     "secret",

@@ -4,6 +4,8 @@
 
 mod grpc;
 mod http;
+mod mongodb;
+mod mysql;
 mod postgres;
 mod resp;
 mod zookeeper;
@@ -20,12 +22,15 @@ const LOCK: &str = "fp2a7b6020-0155";
 #[derive(Clone)]
 struct Turn {
     from_client: bool,
+    /// It is never split, because the protocol is recognised from one read.
+    is_whole: bool,
     bytes: Vec<u8>,
 }
 
 fn client(bytes: impl AsRef<[u8]>) -> Turn {
     Turn {
         from_client: true,
+        is_whole: false,
         bytes: bytes.as_ref().to_vec(),
     }
 }
@@ -33,7 +38,15 @@ fn client(bytes: impl AsRef<[u8]>) -> Turn {
 fn server(bytes: impl AsRef<[u8]>) -> Turn {
     Turn {
         from_client: false,
+        is_whole: false,
         bytes: bytes.as_ref().to_vec(),
+    }
+}
+
+fn whole(turn: Turn) -> Turn {
+    Turn {
+        is_whole: true,
+        ..turn
     }
 }
 
@@ -47,7 +60,15 @@ fn transcript(turns: &[Turn], mut read_size: impl FnMut() -> usize) -> Vec<Strin
     for turn in turns {
         let mut rest = &turn.bytes[..];
         while !rest.is_empty() {
-            let read = rest.split_off(..read_size().min(rest.len())).unwrap();
+            let read = rest
+                .split_off(
+                    ..if turn.is_whole {
+                        rest.len()
+                    } else {
+                        read_size().min(rest.len())
+                    },
+                )
+                .unwrap();
             if turn.from_client {
                 let requests = decoder.requests(read);
                 if let Some(text) = decoder.completed() {

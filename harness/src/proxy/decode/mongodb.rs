@@ -1,0 +1,137 @@
+//! The MongoDB wire protocol.
+
+use std::collections::HashMap;
+
+use super::error_reply::ErrorReply;
+use super::input::{Fields, Input, Stop, little_endian, require};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
+use super::{bson, text};
+
+const OP_REPLY: usize = 1;
+const OP_QUERY: usize = 2004;
+const OP_MSG: usize = 2013;
+const HAS_CHECKSUM: usize = 1;
+/// In a request, this flag means that there is no response.
+const MORE_TO_COME: usize = 2;
+
+const HANDSHAKES: &str =
+    "hello ismaster buildinfo saslstart saslcontinue authenticate getnonce endsessions";
+const SECRET: [&str; 2] = ["createuser", "updateuser"];
+
+struct Message {
+    start: u64,
+    id: usize,
+    response_to: usize,
+    flags: usize,
+    /// Empty for the legacy messages, which are only used for the first `hello`.
+    fields: Vec<(String, String)>,
+}
+
+#[derive(Default)]
+struct Parser {
+    header: Option<(u64, Vec<u8>)>,
+}
+
+impl Parser {
+    fn next(&mut self, input: &mut Input) -> Result<Message, Stop> {
+        if self.header.is_none() {
+            self.header = Some((input.position(), input.block(16)?));
+        }
+        let (start, header) = self.header.clone().unwrap_or_default();
+        let [length, id, response_to, opcode] =
+            [0, 4, 8, 12].map(|at| little_endian(&header[at..at + 4]));
+        require(length >= 20 && [OP_REPLY, OP_QUERY, OP_MSG].contains(&opcode))?;
+        let body = input.block(length - 16)?;
+        self.header = None;
+        let flags = if opcode == OP_MSG {
+            little_endian(&body[..4])
+        } else {
+            0
+        };
+        let end = body.len().saturating_sub(4 * (flags & HAS_CHECKSUM));
+        let sections = body
+            .get(4..end)
+            .filter(|_| opcode == OP_MSG)
+            .unwrap_or_default();
+        Ok(Message {
+            start,
+            id,
+            response_to,
+            flags,
+            fields: fields(Fields(sections)),
+        })
+    }
+}
+
+/// The fields of the body, and then each sequence of documents as one field.
+fn fields(mut sections: Fields) -> Vec<(String, String)> {
+    let (mut body, mut sequences) = (Vec::new(), Vec::new());
+    while let Some((kind, section)) = sections.take(1).zip(bson::document(&mut sections)) {
+        if kind == [0] {
+            body = bson::fields(section);
+            continue;
+        }
+        let mut section = Fields(section.get(4..).unwrap_or_default());
+        let name = text::argument(section.c_string());
+        let documents = std::iter::from_fn(|| bson::document(&mut section)).take(8);
+        let shown: Vec<String> = documents
+            .map(|one| bson::join(&bson::fields(one)))
+            .collect();
+        sequences.push((name, format!("[{}]", shown.join(", "))));
+    }
+    [body, sequences].concat()
+}
+
+#[derive(Default)]
+pub(super) struct MongoDb {
+    requests: Parser,
+    responses: Parser,
+    /// By the id of the message: the id of the request, and whether its contents are hidden.
+    pending: HashMap<usize, (u64, bool)>,
+}
+
+impl Protocol for MongoDb {
+    fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        let message = self.requests.next(input)?;
+        require(self.pending.len() < MAX_PENDING)?;
+        let hello = ("hello".to_owned(), String::new());
+        let ((name, collection), rest) = message.fields.split_first().unwrap_or((&hello, &[]));
+        let lower = name.to_ascii_lowercase();
+        let purpose = match &*lower {
+            _ if HANDSHAKES.split(' ').any(|known| known == lower) => Purpose::Handshake,
+            "ping" => Purpose::Keepalive,
+            _ => Purpose::Operation,
+        };
+        let is_hidden = purpose == Purpose::Handshake || SECRET.contains(&&*lower);
+        let shown = match is_hidden {
+            true => name.clone(),
+            false => format!("{name} {collection} {}", bson::join(rest)),
+        };
+        let id = output.request(message.start, purpose, name, &shown);
+        if message.flags & MORE_TO_COME == 0 {
+            output.can_fail(ErrorReply::MongoDb {
+                request: message.id as u32,
+            });
+            self.pending.insert(message.id, (id, is_hidden));
+        }
+        Ok(())
+    }
+
+    fn server(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        let mut message = self.responses.next(input)?;
+        // The later responses to a streaming `hello` answer no request.
+        if let Some((id, is_hidden)) = self.pending.remove(&message.response_to) {
+            message.fields.retain(|(name, value)| {
+                if name == "ok" {
+                    value != "1"
+                } else {
+                    !is_hidden
+                }
+            });
+            let shown = bson::join(&message.fields);
+            output.response(Some(id), if shown.is_empty() { "OK" } else { &shown });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,296 @@
+//! The client protocol of MySQL and MariaDB.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::error_reply::ErrorReply;
+use super::input::{Fields, Input, Stop, little_endian, require};
+use super::message::Purpose;
+use super::protocol::{MAX_PENDING, Output, Protocol};
+use super::redact::HIDDEN;
+use super::sql::Statement;
+use super::text;
+
+// Capabilities of a client.
+const COMPRESS_OR_TLS: usize = 1 << 5 | 1 << 11 | 1 << 26;
+const DEPRECATE_EOF: usize = 1 << 24;
+const QUERY_ATTRIBUTES: usize = 1 << 27;
+
+// Commands.
+const QUERY: u8 = 3;
+const PING: u8 = 14;
+const PREPARE: u8 = 22;
+const EXECUTE: u8 = 23;
+/// QUIT, STMT_SEND_LONG_DATA and STMT_CLOSE.
+const UNANSWERED: [u8; 3] = [1, 24, 25];
+
+const MAX_STATEMENTS: usize = 1024;
+const MAX_VALUES: usize = 16;
+
+#[derive(Default)]
+struct Packets {
+    start: u64,
+    /// The length and the sequence number of the next payload.
+    header: Option<(usize, u8)>,
+}
+
+impl Packets {
+    fn next(&mut self, input: &mut Input) -> Result<(u8, Vec<u8>), Stop> {
+        if self.header.is_none() {
+            self.start = input.position();
+            let header = input.block(4)?;
+            self.header = Some((little_endian(&header[..3]), header[3]));
+        }
+        let (length, sequence) = self.header.unwrap_or_default();
+        let payload = input.block(length)?;
+        self.header = None;
+        Ok((sequence, payload))
+    }
+}
+
+struct Pending {
+    id: u64,
+    command: u8,
+    statement: Statement,
+}
+
+/// A result set that is being read.
+struct Rows {
+    of: Pending,
+    /// Packets that come before the first row.
+    missing: usize,
+    types: Vec<u8>,
+    shown: String,
+}
+
+#[derive(Default)]
+pub(super) struct MySql {
+    requests: Packets,
+    responses: Packets,
+    capabilities: Option<usize>,
+    last_sequence: u8,
+    pending: VecDeque<Pending>,
+    rows: Option<Rows>,
+    /// Each prepared statement, with the types of its parameters.
+    prepared: HashMap<usize, (Statement, Vec<u8>)>,
+}
+
+impl MySql {
+    fn has(&self, capability: usize) -> bool {
+        self.capabilities.is_some_and(|all| all & capability != 0)
+    }
+
+    fn execute(&mut self, mut fields: Fields) -> Option<Statement> {
+        let has_names = self.has(QUERY_ATTRIBUTES);
+        let (statement, types) = self.prepared.get_mut(&fields.little_endian(4)?)?;
+        let mut parameters = || {
+            fields.take(5 + usize::from(has_names))?;
+            let nulls = fields.take(types.len().div_ceil(8))?;
+            let has_types = fields.take(1)? == [1];
+            for kind in types.iter_mut().filter(|_| has_types) {
+                *kind = fields.take(2 + usize::from(has_names))?[0];
+            }
+            Some(binary_values(&mut fields, types, nulls, 0))
+        };
+        let shown = parameters()
+            .filter(|_| !statement.secret)
+            .map(|values| format!(" [{values}]"));
+        Some(Statement {
+            text: statement.text.clone() + &shown.unwrap_or_default(),
+            ..statement.clone()
+        })
+    }
+
+    /// Handles the first packet of a response. Returns its text, unless rows follow.
+    fn begin(&mut self, of: Pending, payload: &[u8]) -> Option<String> {
+        let mut fields = Fields(payload.get(1..).unwrap_or_default());
+        match payload.first() {
+            Some(0xff) => return Some(error(payload, of.statement.secret)),
+            Some(0) if of.command == PREPARE && self.prepared.len() < MAX_STATEMENTS => {
+                let [id, _columns, parameters] =
+                    [4, 2, 2].map(|n| fields.little_endian(n).unwrap_or(0));
+                self.prepared
+                    .insert(id, (of.statement, vec![0; parameters.min(4096)]));
+            }
+            Some(0) => return Some(format!("OK, {} changed", number(&mut fields).unwrap_or(0))),
+            Some(&columns @ ..0xfb) if [QUERY, EXECUTE].contains(&of.command) => {
+                // MariaDB omits the columns that a client has cached.
+                let columns = if fields.0 == [0] {
+                    0
+                } else {
+                    usize::from(columns)
+                };
+                let missing = columns + usize::from(!self.has(DEPRECATE_EOF));
+                self.rows = Some(Rows {
+                    of,
+                    missing,
+                    types: Vec::new(),
+                    shown: String::new(),
+                });
+                return None;
+            }
+            _ => {}
+        }
+        Some("OK".into())
+    }
+}
+
+impl Protocol for MySql {
+    fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        let (sequence, payload) = self.requests.next(input)?;
+        self.capabilities
+            .get_or_insert(little_endian(payload.get(..4).unwrap_or_default()));
+        require(!self.has(COMPRESS_OR_TLS) && self.pending.len() < MAX_PENDING)?;
+        // Only a command begins a sequence. Other packets authenticate the client, or carry a file.
+        let Some((&command, rest)) = payload.split_first().filter(|_| sequence == 0) else {
+            return Ok(());
+        };
+        let has_attributes = self.has(QUERY_ATTRIBUTES);
+        let statement = match command {
+            QUERY if has_attributes => rest.strip_prefix(&[0, 1]).map(statement),
+            QUERY | PREPARE => Some(statement(rest)),
+            EXECUTE => self.execute(Fields(rest)),
+            _ => None,
+        };
+        let statement = statement
+            .unwrap_or_else(|| Statement::new(if command == PING { b"PING" } else { b"COMMAND" }));
+        let begins = |words: &[&str]| {
+            words
+                .iter()
+                .any(|word| statement.command.to_uppercase().starts_with(word))
+        };
+        let purpose = match command {
+            PING => Purpose::Keepalive,
+            QUERY if statement.text.eq_ignore_ascii_case("SELECT 1") => Purpose::Keepalive,
+            QUERY | EXECUTE if !begins(&["SET NAMES", "SET AUTOCOMMIT", "SELECT @@"]) => {
+                Purpose::Operation
+            }
+            _ => Purpose::Handshake,
+        };
+        let id = output.request(
+            self.requests.start,
+            purpose,
+            &statement.command,
+            &statement.text,
+        );
+        if purpose == Purpose::Operation && !begins(&["COMMIT", "ROLLBACK"]) {
+            output.can_fail(ErrorReply::MySql { has_attributes });
+        }
+        if !UNANSWERED.contains(&command) {
+            self.pending.push_back(Pending {
+                id,
+                command,
+                statement,
+            });
+        }
+        Ok(())
+    }
+
+    fn server(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
+        let (sequence, payload) = self.responses.next(input)?;
+        // In a long response, the sequence number wraps around.
+        let is_first = std::mem::replace(&mut self.last_sequence, sequence) != 0 && sequence == 1;
+        if let Some(of) = self.pending.pop_front_if(|_| is_first) {
+            let id = of.id;
+            self.rows = None;
+            self.begin(of, &payload)
+                .inspect(|text| output.response(Some(id), text));
+        } else if let Some(rows) = &mut self.rows
+            && let Some(text) = rows.add(&payload)
+        {
+            output.response(Some(rows.of.id), &text);
+            self.rows = None;
+        }
+        Ok(())
+    }
+}
+
+impl Rows {
+    /// Returns the text of the result set if this packet ends it.
+    fn add(&mut self, payload: &[u8]) -> Option<String> {
+        let (mut fields, is_secret) = (Fields(payload), self.of.statement.secret);
+        let row = match payload.first()? {
+            0xff => return Some(error(payload, is_secret)),
+            first if self.missing > 0 => {
+                self.missing -= 1;
+                // A column's type is followed by its flags, its decimals and two zeros.
+                self.types
+                    .extend(payload.iter().rev().nth(5).filter(|_| *first != 0xfe));
+                return None;
+            }
+            0xfe if self.shown.is_empty() => return Some("no rows".into()),
+            0xfe => return Some(self.shown.clone()),
+            _ if is_secret => HIDDEN.into(),
+            _ if self.of.command == EXECUTE => {
+                let nulls = &fields.take(1 + (self.types.len() + 9) / 8)?[1..];
+                binary_values(&mut fields, &self.types, nulls, 2)
+            }
+            _ => {
+                let values = std::iter::from_fn(|| string(&mut fields)).take(MAX_VALUES);
+                values.collect::<Vec<_>>().join(", ")
+            }
+        };
+        text::append(&mut self.shown, " ", &format!("({row})"));
+        None
+    }
+}
+
+/// MySQL quotes strings in more ways than [`Statement`] knows, so all of a secret one is hidden.
+fn statement(sql: &[u8]) -> Statement {
+    let mut statement = Statement::new(sql);
+    if statement.secret {
+        statement.command = statement
+            .command
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .collect();
+        statement.text = format!("{} {}", statement.command, text::hidden(sql));
+    }
+    statement
+}
+
+fn error(payload: &[u8], is_secret: bool) -> String {
+    let (code, message) = (
+        payload.get(1..3).unwrap_or_default(),
+        payload.get(9..).filter(|_| !is_secret),
+    );
+    format!(
+        "ERROR {} {}",
+        little_endian(code),
+        text::redacted(message.unwrap_or_default())
+    )
+}
+
+/// A length-encoded integer.
+fn number(fields: &mut Fields) -> Option<usize> {
+    match fields.little_endian(1)? {
+        marker @ 0xfc..=0xfe => fields.little_endian([2, 3, 8][marker - 0xfc]),
+        small => Some(small),
+    }
+}
+
+fn string(fields: &mut Fields) -> Option<String> {
+    let is_null = fields.0.first() == Some(&0xfb);
+    let length = number(fields)?;
+    Some(if is_null {
+        "NULL".into()
+    } else {
+        text::argument(fields.take_kept(length))
+    })
+}
+
+/// Values in the binary protocol. `offset` is the bit of the first value in the map `nulls`.
+fn binary_values(fields: &mut Fields, types: &[u8], nulls: &[u8], offset: usize) -> String {
+    let value = |(bit, kind): (usize, &u8)| match kind {
+        _ if nulls.get(bit / 8)? >> (bit % 8) & 1 == 1 => Some("NULL".into()),
+        1 => Some((fields.little_endian(1)? as i8).to_string()),
+        2 | 13 => Some((fields.little_endian(2)? as i16).to_string()),
+        3 | 9 => Some((fields.little_endian(4)? as i32).to_string()),
+        4 => Some(f32::from_bits(fields.little_endian(4)? as u32).to_string()),
+        5 => Some(f64::from_bits(fields.little_endian(8)? as u64).to_string()),
+        8 => Some((fields.little_endian(8)? as i64).to_string()),
+        7 | 10..=12 => string(fields).map(|_| "(time)".into()),
+        _ => string(fields),
+    };
+    let values = (offset..).zip(types).take(MAX_VALUES).map_while(value);
+    values.collect::<Vec<_>>().join(", ")
+}

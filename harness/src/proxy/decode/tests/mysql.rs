@@ -1,0 +1,82 @@
+use super::*;
+
+fn packets(first: u8, payloads: &[&[u8]]) -> Vec<u8> {
+    let packet = |(sequence, payload): (u8, &&[u8])| {
+        [&[payload.len() as u8, 0, 0, sequence], *payload].concat()
+    };
+    (first..).zip(payloads).flat_map(packet).collect()
+}
+
+const OK: &[u8] = b"\0\x01\0\x02\0\0\0";
+const EOF: &[u8] = b"\xfe\0\0\x02\0";
+/// The definition of a column of type LONGLONG.
+const COLUMN: &[u8] = b"\x03def\0\0\0\x01a\0\x0c\x3f\0\x01\0\0\0\x08\0\0\0\0\0";
+
+fn session(capabilities: u32, turns: &[Turn]) -> Vec<Turn> {
+    let login = [&capabilities.to_le_bytes()[..], b"user\0scrambled"].concat();
+    let greeting = whole(server(packets(0, &[b"\x0a8.0.36\0"])));
+    [
+        &[
+            greeting,
+            client(packets(1, &[&login])),
+            server(packets(2, &[OK])),
+        ],
+        turns,
+    ]
+    .concat()
+}
+
+#[test]
+fn queries_show_their_rows_and_hide_credentials() {
+    let query = |sql: &str| client(packets(0, &[format!("\x03{sql}").as_bytes()]));
+    let turns = [
+        query(&format!("SELECT GET_LOCK('{LOCK}', 0)")),
+        server(packets(1, &[b"\x01", COLUMN, EOF, b"\x011", b"\xfb", EOF])),
+        query(r#"ALTER USER u IDENTIFIED BY "hunter2""#),
+        server(packets(1, &[b"\xff\x28\x04#42000near hunter2"])),
+        client(packets(0, &[b"\x0e"])),
+        server(packets(1, &[OK])),
+    ];
+    let expected = [
+        "1 [SELECT GET_LOCK(?, ?)] SELECT GET_LOCK('LOCK', 0)",
+        "1 -> (1) (NULL)",
+        "2 [ALTER] ALTER ***",
+        "2 -> ERROR 1064",
+        "3 keepalive [PING] PING",
+        "3 -> OK, 1 changed",
+    ];
+    check(&session(0, &turns), &expected);
+}
+
+#[test]
+fn a_prepared_statement_shows_its_parameters() {
+    let execute = [
+        b"\x17\x07\0\0\0\0\x01\0\0\0\0\x01\xfd\0\x0f",
+        LOCK.as_bytes(),
+    ]
+    .concat();
+    let turns = [
+        client(packets(0, &[b"\x16SELECT RELEASE_LOCK(?)"])),
+        server(packets(
+            1,
+            &[b"\0\x07\0\0\0\x01\0\x01\0\0\0\0", COLUMN, COLUMN],
+        )),
+        client(packets(0, &[&execute])),
+        server(packets(
+            1,
+            &[
+                b"\x01",
+                COLUMN,
+                b"\0\0\x01\0\0\0\0\0\0\0",
+                b"\xfe\0\0\x02\0\0\0",
+            ],
+        )),
+    ];
+    let expected = [
+        "1 handshake [SELECT RELEASE_LOCK(?)] SELECT RELEASE_LOCK(?)",
+        "1 -> OK",
+        "2 [SELECT RELEASE_LOCK(?)] SELECT RELEASE_LOCK(?) [LOCK]",
+        "2 -> (1)",
+    ];
+    check(&session(1 << 24, &turns), &expected);
+}
