@@ -49,7 +49,7 @@ runs:
     - name: Restore the build
       id: cache
       if: inputs.binary == ''
-      uses: actions/cache/restore@v4
+      uses: actions/cache/restore@v6
       with:
         path: ${{ steps.source.outputs.path }}
         key: fencepost-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.sum }}
@@ -74,13 +74,13 @@ runs:
     # actions/cache itself would save nothing after a gate that fails.
     - name: Save the build
       if: ${{ !cancelled() && inputs.binary == '' && steps.cache.outputs.cache-hit != 'true' }}
-      uses: actions/cache/save@v4
+      uses: actions/cache/save@v6
       with:
         path: ${{ steps.source.outputs.path }}
         key: ${{ steps.cache.outputs.cache-primary-key }}
     - name: Upload the results
       if: always()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ inputs.artifact }}
         path: ${{ inputs.out }}

@@ -9,7 +9,7 @@ jobs:
   packages:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: sudo apt-get update && sudo apt-get install -y redis-server
       - run: .ci/dist "$RUNNER_TEMP/dist"

@@ -70,7 +70,8 @@ class Leases:
         return self.request("GET", name)
 
     def write(self, lease: Lease, **changes: object) -> bool:
-        metadata = {field: lease["metadata"][field] for field in ("name", "resourceVersion")}
+        # Without the uid, the API server would create a Lease that has been deleted again.
+        metadata = {field: lease["metadata"][field] for field in ("name", "uid", "resourceVersion")}
         body = {"metadata": metadata, "spec": {**lease["spec"], **changes}}
         return self.request("PUT", metadata["name"], body) is not None
 

@@ -174,6 +174,14 @@ pub fn shell(words: &[String]) -> String {
     words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
+/// A worker's command line after these `NAME=VALUE` words.
+pub(crate) fn with_variables(assignments: &[String], line: &str) -> String {
+    match assignments {
+        [] => line.into(),
+        _ => format!("{} {line}", shell(assignments)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

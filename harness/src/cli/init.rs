@@ -25,7 +25,8 @@ const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 ///
 /// This writes a working lock client and its kit into lock-test/, the gate file gate.toml, and the
 /// GitHub workflow .github/workflows/fencepost.yml. If any of these files exists, nothing is
-/// written. Replace the worker's acquire, renew and release with calls to your own lock.
+/// written. It also adds runs/ to .gitignore. Replace the worker's acquire, renew and release with
+/// calls to your own lock.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The language of the worker
@@ -41,6 +42,8 @@ enum Language {
     Python,
     Go,
     Java,
+    Node,
+    Rust,
 }
 
 /// How a worker in one language is named, built and run.
@@ -79,6 +82,22 @@ impl Language {
                 build: Some("javac -d lock-test/build lock-test/*.java"),
                 // Every case of a test starts a process, and these flags make that cheaper.
                 run: "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp lock-test/build Worker",
+            },
+            Self::Node => Toolchain {
+                name: "node",
+                extension: ".mjs",
+                stem: "worker",
+                build: None,
+                run: "node lock-test/worker.mjs",
+            },
+            Self::Rust => Toolchain {
+                name: "rust",
+                extension: ".rs",
+                stem: "worker",
+                build: Some(
+                    "cargo build --manifest-path lock-test/Cargo.toml --target-dir lock-test/build",
+                ),
+                run: "lock-test/build/debug/worker",
             },
         }
     }
@@ -125,6 +144,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let toolchain = args.lang.toolchain();
     match project(&toolchain, &args.system).and_then(|files| write_all(&files)) {
         Ok(()) => {
+            if let Err(e) = ignore_runs() {
+                eprintln!("warning: cannot add runs/ to .gitignore: {e}");
+            }
             print_next_steps(&toolchain, &args.system);
             ExitCode::SUCCESS
         }
@@ -153,7 +175,13 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
     };
     let mut files = vec![(toolchain.worker_path().into(), worker.to_owned())];
     for folder in ["common", system].map(|name| format!("{language}/{name}")) {
-        let next_to_worker = |(path, text)| (Path::new(FOLDER).join(path), String::from(text));
+        // `cargo package` would leave out a folder that has a Cargo.toml.
+        let next_to_worker = |(path, text): (&str, &str)| {
+            (
+                Path::new(FOLDER).join(path.trim_end_matches(".in")),
+                text.into(),
+            )
+        };
         files.extend(templates_in(&folder).map(next_to_worker));
     }
     for &(template, text) in TEMPLATES {
@@ -167,10 +195,40 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
             .replace("@SYSTEM@", system)
             .replace("@WORKER@", toolchain.run)
             .replace("@COMMANDS@", &toolchain.commands().join(" && "))
+            .replace("@OTHER_SERVERS@\n", &other_servers(system))
             .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         files.push((path, text));
     }
     Ok(files)
+}
+
+/// The step of the workflow that installs the servers which Debian lacks, if the system has one.
+fn other_servers(system: &str) -> String {
+    let steps = templates_in("steps").find(|(name, _)| name.strip_suffix(".yml") == Some(system));
+    steps.map_or(String::new(), |(_, text)| text.into())
+}
+
+/// Appends `runs/` to `.gitignore`, unless that has it.
+fn ignore_runs() -> io::Result<()> {
+    let text = fs::read(".gitignore").unwrap_or_default();
+    if String::from_utf8_lossy(&text)
+        .lines()
+        .any(|line| line.trim().trim_matches('/') == "runs")
+    {
+        return Ok(());
+    }
+    let gap = if text.last().is_some_and(|last| *last != b'\n') {
+        "\n"
+    } else {
+        ""
+    };
+    writeln!(
+        File::options()
+            .create(true)
+            .append(true)
+            .open(".gitignore")?,
+        "{gap}runs/"
+    )
 }
 
 /// Writes all of the files or none of them.

@@ -78,6 +78,9 @@ fn command() -> clap::Command {
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
+    if let Some(held) = crate::worker::command_lock::hold() {
+        return held.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|e| e.exit());
     // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
     raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);

@@ -50,6 +50,13 @@ pub(crate) enum Part {
         #[arg(long)]
         system: Option<String>,
     },
+    /// Run a command that holds a lock while it runs {hold}, as a worker
+    #[command(hide = true)]
+    CommandLock {
+        dir: PathBuf,
+        #[arg(last = true, required = true)]
+        words: Vec<String>,
+    },
     /// Run the reference store: a fenced register and set that log every operation
     #[command(hide = true)]
     Witness {
@@ -118,6 +125,7 @@ pub(crate) fn main(part: Part) -> ExitCode {
             ended(layer::serve(&below, &at, inside.as_deref()).map_err(|e| format!("disk: {e}")))
         }
         Part::Worker { system } => worker_blocking(system),
+        Part::CommandLock { dir, words } => crate::worker::command_lock::serve(dir, &words),
         Part::Witness {
             listen,
             log,

@@ -36,6 +36,9 @@ pub(crate) struct Args {
     /// Your worker's command line (see `fencepost explain worker-protocol`)
     #[arg(long, value_name = "CMD")]
     worker: Option<String>,
+    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "worker", value_parser = crate::worker::launch::assignment)]
+    env: Vec<String>,
     /// The results folder [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -149,11 +152,12 @@ fn refuse(e: &RunError, json: bool) -> ExitCode {
 }
 
 /// The scenario with everything that the command line changes, and the command that repeats it.
-fn options(args: Args) -> Result<Options, String> {
+fn options(mut args: Args) -> Result<Options, String> {
     let mut s = scenario::find(&args.scenario).map_err(|e| e.to_string())?;
     if let Some("") = args.worker.as_deref().map(str::trim) {
         return Err("--worker is empty: give the command line of a worker".into());
     }
+    args.worker = (args.worker).map(|line| crate::batch::summary::with_variables(&args.env, &line));
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let own = s.system.clone();
     let is_builtin = scenario::builtins().any(|(name, _)| name == args.scenario);

@@ -24,6 +24,7 @@ use crate::suite::known::KnownFindings;
 use crate::suite::{self, NO_SYSTEM, Options, Selection};
 use crate::system::{System, Which};
 use crate::testbed::network;
+use crate::worker::launch;
 
 /// The shortest and the longest lease that --ttl accepts.
 const LEASES: std::ops::RangeInclusive<Duration> =
@@ -49,6 +50,13 @@ pub(crate) struct Args {
     /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
+    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = launch::assignment)]
+    env: Vec<String>,
+    /// Test a command that holds the lock {lock} while it runs {hold}, instead of a worker; it can
+    /// also use {addr}, {addrs}, {host}, {port}, {ttl}, {ttl_ms} and {dir}
+    #[arg(long = "command", value_name = "COMMAND", conflicts_with = "worker")]
+    command_lock: Option<String>,
     /// The lease to request [default: 1s, or the shortest that the service grants]
     #[arg(long, value_name = "TIME", value_parser = units::duration)]
     ttl: Option<Duration>,
@@ -92,7 +100,7 @@ pub(crate) struct Args {
     json: bool,
     /// The worker's command line [default: the system's built-in client]
     #[arg(last = true, value_name = "COMMAND")]
-    command: Vec<String>,
+    worker: Vec<String>,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -211,6 +219,25 @@ fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
     ExitCode::from(results.exit_code())
 }
 
+/// The worker's command line, after its variables.
+fn worker(args: &Args) -> Result<Vec<String>, String> {
+    let words = match args.command_lock.as_deref().map(shlex::split) {
+        None => args.worker.clone(),
+        Some(None) => return Err("--command has an unclosed quote".into()),
+        Some(Some(words)) if launch::is_command_lock(&words) => words,
+        Some(_) => return Err(
+            "--command must run {hold} while it holds the lock, as in 'flock {dir}/{lock} {hold}'"
+                .into(),
+        ),
+    };
+    if words.is_empty() && !args.env.is_empty() {
+        return Err(
+            "--env sets a variable of your worker; give the worker's command after --".into(),
+        );
+    }
+    Ok([args.env.clone(), words].concat())
+}
+
 fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
@@ -220,9 +247,9 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
             "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
         ));
     }
-    let params = parameters(&args.params)?;
+    let (params, worker) = (parameters(&args.params)?, worker(args)?);
     let which = match args.system.as_str() {
-        NO_SYSTEM if args.command.is_empty() => {
+        NO_SYSTEM if worker.is_empty() => {
             return Err(
                 "--system none has no built-in client; give your worker's command after --".into(),
             );
@@ -257,7 +284,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
             .as_deref()
             .map_or(HostKind::Local, |system| on.host(system)),
         image: args.image.clone(),
-        worker: args.command.clone(),
+        worker,
         ttl: args.ttl,
         start_timeout: args.start_timeout,
         jobs: args.jobs.map(NonZeroUsize::get),

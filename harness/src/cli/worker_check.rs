@@ -18,7 +18,7 @@ use crate::out::raw;
 use crate::record::{LogLimiter, RunFolder};
 use crate::scenario::longest;
 use crate::system::{System, Which};
-use crate::testbed::{self, Testbed, network};
+use crate::testbed::{self, Testbed, network, programs};
 use crate::worker::Link;
 use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
@@ -121,7 +121,7 @@ async fn with_service(
     let store_log = folder.file("store.jsonl");
     let store = testbed.start_store(&store_log, Vec::new()).await;
     let (_witness, store) = store.map_err(|e| e.to_string())?;
-    let terms = terms(args, system, &**host, store, store_log);
+    let mut terms = terms(args, system, &**host, store, store_log);
     let mut report = Report {
         json: args.json,
         folder,
@@ -130,11 +130,13 @@ async fn with_service(
         wrong: 0,
         skipped: 0,
     };
+    let words = programs::launched(&args.command, &mut terms.init.system, &folder.dir);
+    let words = words.map_err(|e| e.to_string())?;
     let started = std::cell::Cell::new(0);
     let runtime = tokio::runtime::Handle::current();
     let mut start = |worker: usize| {
         started.set(worker);
-        let spec = ProcessSpec::of(UnitId::Worker(worker), &args.command);
+        let spec = ProcessSpec::of(UnitId::Worker(worker), &words);
         let process = tokio::task::block_in_place(|| runtime.block_on(host.start_process(spec)));
         let Process {
             stdin,

@@ -277,13 +277,15 @@ impl Setup {
     pub(crate) fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
         let s = &options.scenario;
         let host = &self.testbed()?.host;
+        let mut system = self.system.client(host.site());
         let program = programs::worker(self.worker.as_deref())?;
+        let program = programs::launched(&program, &mut system, &self.folder.dir)?;
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
             clients: s.clients + u32::from(!s.story.lock.is_empty()),
             seed: options.seed,
-            system: self.system.client(host.site()),
+            system,
             store: self.store.clone(),
             ttl_ms: self.file.lease.ttl_ms,
             timeout_ms: s.timeout().as_millis() as u64,

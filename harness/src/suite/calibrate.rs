@@ -87,7 +87,7 @@ async fn handoffs(stage: &mut Stage, baseline: &mut Baseline) -> Result<(), Stop
 }
 
 /// Kills A, and returns how long its lock stayed taken.
-async fn expiry(stage: &mut Stage, limit: Duration) -> Option<Duration> {
+pub(super) async fn expiry(stage: &mut Stage, limit: Duration) -> Option<Duration> {
     let killed = Instant::now();
     stage.kill(A).await.ok()?;
     stage.contend_from = killed;

@@ -51,6 +51,7 @@ pub(super) struct Cluster {
     servers: Vec<Server>,
     store: StoreConf,
     worker: Vec<String>,
+    dir: PathBuf,
     start_timeout: Duration,
     /// A starting worker keeps a core busy, and would delay the running cases.
     starting: Semaphore,
@@ -85,12 +86,13 @@ impl Cluster {
             servers: Vec::new(),
             store,
             worker: options.worker.clone(),
+            dir: dir.into(),
             start_timeout: options.start_timeout,
             starting: Semaphore::new(cores),
             _witness: witness,
         };
         let Some(system) = system.map(|system| &**system) else {
-            return Ok(cluster);
+            return cluster.checked();
         };
         testbed.start_servers(system).await?;
         if system.running().is_none() {
@@ -108,7 +110,13 @@ impl Cluster {
             cluster.foreign_worker = brought.is_some();
             cluster.worker = programs::worker(brought.as_deref())?;
         }
-        Ok(cluster)
+        cluster.checked()
+    }
+
+    /// A wrong command line of the worker is an error of usage, not of the harness.
+    fn checked(self) -> Result<Cluster, RunError> {
+        programs::launched(&self.worker, &mut self.system.clone(), &self.dir)?;
+        Ok(self)
     }
 
     /// How many servers a client is told about.
@@ -137,6 +145,8 @@ impl Cluster {
                 }
             }
         }
+        let words = programs::launched(&self.worker, &mut system, &self.dir);
+        let words = words.map_err(|e| e.to_string())?;
         let init = Init {
             protocol: protocol::VERSION,
             worker: spec.number as u32,
@@ -148,7 +158,7 @@ impl Cluster {
             timeout_ms: spec.timeout.as_millis() as u64,
         };
         let id = UnitId::Worker(spec.number);
-        let child = spawn::beside_controller(id, &self.run_id, &self.worker, &spec.log).await;
+        let child = spawn::beside_controller(id, &self.run_id, &words, &spec.log).await;
         let child = child.map_err(|e| e.to_string())?;
         Worker::start(child, proxy, init, spec.log, self.start_timeout).await
     }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use fencepost_workloads::protocol::{Answer, Hello};
 
 use super::cluster::Cluster;
-use super::history::Actor::A;
+use super::history::Actor::{A, B};
 use super::lock::Lock;
 use super::options::Options;
-use super::stage::Stage;
+use super::stage::{SLACK, Stage};
 use crate::system::Facts;
+use crate::worker::launch;
 
 /// What to do if a worker needs a lease on a service that has none.
 pub(super) const NO_LEASE: &str =
@@ -29,7 +30,14 @@ pub(super) async fn discover(
     options: &Options,
     dir: &Path,
 ) -> Result<(Stage, Hello), String> {
-    let ttl = options.ttl;
+    let is_fixed =
+        launch::is_command_lock(&options.worker) && !launch::takes_lease(&options.worker);
+    let ttl = match options.ttl {
+        None if is_fixed && cluster.facts.lease && cluster.endpoints() > 0 => {
+            fixed_lease(cluster, dir).await?
+        }
+        ttl => ttl,
+    };
     let service = Lock::of_service(cluster.facts.clone(), cluster.endpoints(), ttl);
     let name = format!("fp{}-probe", cluster.run_id);
     let log = dir.join("logs/probe.log");
@@ -59,6 +67,10 @@ pub(super) async fn discover(
             let tls_error = stage.victim.proxy.capture().tls_error.clone();
             let text = match tls_error {
                 Some(error) => format!("could not connect with TLS ({error}). {NEEDS_TLS}"),
+                None if launch::is_command_lock(&options.worker) && why.is_some() => format!(
+                    "did not run {{hold}} for a free lock ({}). The command must run {{hold}} while it holds the lock, and wait for it",
+                    why.unwrap_or_default()
+                ),
                 None => unusable(&lock, why, has_connected),
             };
             return Err(stage.victim.explain(&text));
@@ -92,6 +104,30 @@ pub(super) async fn discover(
     stage.lock.helpers = stage.find_helpers().await;
     stage.name = name;
     Ok((stage, hello))
+}
+
+/// Measures the lease of a command that is not told which one to request.
+async fn fixed_lease(cluster: &Arc<Cluster>, dir: &Path) -> Result<Option<Duration>, String> {
+    const LONGEST: Duration = Duration::from_secs(90);
+    let lock = Lock::of_service(cluster.facts.clone(), cluster.endpoints(), None);
+    let (name, log) = (
+        format!("fp{}-0000", cluster.run_id),
+        dir.join("logs/probe.log"),
+    );
+    let (mut stage, _) = Stage::open(cluster, &lock, lock.ttl, &name, &log).await?;
+    if stage.take(A).await.is_err() {
+        return Ok(None);
+    }
+    stage.start_worker(B, lock.ttl).await?;
+    let lasted = super::calibrate::expiry(&mut stage, LONGEST).await;
+    let lasted = lasted.ok_or(
+        "a killed command kept its lock for 90 s; pass it {ttl}, or give its lease with --ttl",
+    )?;
+    let lease = Duration::from_secs((lasted + SLACK / 4).as_secs()).max(lock.lease);
+    eprintln!(
+        "The command's lease lasts about {lease:?}. A command that takes {{ttl}} is tested faster."
+    );
+    Ok(Some(lease))
 }
 
 /// Notes what the lock may be asked for, and which servers its first acquire has used.

@@ -30,6 +30,7 @@ pub use self::api::{
 };
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
 pub(crate) use self::common::is_of_disk;
+pub(crate) use self::described::fill::{fill, names as placeholders};
 pub use self::described::{Definition, Promises};
 pub(crate) use self::files::names as defined_in_files;
 pub(crate) use self::installation::{Requirement, requirements};

@@ -1,6 +1,11 @@
 //! The command lines of the processes that a testbed runs beside its servers.
 
+use std::path::Path;
+
+use fencepost_workloads::protocol::SystemConf;
+
 use super::RunError;
+use crate::worker::launch;
 
 /// A subcommand of this program, such as the built-in worker.
 pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
@@ -22,4 +27,14 @@ pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
         Some(words) => Ok(words),
     }
     .map_err(RunError::Wrong)
+}
+
+/// The words that start the worker `words` for `system`, in the run whose folder is `dir`.
+pub(crate) fn launched(
+    words: &[String],
+    system: &mut SystemConf,
+    dir: &Path,
+) -> Result<Vec<String>, RunError> {
+    let own = own("")?.swap_remove(0);
+    launch::command_line(words, system, &own, &dir.join("locks")).map_err(RunError::Wrong)
 }

@@ -1,7 +1,9 @@
 //! Workers as the controller sees them: two pipes and the protocol on them.
 
 pub(crate) mod check;
+pub(crate) mod command_lock;
 mod error;
+pub(crate) mod launch;
 mod link;
 mod session;
 #[cfg(test)]

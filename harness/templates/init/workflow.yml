@@ -11,7 +11,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Install Fencepost
         run: |
           case $FENCEPOST_TARBALL in
@@ -30,10 +30,11 @@ jobs:
             sudo apt-get update
             echo "$packages" | xargs sudo env DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1 apt-get install -y --
           fi
+@OTHER_SERVERS@
       - name: Run the gate
         run: |
           @COMMANDS@ --format github
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: fencepost

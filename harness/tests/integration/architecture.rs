@@ -66,6 +66,7 @@ fn crates_depend_only_in_the_allowed_direction() {
         ),
         ("raftlock", &["raftlock-client"][..]),
         ("raftlock-client", &[][..]),
+        ("fencepost-worker", &[][..]),
         (
             "fencepost",
             &[
@@ -74,6 +75,7 @@ fn crates_depend_only_in_the_allowed_direction() {
                 "fencepost-reports",
                 "fencepost-nemesis",
                 "fencepost-workloads",
+                "fencepost-worker",
                 "raftlock",
                 "raftlock-client",
             ][..],
@@ -149,7 +151,8 @@ fn files_stay_small() {
     assert!(long.is_empty(), "over 500 lines, split: {long:#?}");
 }
 
-const CRATES: [&str; 8] = [
+const CRATES: [&str; 9] = [
+    "workloads/kits/rust",
     "checker/history",
     "checker",
     "nemesis",

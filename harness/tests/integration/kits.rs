@@ -160,6 +160,82 @@ fn a_worker_in_go() {
     tests_an_elector("raftlock", &elector, "--keeps-leading");
 }
 
+/// The example of a kit follows the protocol, and its bug is found.
+fn tests_the_redis_example(worker: &str) {
+    passes_step("redis", worker, "renew");
+    run_case("redis", "stale-release", worker, None);
+    run_case(
+        "redis",
+        "stale-release",
+        &format!("{worker} --unchecked-delete"),
+        Some("FAIL  stale-release"),
+    );
+}
+
+#[test]
+#[ignore = "needs node and redis-server"]
+fn a_worker_in_node() {
+    require(&["node", "redis-server"]);
+    tests_the_redis_example(&format!(
+        "node {}",
+        repo("workloads/kits/node/redis.mjs").display()
+    ));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_worker_in_rust() {
+    require(&["redis-server"]);
+    // `cargo test --workspace` builds the examples.
+    let example = Path::new(PROGRAM).with_file_name("examples/redis");
+    tests_the_redis_example(&example.display().to_string());
+}
+
+#[test]
+#[ignore = "needs flock"]
+fn a_command_is_tested_as_a_lock() {
+    require(&["flock"]);
+    run_case("none", "contention", "flock {dir}/{lock} {hold}", None);
+    run_case(
+        "none",
+        "acquire",
+        "flock --shared {dir}/{lock} {hold}",
+        Some("Two clients"),
+    );
+}
+
+#[test]
+fn a_command_that_cannot_be_a_lock_gets_a_clear_error() {
+    for (line, exit, wanted) in [
+        ("true {lock} {hold}", 3, "did not run {hold}"),
+        ("true {lok} {hold}", 2, "unknown placeholder {lok}"),
+        ("no-such-program {lock} {hold}", 2, "not on PATH"),
+        ("true {lock}", 2, "must run {hold}"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = command(dir.path(), "test --system none --command")
+            .arg(line)
+            .output()
+            .unwrap();
+        assert!(
+            code(&out) == exit && stderr(&out).contains(wanted),
+            "{}",
+            told(&out)
+        );
+    }
+}
+
+#[test]
+fn a_worker_finds_its_server_in_its_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = command(
+        dir.path(),
+        "test --system raftlock --env URL=x://{addr} -- sh -c",
+    );
+    let out = test.arg("echo $URL >&2").output().unwrap();
+    assert!(stderr(&out).contains("ends: x://127."), "{}", told(&out));
+}
+
 /// Redis has no readers and writers: the lock on it has, and says so. A short lease must not end a
 /// long one.
 #[test]

@@ -11,8 +11,10 @@ use fencepost_reports::limits::Limit;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
+use crate::batch::summary::with_variables;
 use crate::batch::{self, Planned, named, test};
 use crate::scenario::{self, HostKind, longest};
+use crate::worker::launch;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,6 +53,9 @@ pub(crate) struct Runs {
     on: Option<HostKind>,
     #[serde(default)]
     params: BTreeMap<String, Value>,
+    /// Variables for the workers.
+    #[serde(default)]
+    env: BTreeMap<String, String>,
     rate: Option<f64>,
     duration: Option<Span>,
     #[serde(default)]
@@ -120,7 +125,21 @@ impl Runs {
         } else {
             workers
         };
-        let workers: Vec<Option<&str>> = match workers {
+        let env = self
+            .env
+            .iter()
+            .map(|(name, value)| launch::assignment(&format!("{name}={value}")));
+        let env: Vec<String> = env
+            .collect::<Result<_, _>>()
+            .map_err(|e| format!("`env` has a wrong name: {e}"))?;
+        let workers: Vec<String> = workers
+            .iter()
+            .map(|line| with_variables(&env, line))
+            .collect();
+        let workers: Vec<Option<&str>> = match &workers[..] {
+            [] if !env.is_empty() => {
+                return Err("`env` sets variables of your workers; add `workers`".into());
+            }
             [] => vec![None],
             some => some.iter().map(|line| Some(line.as_str())).collect(),
         };

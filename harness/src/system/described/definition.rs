@@ -161,6 +161,12 @@ pub struct First {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hooks {
+    /// Runs once beside the first node, when all nodes are ready for the first time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setup: Option<Command>,
+    /// Must then succeed beside every node, also after a restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serves: Option<Command>,
     pub leader: Option<Command>,
     pub transfer: Option<Command>,
     pub promote: Option<Command>,
@@ -176,6 +182,8 @@ impl Hooks {
     /// Each that is given, with what it is for.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Command)> {
         let all = [
+            ("set up", &self.setup),
+            ("does it serve", &self.serves),
             ("who leads", &self.leader),
             ("hand over the lead", &self.transfer),
             ("promote", &self.promote),

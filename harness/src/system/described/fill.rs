@@ -191,7 +191,7 @@ pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
     let filled = pieces(text).into_iter().map(|piece| match piece {
         Piece::Plain(text) => text.to_owned(),
         Piece::Name(name) => value(name).unwrap_or_default(),

@@ -4,7 +4,7 @@
 pub(super) mod check;
 mod command;
 mod definition;
-mod fill;
+pub(super) mod fill;
 mod hooks;
 mod promises;
 mod ready;

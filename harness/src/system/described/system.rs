@@ -2,13 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_workloads::locks;
 use serde_json::Value;
 
-use super::command::Runner;
+use super::command::{Command, Runner};
 use super::definition::{Definition, Nodes, User};
 use super::fill::Known;
 use super::{hooks, promises, ready};
@@ -21,6 +22,7 @@ use crate::system::{
 pub(crate) struct Described {
     known: Known,
     client: Params,
+    is_set_up: AtomicBool,
 }
 
 /// How systems are found by name.
@@ -43,6 +45,7 @@ pub(crate) fn open(
         }
     }
     let mut made = Described {
+        is_set_up: AtomicBool::new(false),
         known: Known {
             definition: d.clone(),
             size: d.size(),
@@ -173,6 +176,29 @@ impl Described {
         spec
     }
 
+    async fn set_up(&self, host: &Arc<dyn Host>, within: Duration) -> Result<(), SystemError> {
+        let (system, hooks) = (&self.known.definition.name, &self.known.definition.hooks);
+        let runner = Runner(host.clone());
+        let words =
+            |command: &Command, node| self.known.filler(host.site(), node).all(&command.run);
+        if let Some(setup) = &hooks.setup
+            && !self.is_set_up.swap(true, Ordering::Relaxed)
+            && let Err(reason) = runner.run(setup, &words(setup, 0), 0).await
+        {
+            let (system, within) = (system.clone(), Duration::ZERO);
+            return Err(SystemError::NotReady {
+                system,
+                within,
+                reason,
+            });
+        }
+        for (node, serves) in (0..self.known.size).zip(hooks.serves.iter().cycle()) {
+            let words = words(serves, node);
+            until_ready(system, within, || runner.run(serves, &words, node)).await?;
+        }
+        Ok(())
+    }
+
     fn worker_params(&self, site: &Site) -> Params {
         let mut params = Params::new();
         for (index, node) in self.known.definition.node_tables().iter().enumerate() {
@@ -300,6 +326,7 @@ impl System for Described {
         for node in 0..self.known.size {
             until_ready(name, within, || ready::serves(&self.known, host, node)).await?;
         }
+        self.set_up(host, within).await?;
         let version = until_ready(name, within, || self.version(host)).await?;
         if !version.is_empty() {
             service.version = version;

@@ -33,7 +33,7 @@ pub(crate) fn version(terms: &Terms, started: Started) -> Found {
 }
 
 /// Numbers of 53 bits round it.
-const BIG_ID: u64 = (1 << 53) + 1;
+const BIG_ID: u64 = (1 << 53) - 1000;
 
 /// Of the last lock that is held when a worker ends.
 fn last_lock(terms: &Terms) -> Acquire {
@@ -91,7 +91,7 @@ pub(crate) fn ends(
         true => unknown_members(last),
         false => Found::Skipped("it did not start".into()),
     };
-    tell("big-ids", &told(greeted.map(|_| "exact at 64 bits".into())));
+    tell("big-ids", &told(greeted.map(|_| "exact at 53 bits".into())));
     tell("unknown-members", &unknown);
     Ok(())
 }

@@ -104,7 +104,7 @@ fn the_workflow_runs_the_gate_once_it_has_a_tarball() {
 
 #[test]
 fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
-    for language in ["python", "go", "java"] {
+    for language in ["python", "go", "java", "node", "rust"] {
         let dir = tempfile::tempdir().unwrap();
         let out = fencepost(
             dir.path(),

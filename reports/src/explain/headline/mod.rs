@@ -177,7 +177,11 @@ fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
     };
     Headline {
         remedy: remedy::of(&check.name, run),
-        ..Headline::new(Tone::Bad, format!("{client} {what}."), late.account(run.naming()))
+        ..Headline::new(
+            Tone::Bad,
+            format!("{client} {what}."),
+            late.account(run.naming()),
+        )
     }
 }
 

@@ -1,0 +1,154 @@
+//! The worker for a lock that is a command, such as `flock FILE PROGRAM`.
+//!
+//! The command is given `{hold}`, which is this program. It connects to the worker, and runs until
+//! the worker hangs up. The lock counts as held for that long.
+
+use std::io::{self, ErrorKind, Read};
+use std::net::Shutdown;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use fencepost_worker::{Acquire, Held, Lock, NoEffect, Result, Setup, Value, json};
+use parking_lot::Mutex;
+
+use super::launch;
+use crate::system::{fill, placeholders};
+
+/// Has the name of the worker's socket. With it and without arguments, this program is `{hold}`.
+const SOCKET: &str = "FENCEPOST_HOLD";
+const POLL: Duration = Duration::from_millis(4);
+
+/// If this process is `{hold}`, waits until the worker hangs up.
+pub(crate) fn hold() -> Option<io::Result<()>> {
+    let name = std::env::var(SOCKET)
+        .ok()
+        .filter(|_| std::env::args_os().len() == 1)?;
+    let stream = SocketAddr::from_abstract_name(name).and_then(|to| UnixStream::connect_addr(&to));
+    Some(stream.and_then(|mut stream| stream.read_to_end(&mut Vec::new()).map(drop)))
+}
+
+pub(crate) fn serve(dir: PathBuf, words: &[String]) -> ! {
+    fencepost_worker::run(|setup| {
+        std::fs::create_dir_all(&dir)?;
+        Ok(CommandLock {
+            setup,
+            dir: dir.canonicalize()?,
+            words: words.to_vec(),
+        })
+    })
+}
+
+struct CommandLock {
+    setup: Setup,
+    dir: PathBuf,
+    words: Vec<String>,
+}
+
+struct Running {
+    command: Mutex<Child>,
+    hold: UnixStream,
+}
+
+impl CommandLock {
+    fn start(
+        &self,
+        key: &str,
+        ttl: Duration,
+        socket: &str,
+        stderr: std::fs::File,
+    ) -> io::Result<Child> {
+        let own = std::env::current_exe()?;
+        let value = |name: &str| match name {
+            "lock" => Some(key.into()),
+            "hold" => Some(own.display().to_string()),
+            "dir" => Some(self.dir.display().to_string()),
+            "ttl" => Some(ttl.as_secs().to_string()),
+            "ttl_ms" => Some(ttl.as_millis().to_string()),
+            _ => launch::server(name, &self.setup.endpoints),
+        };
+        let mut words = self.words.iter().map(|word| fill(word, &value));
+        let mut command = Command::new(words.next().unwrap_or_default());
+        command.args(words).env(SOCKET, socket);
+        command.stdin(Stdio::null()).stderr(stderr).spawn()
+    }
+}
+
+impl Lock for CommandLock {
+    type Guard = Running;
+
+    fn promises(&self) -> Value {
+        let mut promises = json!({"self_renewing": true, "fence": false, "fifo": false});
+        if launch::takes_lease(&self.words) {
+            promises["lease"] = true.into();
+        }
+        promises
+    }
+
+    /// Silence is no refusal, so this ignores the wait, and blocks for as long as the command does.
+    fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
+        let has_seconds = self
+            .words
+            .iter()
+            .flat_map(|w| placeholders(w))
+            .any(|name| name == "ttl");
+        let ttl = match has_seconds {
+            true => Duration::from_secs(ask.ttl.as_millis().div_ceil(1000) as u64),
+            false if self.setup.endpoints.is_empty() && !launch::takes_lease(&self.words) => {
+                Duration::ZERO
+            }
+            false => ask.ttl,
+        };
+        let socket = format!("fencepost-{:x}", rand::random::<u64>());
+        let listener = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&socket)?)?;
+        listener.set_nonblocking(true)?;
+        let mut errors = tempfile::tempfile()?;
+        let started = self.start(&ask.key, ttl, &socket, errors.try_clone()?);
+        let mut command =
+            started.map_err(|e| NoEffect(format!("cannot start the command: {e}")))?;
+        let status = loop {
+            if let Ok((hold, _)) = listener.accept() {
+                hold.set_nonblocking(true)?;
+                let mut held = ask.held(Running {
+                    command: command.into(),
+                    hold,
+                });
+                held.ttl = ttl;
+                return Ok(Some(held));
+            }
+            match command.try_wait()? {
+                Some(status) => break status,
+                None => std::thread::sleep(POLL),
+            }
+        };
+        let mut printed = Vec::new();
+        io::Seek::rewind(&mut errors)?;
+        errors.take(4096).read_to_end(&mut printed)?;
+        let printed = String::from_utf8_lossy(&printed);
+        eprintln!(
+            "the command ended without running {{hold}} ({status}). {}",
+            printed.trim()
+        );
+        // A command that refuses without waiting, such as `flock -n`, prints nothing.
+        match printed.trim().lines().last() {
+            None if status.code().is_some() => Ok(None),
+            last => Err(format!("{status}: {}", last.unwrap_or_default()).into()),
+        }
+    }
+
+    fn release(&self, held: &Held<Running>) -> Result<Option<bool>> {
+        // After a loss, the socket is closed already.
+        let _ = held.guard.hold.shutdown(Shutdown::Both);
+        match held.guard.command.lock().wait()? {
+            status if status.success() => Ok(None),
+            status => Err(format!("the command failed ({status})").into()),
+        }
+    }
+
+    fn is_held(&self, held: &Held<Running>) -> Result<bool> {
+        let read = (&held.guard.hold).read(&mut [0]);
+        Ok(read.is_err_and(|e| e.kind() == ErrorKind::WouldBlock))
+    }
+}

@@ -1,0 +1,175 @@
+//! A worker's command line. Leading `NAME=VALUE` words set its environment, as in a shell, and a
+//! command with `{hold}` is itself the lock.
+
+use std::path::Path;
+
+use fencepost_workloads::protocol::SystemConf;
+
+use crate::host::spawn::find_program;
+use crate::system::{fill, placeholders};
+
+/// The placeholders that stand for the servers.
+const SERVERS: [&str; 4] = ["addr", "addrs", "host", "port"];
+/// The further placeholders of a command that is a lock.
+const OF_COMMAND: [&str; 5] = ["lock", "hold", "ttl", "ttl_ms", "dir"];
+/// A parameter with this prefix is an environment variable. A system file sets one that way.
+const ENV_PARAM: &str = "env.";
+
+pub(crate) fn is_assignment(word: &str) -> bool {
+    let is_name = |name: &str| {
+        name.starts_with(|c: char| !c.is_ascii_digit())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    word.split_once('=').is_some_and(|(name, _)| is_name(name))
+}
+
+/// The value of `--env`.
+pub(crate) fn assignment(word: &str) -> Result<String, String> {
+    let wrong = "write it as NAME=VALUE, such as REDIS_URL=redis://{addr}";
+    is_assignment(word).then(|| word.into()).ok_or(wrong.into())
+}
+
+/// The assignments and the command.
+fn split(words: &[String]) -> (&[String], &[String]) {
+    words.split_at(words.iter().take_while(|word| is_assignment(word)).count())
+}
+
+fn uses(words: &[String], name: &str) -> bool {
+    words
+        .iter()
+        .flat_map(|word| placeholders(word))
+        .any(|used| used == name)
+}
+
+pub(crate) fn is_command_lock(words: &[String]) -> bool {
+    uses(words, "hold")
+}
+
+/// Whether a command is given the lease to request.
+pub(crate) fn takes_lease(words: &[String]) -> bool {
+    uses(words, "ttl") || uses(words, "ttl_ms")
+}
+
+/// The value of one of [`SERVERS`].
+pub(super) fn server(name: &str, endpoints: &[String]) -> Option<String> {
+    let first = endpoints.first()?;
+    let (host, port) = first.rsplit_once(':')?;
+    let at = SERVERS.iter().position(|known| *known == name)?;
+    Some([first, &endpoints.join(","), host, port][at].into())
+}
+
+/// # Errors
+/// If a placeholder is unknown or has no value, or if the program is missing.
+fn check(words: &[String], has_servers: bool) -> Result<(), String> {
+    let ((assignments, command), is_lock) = (split(words), is_command_lock(words));
+    let mut known = if has_servers {
+        SERVERS.to_vec()
+    } else {
+        Vec::new()
+    };
+    known.extend(OF_COMMAND.iter().filter(|_| is_lock));
+    for word in if is_lock { words } else { assignments } {
+        if let Some(name) = placeholders(word).find(|name| !known.contains(name)) {
+            let known = Some(known.join(", ")).filter(|_| !known.is_empty());
+            return Err(format!(
+                "{word:?} has the unknown placeholder {{{name}}}; the known ones are: {}; write {{{{{name}}}}} for the text itself",
+                known.unwrap_or("none, because there is no server".into())
+            ));
+        }
+    }
+    match command.first() {
+        None => Err("the worker has only variables; add its command".into()),
+        Some(_) if is_lock && !uses(words, "lock") => {
+            Err("the command must name its lock with {lock}".into())
+        }
+        Some(program)
+            if is_lock && !Path::new(program).is_file() && find_program(program).is_none() =>
+        {
+            Err(format!(
+                "the program {program:?} is not on PATH; install it, or give its path"
+            ))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// The words that start the worker `words`. This takes the variables out of the parameters of
+/// `system`. `own` is this program, and `dir` a folder that all workers share.
+///
+/// # Errors
+/// If the command line is wrong.
+pub(crate) fn command_line(
+    words: &[String],
+    system: &mut SystemConf,
+    own: &str,
+    dir: &Path,
+) -> Result<Vec<String>, String> {
+    check(words, !system.endpoints.is_empty())?;
+    let endpoints: Vec<String> = system.endpoints.iter().map(|e| e.addr.clone()).collect();
+    let mut line = Vec::new();
+    system.params.retain(|name, value| {
+        let variable = name.strip_prefix(ENV_PARAM);
+        let value = value.as_str().map_or(value.to_string(), Into::into);
+        line.extend(variable.map(|name| format!("{name}={value}")));
+        variable.is_none()
+    });
+    if is_command_lock(words) {
+        line.extend([own, "command-lock", &dir.to_string_lossy(), "--", "env"].map(String::from));
+        line.extend_from_slice(words);
+    } else {
+        let (assignments, command) = split(words);
+        line.extend(
+            assignments
+                .iter()
+                .map(|word| fill(word, &|name| server(name, &endpoints))),
+        );
+        line.extend_from_slice(command);
+    }
+    if is_assignment(&line[0]) {
+        line.insert(0, "env".into());
+    }
+    Ok(line)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn line(text: &str) -> Result<String, String> {
+        let system = serde_json::json!({"name": "x", "params": {"env.A": 1, "b": 2},
+            "endpoints": [{"name": "n0", "addr": "h:1"}, {"name": "n1", "addr": "i:2"}]});
+        let mut system: SystemConf = serde_json::from_value(system).unwrap();
+        let words = command_line(
+            &shlex::split(text).unwrap(),
+            &mut system,
+            "fp",
+            Path::new("d"),
+        )?;
+        assert_eq!(system.params.len(), 1);
+        Ok(words.join("|"))
+    }
+
+    #[test]
+    fn variables_are_filled_in_and_the_arguments_of_a_worker_are_not() {
+        let filled = line("U='r://{addr}/{port} {addrs}' w X={addr}").unwrap();
+        assert_eq!(filled, "env|A=1|U=r://h:1/1 h:1,i:2|w|X={addr}");
+        assert_eq!(
+            line("sh {lock} {hold}").unwrap(),
+            "env|A=1|fp|command-lock|d|--|env|sh|{lock}|{hold}"
+        );
+    }
+
+    #[test]
+    fn a_wrong_command_line_says_what_to_change() {
+        for (text, wanted) in [
+            ("U={adr} w", "unknown placeholder {adr}"),
+            ("U={lock} w", "unknown placeholder {lock}"),
+            ("U=1", "add its command"),
+            ("sh {hold}", "{lock}"),
+            ("no-such-program {lock} {hold}", "not on PATH"),
+        ] {
+            assert!(line(text).unwrap_err().contains(wanted), "{text}");
+        }
+    }
+}

@@ -1,0 +1,1 @@
+../../../embedded/kits/node/redis.mjs

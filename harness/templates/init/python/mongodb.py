@@ -1,0 +1,1 @@
+../../../embedded/scenarios/systems/mongodb_lock.py

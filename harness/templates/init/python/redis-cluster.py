@@ -1,0 +1,1 @@
+../../../embedded/scenarios/systems/redis_cluster_lock.py

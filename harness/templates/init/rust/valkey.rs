@@ -1,0 +1,1 @@
+../../../embedded/kits/rust/examples/redis.rs

@@ -1,0 +1,256 @@
+//! The operations of one client: on its lock, and on the store under a grant.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::grants::{Grant, Grants, Loss, Probe, locked};
+use crate::lock::{Acquire, Call, Held, Lock, NO_RENEWAL, NoEffect, Result, no_effect};
+use crate::store::Store;
+
+pub(crate) const POINT: &str = "before-store-write";
+
+pub(crate) fn millis(value: &Value) -> Option<Duration> {
+    value.as_u64().map(Duration::from_millis)
+}
+
+pub(crate) fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().into()
+}
+
+/// What the threads of one client share.
+pub(crate) struct Shared<L> {
+    pub lock: L,
+    pub grants: Arc<Grants>,
+    pub params: Value,
+    pub is_self_renewing: bool,
+}
+
+pub(crate) struct Client<L: Lock> {
+    pub shared: Arc<Shared<L>>,
+    pub loss: Loss,
+    pub store: Store,
+    /// The last grant of each key, because even a lost one is released.
+    pub held: HashMap<String, Arc<Held<L::Guard>>>,
+    /// Receives the line `go`.
+    pub go: Receiver<()>,
+}
+
+impl<L: Lock> Shared<L> {
+    /// The lease counts from the sending of the request, and is given up shortly before its end.
+    fn deadline(&self, held: &Held<L::Guard>, sent: Instant) -> Option<Instant> {
+        let margin =
+            millis(&self.params["margin_ms"]).unwrap_or(held.ttl / 20 + Duration::from_millis(10));
+        let has_deadline = !held.ttl.is_zero() && !self.is_self_renewing;
+        has_deadline.then(|| sent + held.ttl.saturating_sub(margin))
+    }
+
+    fn renew(&self, held: &Held<L::Guard>) -> Result<bool> {
+        let sent = Instant::now();
+        let is_renewed = self.lock.renew(held)?;
+        let mut state = self.grants.state();
+        if let Some(grant) = state.live.get_mut(&held.owner).filter(|_| is_renewed) {
+            grant.deadline = self.deadline(held, sent);
+        }
+        Ok(is_renewed)
+    }
+
+    /// Renews a hold after each third of its lease, until it ends.
+    fn watch(&self, held: &Held<L::Guard>, hold: u64, mut sent: Instant) {
+        let is_this = |grant: &Grant| grant.hold == hold;
+        loop {
+            sleep((sent + held.ttl / 3).saturating_duration_since(Instant::now()));
+            let after;
+            (sent, after) = self.grants.now();
+            if !self.grants.state().live.values().any(is_this) {
+                return;
+            }
+            let renewed = self.renew(held);
+            let ok = match &renewed {
+                Ok(ok) => Some(*ok),
+                Err(e) if e.to_string() == NO_RENEWAL => return,
+                Err(e) => e.is::<NoEffect>().then_some(false),
+            };
+            let mut state = self.grants.state();
+            if let Some(claim) = state
+                .live
+                .values()
+                .find(|g| is_this(g))
+                .map(|g| g.claim.clone())
+            {
+                let ttl_ms = held.ttl_ms().filter(|_| ok == Some(true));
+                state.report(
+                    &claim,
+                    json!({"event": "renew", "ok": ok, "ttl_ms": ttl_ms, "after": after}),
+                );
+            }
+            match renewed {
+                Ok(false) => state.lose(is_this, "not-held", None),
+                Ok(true) => {}
+                Err(e) => eprintln!("renew {}: {e}", held.key),
+            }
+        }
+    }
+}
+
+impl<L: Lock> Client<L> {
+    /// Returns the value of the response, or `None` if it has been written already.
+    pub(crate) fn perform(&mut self, request: &Value, call: Arc<Call>) -> Result<Option<Value>> {
+        let value = match &*text(&request["op"]) {
+            "acquire" => return self.acquire(request, call).map(|()| None),
+            "renew" if self.shared.is_self_renewing => {
+                return no_effect("the library renews by itself");
+            }
+            "renew" => {
+                let held = self.grant_of(request)?;
+                if !self.shared.renew(&held)? {
+                    return no_effect("not-held");
+                }
+                json!({"ttl_ms": held.ttl_ms()})
+            }
+            "release" => json!({"held": self.release(&*self.grant_of(request)?)?}),
+            "read" => json!({"value": self.use_store(request, json!({"op": "read"}))?["value"]}),
+            "write" => {
+                self.use_store(
+                    request,
+                    json!({"op": "write", "value": request["value"], "prev": request["prev"]}),
+                )?;
+                Value::Null
+            }
+            "add" => {
+                let read = self.use_store(request, json!({"op": "read-set"}));
+                let read = read.map_err(|e| NoEffect(e.to_string()))?;
+                let mut set = read["set"].as_array().cloned().unwrap_or_default();
+                set.push(request["element"].clone());
+                sleep(millis(&request["work_ms"]).unwrap_or_default());
+                self.use_store(
+                    request,
+                    json!({"op": "add", "element": request["element"], "set": set}),
+                )?;
+                Value::Null
+            }
+            other => return no_effect(&format!("{other} is not known to this worker")),
+        };
+        Ok(Some(value))
+    }
+
+    fn acquire(&mut self, request: &Value, call: Arc<Call>) -> Result<()> {
+        let wait = millis(&request["wait_ms"]).unwrap_or_default();
+        let end = Instant::now() + wait;
+        let retry = millis(&self.shared.params["retry_ms"]).unwrap_or(Duration::from_millis(20));
+        let mut ask = Acquire {
+            key: text(&request["key"]),
+            ttl: millis(&request["ttl_ms"]).unwrap_or_default(),
+            wait,
+            mode: text(&request["mode"]),
+            permits: request["permits"].as_u64().unwrap_or(1),
+            loss: Loss {
+                hold: Some(call.id),
+                reason: Arc::default(),
+                ..self.loss.clone()
+            },
+            call,
+        };
+        while !ask.is_cancelled() {
+            ask.stamp();
+            locked(&self.loss.reason).take();
+            if let Some(held) = self.shared.lock.acquire(&ask)? {
+                self.begin(Arc::new(held), &ask);
+                return Ok(());
+            }
+            let left = end.saturating_duration_since(Instant::now());
+            if (left.is_zero() || self.shared.is_self_renewing) && !ask.is_cancelled() {
+                return no_effect("busy");
+            }
+            sleep(left.min(retry));
+            ask.wait = left.saturating_sub(retry);
+        }
+        no_effect("cancelled")
+    }
+
+    /// Responds to an acquire, and keeps its grant.
+    fn begin(&mut self, held: Arc<Held<L::Guard>>, ask: &Acquire) {
+        self.held.insert(held.key.clone(), held.clone());
+        let ((sent, after), id) = (*locked(&ask.call.stamp), ask.call.id);
+        let (shared, probed) = (self.shared.clone(), held.clone());
+        let probe: Probe = Arc::new(move || shared.lock.is_held(&probed).ok());
+        let mut state = self.shared.grants.state();
+        let outer = state.live.remove(&held.owner);
+        let grant = Grant {
+            claim: json!({"key": held.key, "owner": held.owner, "fence": held.fence}),
+            client: self.loss.client,
+            hold: outer.as_ref().map_or(id, |outer| outer.hold),
+            depth: outer.as_ref().map_or(1, |outer| outer.depth + 1),
+            deadline: self.shared.deadline(&held, sent),
+            probe: self.shared.is_self_renewing.then_some(probe),
+            confirmed: after,
+        };
+        let (hold, is_leased) = (grant.hold, grant.deadline.is_some());
+        state.live.insert(held.owner.clone(), grant);
+        let value = json!({"owner": held.owner, "fence": held.fence, "ttl_ms": held.ttl_ms(), "after": after});
+        state.write(&json!({"id": id, "type": "ok", "value": value}));
+        if let Some(reason) = locked(&ask.loss.reason)
+            .take()
+            .or(locked(&self.loss.reason).take())
+        {
+            state.lose(|grant| grant.hold == hold, &reason, Some(after));
+        }
+        if is_leased && outer.is_none() && self.shared.params["watchdog"] != false {
+            let shared = self.shared.clone();
+            spawn(move || shared.watch(&held, hold, sent));
+        }
+    }
+
+    fn grant_of(&self, request: &Value) -> Result<Arc<Held<L::Guard>>> {
+        match self.held.get(&text(&request["key"])) {
+            Some(held) if request["owner"] == *held.owner => Ok(held.clone()),
+            _ => no_effect("this client does not have that grant"),
+        }
+    }
+
+    /// The grant is no longer claimed, whatever the service responds.
+    fn release(&self, held: &Held<L::Guard>) -> Result<Option<bool>> {
+        self.shared.grants.state().live.retain(|owner, grant| {
+            grant.depth -= u32::from(*owner == held.owner);
+            grant.depth > 0
+        });
+        self.shared.lock.release(held)
+    }
+
+    pub(crate) fn close(&self) {
+        for held in self.held.values() {
+            while self.shared.grants.state().live.contains_key(&held.owner) {
+                // A lock that cannot be released expires.
+                let _ = self.release(held);
+            }
+        }
+    }
+
+    /// Sends nothing under a grant that is known to have ended.
+    fn use_store(&mut self, request: &Value, mut operation: Value) -> Result<Value> {
+        self.store.open()?;
+        let (grants, owner) = (&self.shared.grants, text(&request["owner"]));
+        if self.shared.params["deadline_check"] != false {
+            let probe =
+                (grants.state().live.get(&owner)).and_then(|g| Some((g.hold, g.probe.clone()?)));
+            probe.inspect(|(hold, probe)| grants.check(*hold, probe));
+            if !grants.state().live.contains_key(&owner) {
+                return no_effect("deadline");
+            }
+        }
+        if request["stop_at"] == POINT && operation["op"] != "read-set" {
+            grants
+                .state()
+                .write(&json!({"event": "point", "name": POINT, "id": request["id"]}));
+            self.go.recv()?;
+        }
+        for field in ["id", "key", "owner", "fence"] {
+            operation[field] = request[field].clone();
+        }
+        self.store.send(&operation)
+    }
+}

@@ -1,0 +1,161 @@
+//! What the author of a worker implements, and what it is given.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::grants::{Grants, Loss, locked};
+
+/// After any error other than [`NoEffect`], the outcome of an operation is unknown.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// The operation certainly had no effect, and never will.
+#[derive(Debug)]
+pub struct NoEffect(pub String);
+
+impl std::fmt::Display for NoEffect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for NoEffect {}
+
+pub(crate) fn no_effect<T>(why: &str) -> Result<T> {
+    Err(NoEffect(why.into()).into())
+}
+
+/// The error of the default `renew`.
+pub(crate) const NO_RENEWAL: &str = "this lock has no renew method";
+
+/// One caller of a lock service. `acquire` and `release` are called one after another, and the
+/// other methods from other threads.
+pub trait Lock: Send + Sync + 'static {
+    /// Whatever `renew` and `release` need, such as the library's guard.
+    type Guard: Send + Sync + 'static;
+
+    /// How the lock differs from its service, such as `json!({"self_renewing": true})`.
+    fn promises(&self) -> Value {
+        json!({})
+    }
+
+    /// Makes one attempt, and returns `None` if another client holds the lock.
+    fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Self::Guard>>>;
+
+    /// Extends the lease, and returns false if the grant has ended.
+    fn renew(&self, _held: &Held<Self::Guard>) -> Result<bool> {
+        no_effect(NO_RENEWAL)
+    }
+
+    /// Returns whether the lock was still held, if the library reports that. It is also called for
+    /// a grant that was lost, and can be called twice.
+    fn release(&self, held: &Held<Self::Guard>) -> Result<Option<bool>>;
+
+    /// Whether a self-renewing library believes that it holds the grant.
+    fn is_held(&self, _held: &Held<Self::Guard>) -> Result<bool> {
+        Ok(true)
+    }
+}
+
+/// What a client is made from.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Setup {
+    /// The servers, each as `host:port`.
+    pub endpoints: Vec<String>,
+    pub params: Value,
+    /// The lease that will be requested, if the service has leases.
+    pub ttl: Option<Duration>,
+    /// The longest that one call to the service may take.
+    pub timeout: Duration,
+    /// Ends every grant of this client.
+    pub loss: Loss,
+}
+
+/// A request for a lock.
+#[non_exhaustive]
+pub struct Acquire {
+    pub key: String,
+    /// The lease to request. It is zero if the service has no leases.
+    pub ttl: Duration,
+    /// What is left of the wait, for a library that waits by itself.
+    pub wait: Duration,
+    /// `exclusive`, `shared` or `semaphore`.
+    pub mode: String,
+    pub permits: u64,
+    /// Ends the grant that this call returns.
+    pub loss: Loss,
+    pub(crate) call: Arc<Call>,
+}
+
+/// One acquire request of the controller.
+pub(crate) struct Call {
+    pub id: u64,
+    pub grants: Arc<Grants>,
+    /// From when the lease counts, and the last request that had been read by then.
+    pub stamp: Mutex<(Instant, u64)>,
+    pub is_cancelled: AtomicBool,
+    pub waker: Mutex<Option<Waker>>,
+}
+
+impl Acquire {
+    /// Has the lease count from now. Call it just before the request that proves the lease.
+    pub fn stamp(&self) {
+        *locked(&self.call.stamp) = self.call.grants.now();
+    }
+
+    /// Reports that the service has put the caller into its queue.
+    pub fn queued(&self) {
+        self.call
+            .grants
+            .state()
+            .write(&json!({"event": "queued", "id": self.call.id}));
+    }
+
+    /// Whether the acquire should give up. That happens only if the lock promises `cancellable`.
+    pub fn is_cancelled(&self) -> bool {
+        self.call.is_cancelled.load(Ordering::SeqCst)
+    }
+
+    /// A grant of this lock with a new owner, the requested lease and no fencing token.
+    pub fn held<G>(&self, guard: G) -> Held<G> {
+        static GRANTS: AtomicU64 = AtomicU64::new(0);
+        let number = GRANTS.fetch_add(1, Ordering::Relaxed);
+        Held {
+            key: self.key.clone(),
+            owner: format!("{:x}-{number}", self.call.grants.nonce),
+            fence: None,
+            ttl: self.ttl,
+            guard,
+        }
+    }
+}
+
+/// A grant. [`Acquire::held`] makes one.
+#[non_exhaustive]
+pub struct Held<G> {
+    pub key: String,
+    /// No other grant may have it, except a re-entry by the same client.
+    pub owner: String,
+    pub fence: Option<u64>,
+    /// The lease that was granted, or zero.
+    pub ttl: Duration,
+    pub guard: G,
+}
+
+impl<G> Held<G> {
+    pub fn with_fence(self, fence: u64) -> Self {
+        Held {
+            fence: Some(fence),
+            ..self
+        }
+    }
+
+    pub(crate) fn ttl_ms(&self) -> Option<u64> {
+        Some(self.ttl.as_millis() as u64).filter(|ms| *ms > 0)
+    }
+}

@@ -1,0 +1,261 @@
+//! Reads the controller's requests, and passes them to the clients.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::os::fd::AsFd;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, Weak};
+use std::task::Waker;
+use std::thread::spawn;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::client::{Client, POINT, Shared, millis, text};
+use crate::grants::{Grants, Loss, State, locked};
+use crate::lock::{Call, Lock, NoEffect, Result, Setup, no_effect};
+use crate::store::Store;
+
+/// How long a ping waits for `is_held`, and `close` for the releases.
+const PROBING: Duration = Duration::from_millis(100);
+const CLOSING: Duration = Duration::from_secs(5);
+
+unsafe extern "C" {
+    safe fn dup2(from: i32, to: i32) -> i32;
+}
+
+enum Job {
+    Request(Value, Arc<Call>),
+    /// The client drops the sender when it has released its locks.
+    Close(Sender<()>),
+}
+
+struct Worker {
+    grants: Arc<Grants>,
+    /// The jobs of each client, and its line `go`.
+    clients: Vec<(Sender<Job>, Sender<()>)>,
+    /// The open requests by id, each with its client.
+    calls: HashMap<u64, (Weak<Call>, usize)>,
+    is_cancellable: bool,
+}
+
+/// Runs clients that `open` makes, until the controller is done. Whatever the program prints goes
+/// to the worker's log.
+pub fn run<L: Lock>(open: impl Fn(Setup) -> Result<L>) -> ! {
+    let served = serve(&open).inspect_err(|e| eprintln!("{e}"));
+    // Without `close`, nothing is released, as in a crash.
+    std::process::exit(if served.is_ok() { 0 } else { 3 })
+}
+
+fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>) -> Result<()> {
+    let out = std::io::stdout().as_fd().try_clone_to_owned()?.into();
+    dup2(2, 1);
+    let state = Mutex::new(State {
+        out,
+        last_read: 0,
+        live: HashMap::new(),
+    });
+    let nonce = RandomState::new().hash_one(0);
+    let mut worker = Worker {
+        grants: Arc::new(Grants { nonce, state }),
+        clients: Vec::new(),
+        calls: HashMap::new(),
+        is_cancellable: false,
+    };
+    for line in std::io::stdin().lines() {
+        let request: Value = serde_json::from_str(&line?)?;
+        let Some(id) = request["id"].as_u64() else {
+            worker.signal(&request);
+            continue;
+        };
+        worker.grants.state().last_read = id;
+        match &*text(&request["op"]) {
+            "init" => respond(&worker.grants.clone(), id, worker.init(&request, open)),
+            "ping" => ping(&worker.grants, id),
+            "close" => worker.close(id),
+            _ => worker.submit(id, request),
+        }
+    }
+    Ok(())
+}
+
+fn respond(grants: &Grants, id: u64, result: Result<Value>) {
+    grants.state().write(&match result {
+        Ok(value) => json!({"id": id, "type": "ok", "value": value}),
+        Err(e) if e.is::<NoEffect>() => json!({"id": id, "type": "fail", "error": e.to_string()}),
+        Err(e) => json!({"id": id, "type": "info", "error": e.to_string()}),
+    });
+}
+
+/// A self-renewing grant is claimed only after a call of `is_held` that began after the ping was
+/// read. With a cached result, a worker that was paused would claim a lock that it knows is lost.
+fn ping(grants: &Arc<Grants>, id: u64) {
+    let (probing, probed) = channel::<()>();
+    let mut is_waiting = false;
+    // A probe that is still running has a second reference, and is not called again.
+    for grant in grants.state().live.values() {
+        if let Some(probe) = grant
+            .probe
+            .as_ref()
+            .filter(|probe| Arc::strong_count(probe) == 1)
+        {
+            let (grants, hold, probe, probing) =
+                (grants.clone(), grant.hold, probe.clone(), probing.clone());
+            spawn(move || (grants.check(hold, &probe), drop(probe), drop(probing)));
+            is_waiting = true;
+        }
+    }
+    let grants = grants.clone();
+    let claim = move || {
+        let mut state = grants.state();
+        let live = state
+            .live
+            .values()
+            .filter(|g| g.probe.is_none() || g.confirmed >= id);
+        let claims: Vec<Value> = live.map(|grant| grant.claim.clone()).collect();
+        state.write(&json!({"id": id, "type": "ok", "value": {"claims": claims}}));
+    };
+    match is_waiting {
+        true => drop(spawn(move || (probed.recv_timeout(PROBING), claim()))),
+        false => claim(),
+    }
+}
+
+fn work<L: Lock>(mut client: Client<L>, jobs: Receiver<Job>) {
+    for job in jobs {
+        match job {
+            Job::Close(_closing) => client.close(),
+            Job::Request(request, call) => {
+                let performed =
+                    catch_unwind(AssertUnwindSafe(|| client.perform(&request, call.clone())));
+                if let Some(result) = performed
+                    .unwrap_or(Err("the lock panicked".into()))
+                    .transpose()
+                {
+                    respond(&call.grants, call.id, result);
+                }
+            }
+        }
+    }
+}
+
+impl Worker {
+    fn init<L: Lock>(
+        &mut self,
+        request: &Value,
+        open: impl Fn(Setup) -> Result<L>,
+    ) -> Result<Value> {
+        if request["protocol"] != 1
+            || !["witness", "none"].contains(&&*text(&request["store"]["kind"]))
+        {
+            return no_effect(
+                "this worker speaks protocol 1, and writes to the store witness or none",
+            );
+        }
+        let (system, mut promises) = (&request["system"], json!({}));
+        let endpoints = system["endpoints"].as_array().into_iter().flatten();
+        let endpoints: Vec<String> = endpoints.map(|endpoint| text(&endpoint["addr"])).collect();
+        let timeout = millis(&request["timeout_ms"]).unwrap_or_default();
+        for client in 0..request["clients"].as_u64().unwrap_or(1) as usize {
+            let (grants, params) = (self.grants.clone(), system["params"].clone());
+            let loss = Loss {
+                grants: grants.clone(),
+                client,
+                hold: None,
+                reason: Arc::default(),
+            };
+            let ttl = millis(&request["ttl_ms"]);
+            let setup = Setup {
+                endpoints: endpoints.clone(),
+                params: params.clone(),
+                ttl,
+                timeout,
+                loss: loss.clone(),
+            };
+            let lock = open(setup).map_err(|e| NoEffect(e.to_string()))?;
+            promises = lock.promises();
+            let is_self_renewing = promises["self_renewing"] == true;
+            let shared = Arc::new(Shared {
+                lock,
+                grants,
+                params,
+                is_self_renewing,
+            });
+            let store = Store {
+                address: text(&request["store"]["addr"]),
+                timeout,
+                connection: None,
+            };
+            let ((submit, jobs), (resume, go)) = (channel(), channel());
+            spawn(move || {
+                work(
+                    Client {
+                        shared,
+                        loss,
+                        store,
+                        held: HashMap::new(),
+                        go,
+                    },
+                    jobs,
+                )
+            });
+            self.clients.push((submit, resume));
+        }
+        self.is_cancellable = promises["cancellable"] == true;
+        let name = std::any::type_name::<L>()
+            .rsplit("::")
+            .next()
+            .map(|name| name.trim_end_matches('>'));
+        let deadline = system["params"]["deadline_check"] != false;
+        Ok(
+            json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": deadline, "promises": promises}),
+        )
+    }
+
+    fn submit(&mut self, id: u64, request: Value) {
+        let client = request["client"]
+            .as_u64()
+            .map_or(usize::MAX, |n| n as usize);
+        let Some((jobs, _)) = self.clients.get(client) else {
+            return respond(&self.grants, id, no_effect("there is no such client"));
+        };
+        let call = Arc::new(Call {
+            id,
+            grants: self.grants.clone(),
+            stamp: Mutex::new((Instant::now(), id)),
+            is_cancelled: false.into(),
+            waker: Mutex::default(),
+        });
+        self.calls.retain(|_, (call, _)| call.strong_count() > 0);
+        self.calls.insert(id, (Arc::downgrade(&call), client));
+        let _ = jobs.send(Job::Request(request, call));
+    }
+
+    /// Handles the lines `go` and `cancel`.
+    fn signal(&self, line: &Value) {
+        let open = |field: &str| self.calls.get(&line[field].as_u64()?);
+        if let Some((_, client)) = open("go") {
+            let _ = self.clients[*client].1.send(());
+        }
+        if let Some(call) = open("cancel").and_then(|(call, _)| call.upgrade()) {
+            call.is_cancelled
+                .store(self.is_cancellable, Ordering::SeqCst);
+            locked(&call.waker).iter().for_each(Waker::wake_by_ref);
+        }
+    }
+
+    fn close(&self, id: u64) {
+        let ((closing, closed), grants) = (channel(), self.grants.clone());
+        for (jobs, _) in &self.clients {
+            let _ = jobs.send(Job::Close(closing.clone()));
+        }
+        spawn(move || {
+            (
+                closed.recv_timeout(CLOSING),
+                respond(&grants, id, Ok(Value::Null)),
+            )
+        });
+    }
+}
