@@ -222,6 +222,7 @@ class Client {
   /** @returns {Promise<{ socket: net.Socket, lines: AsyncIterator<string> }>} */
   async connect() {
     const [, host, port] = this.init.store.addr.match(/^\[?(.*?)\]?:(\d+)$/);
+    /** @type {net.Socket} */
     const socket = net.connect({ host, port, noDelay: true }).on("error", () => socket.destroy());
     await once(socket, "connect").catch((error) => Promise.reject(new NoEffect(`connect to the store: ${error.message}`)));
     return { socket, lines: readline.createInterface(socket)[Symbol.asyncIterator]() };
