@@ -12,6 +12,18 @@ static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!("{pattern}=?")).expect("invariant: the pattern is valid")
 });
 
+/// A long word, which may be a base64 or base62 token without padding.
+static LONG_WORD: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"[\w+/]{20,}").expect("invariant: the pattern is valid"));
+
+/// Names in camel case have few capitals, and rarely a digit.
+fn is_random(word: &str) -> bool {
+    let count = |class: fn(&u8) -> bool| word.bytes().filter(class).count();
+    count(u8::is_ascii_digit) > 0
+        && count(u8::is_ascii_uppercase) > 4
+        && count(u8::is_ascii_lowercase) > 3
+}
+
 #[derive(Default)]
 pub(super) struct Aliases {
     /// The first six and the last four characters of each token, in order of appearance.
@@ -33,15 +45,24 @@ impl Aliases {
             if is_cut || token.bytes().all(|b| b.is_ascii_digit() || b == b'-') {
                 return found[0].to_owned();
             }
-            let ends = [&token[..6], &token[token.len() - 4..]].concat();
-            let known = self.tokens.iter().position(|known| *known == ends);
-            let number = known.unwrap_or_else(|| {
-                self.tokens.push(ends);
-                self.tokens.len() - 1
-            });
-            format!("<id{}>", number + 1)
+            self.alias(token)
         };
-        GENERATED.replace_all(text, alias).into()
+        let text = GENERATED.replace_all(text, alias);
+        let alias = |word: &Captures<'_>| match &word[0] {
+            token if is_random(token) => self.alias(token),
+            name => name.to_owned(),
+        };
+        LONG_WORD.replace_all(&text, alias).into()
+    }
+
+    fn alias(&mut self, token: &str) -> String {
+        let ends = [&token[..6], &token[token.len() - 4..]].concat();
+        let known = self.tokens.iter().position(|known| *known == ends);
+        let number = known.unwrap_or_else(|| {
+            self.tokens.push(ends);
+            self.tokens.len() - 1
+        });
+        format!("<id{}>", number + 1)
     }
 }
 
@@ -57,6 +78,10 @@ mod tests {
                 "SET a:fp0d3ec5bc-0002 09ac9ac3 PX 1000",
                 "SET a:lock <id1> PX 1000",
             ),
+            (
+                "ConditionalCheckFailedException",
+                "ConditionalCheckFailedException",
+            ),
             ("GET 0123ab…ffee 09ac9ac3", "GET <id2> <id1>"),
             ("\"0123abcd-0000-1111-2222-33334444ffee\"", "\"<id2>\""),
             (
@@ -67,6 +92,7 @@ mod tests {
                 "id=0x694d7a3b5c6e8f01 k/694d7a3b5c6e8f01",
                 "id=<id3> k/<id3>",
             ),
+            ("SET k XL53OZN3rVCMNkKv7Twm/4t/ NX", "SET k <id4> NX"),
         ] {
             assert_eq!(aliases.apply(text), wanted);
         }

@@ -166,8 +166,8 @@ fn earlier_refusals<'a>(trace: &'a [TraceLine], failure: &Failure) -> Vec<&'a Tr
 fn concludes(result: &TraceLine, request: &TraceLine) -> bool {
     let response = request.response.as_deref().unwrap_or_default();
     let mut words = response
-        .split([' ', ',', ']'])
-        .filter(|word| *word != "200");
+        .split([' ', ',', ']', '(', ')'])
+        .filter(|word| !["", "200"].contains(word));
     let is_refused = words.next().is_some_and(|word| REFUSALS.contains(&word));
     let agrees = result.kind == LineKind::Refusal || !is_refused;
     let is_own = result.invoked.is_none_or(|start| start <= request.time);
