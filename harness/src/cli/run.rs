@@ -15,8 +15,8 @@ use crate::out::raw;
 use crate::run::core::Progress;
 use crate::run::{self, Options};
 use crate::scenario::{self, HostKind, Scenario};
-use crate::system::{self, System, Which};
-use crate::testbed::{RunError, network, promises};
+use crate::system::{self, System, Which, promises};
+use crate::testbed::{RunError, network};
 
 /// Run one scenario, check its history and write a report
 #[derive(clap::Args)]

@@ -14,8 +14,8 @@ use super::{Options, RunError, fits};
 use crate::host::{NodeSpec, OwnImage, Running, Site};
 use crate::images;
 use crate::scenario::{HostKind, Scenario};
+use crate::system::promises::merged;
 use crate::system::{System, Which};
-use crate::testbed::promises::merged;
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]

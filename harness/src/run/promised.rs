@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::fits::fits;
 use crate::scenario::{Mode, Scenario};
 use crate::system::Facts;
-use crate::testbed::promises::merged;
+use crate::system::promises::merged;
 
 #[derive(Debug)]
 pub(crate) struct Promised {

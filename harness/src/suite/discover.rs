@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_workloads::protocol::{Answer, Hello};
+use fencepost_workloads::protocol::{Answer, Granted, Hello};
 
 use super::cluster::Cluster;
 use super::history::Actor::{A, B};
@@ -55,27 +55,7 @@ pub(super) async fn discover(
             lock.facts.min_ttl_ms
         ));
     }
-    let taken = stage.take(A).await;
-    if let Some(failure) = stage.history.state().failure.clone() {
-        return Err(failure);
-    }
-    let has_connected = !stage.victim.proxy.capture().exchanges.is_empty();
-    let granted = match (stage.client(A).last, taken) {
-        (Some((_, Answer::Granted(granted))), _) if has_connected || lock.endpoints == 0 => granted,
-        (_, taken) => {
-            let why = taken.err().map(|stop| stop.to_string());
-            let tls_error = stage.victim.proxy.capture().tls_error.clone();
-            let text = match tls_error {
-                Some(error) => format!("could not connect with TLS ({error}). {NEEDS_TLS}"),
-                None if launch::is_command_lock(&options.worker) && why.is_some() => format!(
-                    "did not run {{hold}} for a free lock ({}). The command must run {{hold}} while it holds the lock, and wait for it",
-                    why.unwrap_or_default()
-                ),
-                None => unusable(&lock, why, has_connected),
-            };
-            return Err(stage.victim.explain(&text));
-        }
-    };
+    let granted = first_grant(&mut stage, &lock, options).await?;
     learn_setting(&mut lock, &stage, &hello, options);
     lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
     lock.facts.lease = granted.ttl_ms.is_some();
@@ -104,6 +84,33 @@ pub(super) async fn discover(
     stage.lock.helpers = stage.find_helpers().await;
     stage.name = name;
     Ok((stage, hello))
+}
+
+/// Takes a free lock through the proxy, or explains why the worker cannot.
+async fn first_grant(stage: &mut Stage, lock: &Lock, options: &Options) -> Result<Granted, String> {
+    let taken = stage.take(A).await;
+    if let Some(failure) = stage.history.state().failure.clone() {
+        return Err(failure);
+    }
+    let has_connected = !stage.victim.proxy.capture().exchanges.is_empty();
+    match (stage.client(A).last, taken) {
+        (Some((_, Answer::Granted(granted))), _) if has_connected || lock.endpoints == 0 => {
+            Ok(granted)
+        }
+        (_, taken) => {
+            let why = taken.err().map(|stop| stop.to_string());
+            let tls_error = stage.victim.proxy.capture().tls_error.clone();
+            let text = match tls_error {
+                Some(error) => format!("could not connect with TLS ({error}). {NEEDS_TLS}"),
+                None if launch::is_command_lock(&options.worker) && why.is_some() => format!(
+                    "did not run {{hold}} for a free lock ({}). The command must run {{hold}} while it holds the lock, and wait for it",
+                    why.unwrap_or_default()
+                ),
+                None => unusable(lock, why, has_connected),
+            };
+            Err(stage.victim.explain(&text))
+        }
+    }
 }
 
 /// Measures the lease of a command that is not told which one to request.

@@ -10,7 +10,7 @@ use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
 use tokio::sync::SetOnce;
 
 use crate::system::Facts;
-use crate::testbed::promises::merged;
+use crate::system::promises::merged;
 
 /// The lease that is requested unless the service needs a longer one. A case lasts a few leases.
 const DEFAULT_TTL: Duration = Duration::from_secs(1);

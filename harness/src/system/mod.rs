@@ -14,6 +14,7 @@ mod http;
 mod installation;
 mod noop;
 mod postgres;
+pub(crate) mod promises;
 mod raftlock;
 mod redis;
 mod redis_failover;

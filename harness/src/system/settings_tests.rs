@@ -55,6 +55,16 @@ const OWN: &[&str] = &[
     "etcd-servers",
     "tls-cert-file",
     "tls-private-key-file",
+    "bind_ip",
+    "dbpath",
+    "listen_addr",
+    "listen_port",
+    "h",
+    "k",
+    // The structure of PgBouncer's files.
+    "[databases]",
+    "[pgbouncer]",
+    "\"postgres\"",
     // Statements for the client's user and its table.
     "CREATE",
     "GRANT",
@@ -86,7 +96,7 @@ fn settings(node: &crate::host::NodeSpec) -> Vec<String> {
         match line.strip_prefix("sentinel ") {
             Some(rest) => all.push(until(rest, &[' '])),
             None if line.contains('=') => all.push(until(
-                until(line, &['='])
+                until(line, &['=', ' '])
                     .trim_end_matches(char::is_numeric)
                     .trim_end_matches('.'),
                 &['='],

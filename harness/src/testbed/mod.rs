@@ -1,10 +1,9 @@
-//! What every command that tests a lock stands on: a host, its servers, the reference store and the
-//! merged promises. `run` and `suite` drive it, and differ only in who decides what happens next.
+//! What every command that tests a lock stands on: a host, its servers and the reference store.
+//! `run` and `suite` drive it, and differ only in who decides what happens next.
 
 mod error;
 pub(crate) mod network;
 pub(crate) mod programs;
-pub(crate) mod promises;
 pub(crate) mod signals;
 pub(crate) mod store;
 

@@ -344,6 +344,8 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
         // The witness as a process: its subcommand, its unit and its log.
         "harness/src/host/id.rs",
         "reports/src/pages/report.rs",
+        // The kit speaks the protocol without the crate that has the name.
+        "workloads/kits/rust/src/worker.rs",
         // A worker's `init`, in a test.
         "workloads/src/worker/bench.rs",
     ];

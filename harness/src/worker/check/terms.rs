@@ -7,7 +7,7 @@ use fencepost_workloads::protocol::{Hello, Init, Op, Promises};
 
 use super::talk::{Started, Talk, Wrong};
 use crate::system::Facts;
-use crate::testbed::promises::merged;
+use crate::system::promises::merged;
 use crate::worker::error::greeting;
 
 /// What one step found.

@@ -147,9 +147,8 @@ impl Worker {
         request: &Value,
         open: impl Fn(Setup) -> Result<L>,
     ) -> Result<Value> {
-        if request["protocol"] != 1
-            || !["witness", "none"].contains(&&*text(&request["store"]["kind"]))
-        {
+        let store = text(&request["store"]["kind"]);
+        if request["protocol"] != 1 || !["witness", "none"].contains(&&*store) {
             return no_effect(
                 "this worker speaks protocol 1, and writes to the store witness or none",
             );
@@ -189,18 +188,14 @@ impl Worker {
                 connection: None,
             };
             let ((submit, jobs), (resume, go)) = (channel(), channel());
-            spawn(move || {
-                work(
-                    Client {
-                        shared,
-                        loss,
-                        store,
-                        held: HashMap::new(),
-                        go,
-                    },
-                    jobs,
-                )
-            });
+            let client = Client {
+                shared,
+                loss,
+                store,
+                held: HashMap::new(),
+                go,
+            };
+            spawn(move || work(client, jobs));
             self.clients.push((submit, resume));
         }
         self.is_cancellable = promises["cancellable"] == true;
