@@ -28,6 +28,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 pub(super) struct Gate {
     pub hold_requests: bool,
     pub hold_responses: bool,
+    /// `hold_responses` is due once the body of the trapped request has arrived.
+    pub awaits_body: bool,
     /// Servers whose connections are reset, including new ones.
     pub unreachable: Vec<usize>,
     /// Counts the resets of all connections.
@@ -297,7 +299,9 @@ impl Connection<'_> {
                     self.shared.gate.send_modify(|g| g.hold_requests = true);
                 }
                 // The client may wait for `100 Continue` before it sends the body.
-                Some(StopAt::Response) if is_partial => {}
+                Some(StopAt::Response) if is_partial => {
+                    self.shared.gate.send_modify(|g| g.awaits_body = true)
+                }
                 Some(StopAt::Response) => {
                     self.shared.gate.send_modify(|g| g.hold_responses = true);
                 }
@@ -319,7 +323,9 @@ impl Connection<'_> {
             request.text = text;
         }
         if hold_response {
-            self.shared.gate.send_modify(|g| g.hold_responses = true);
+            self.shared
+                .gate
+                .send_modify(|g| g.hold_responses |= g.awaits_body);
         }
     }
 

@@ -162,6 +162,17 @@ async fn a_response_is_held_only_after_the_body_was_sent() {
 }
 
 #[tokio::test]
+async fn a_body_that_follows_the_end_of_a_hold_does_not_begin_it_again() {
+    let mut w = Wired::new().await;
+    w.proxy.set_trap(Some((first_put(), StopAt::Response)));
+    send(&mut w.client, &mut w.server, HEAD).await;
+    w.proxy.resume();
+    send(&mut w.client, &mut w.server, b"mine").await;
+    assert!(!w.proxy.shared.gate.borrow().hold_responses);
+    send(&mut w.server, &mut w.client, b"HTTP/1.1 204 Done\r\n\r\n").await;
+}
+
+#[tokio::test]
 async fn tls_is_decoded_and_prefers_http_1() {
     for (offered, chosen) in [(&["h2", "http/1.1"][..], "http/1.1"), (&["h2"], "h2")] {
         let w = Wired::with_tls(true).await;

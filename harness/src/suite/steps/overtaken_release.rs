@@ -22,8 +22,8 @@ impl Step for OvertakenRelease {
             .trapped(stage.leases(0.5), "a request for its release")
             .await?;
         let fault = stage.proxy_fault("hold")?;
-        stage.victim.proxy.hold_only_response(release);
         stage.answered(release, stage.leases(0.1)).await;
+        stage.victim.proxy.hold_only_response(release);
         stage.acquire(A2, stage.lock.lease);
         stage.returned(A2, stage.leases(0.2)).await;
         stage.heal(fault, |stage| stage.victim.proxy.resume());
