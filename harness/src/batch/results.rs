@@ -85,6 +85,14 @@ fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
 }
 
 impl Results {
+    /// The arguments of `fencepost` that repeat one of its runs.
+    pub(crate) fn command(&self, planned: &Planned) -> Vec<String> {
+        let mut words = planned.command();
+        let options = self.test_options.iter().filter(|_| planned.test.is_some());
+        words.splice(1..1, options.map(|word| word.to_string_lossy().into()));
+        words
+    }
+
     /// A folder for results in a file of this name.
     ///
     /// # Errors

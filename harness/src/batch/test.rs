@@ -135,7 +135,11 @@ fn row_of(planned: &Planned, results: Results) -> Row {
         ),
     };
     let mut row = Row::new(planned, Came::Judged(outcome), reason.unwrap_or_default());
-    let failures = results.cases.into_iter().filter_map(|case| case.failure);
+    let new = results
+        .cases
+        .into_iter()
+        .filter(|case| case.known.is_none());
+    let failures = new.filter_map(|case| case.failure);
     row.checks = failures.map(|f| (f.check, Verdict::Violated)).collect();
     row.figures.version = Some(results.lock.version.clone());
     row.promises = Some(results.lock);

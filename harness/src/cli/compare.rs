@@ -31,6 +31,12 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
+    if let Some(path) = args.runs.iter().find(|path| !path.exists()) {
+        return fail(
+            exit::USAGE,
+            format!("{}: no such folder or file", path.display()),
+        );
+    }
     let is_test = |path: &PathBuf| path.join(RESULTS_FILE).exists();
     match &args.runs[..] {
         [before, after] if is_test(before) && is_test(after) => {
@@ -57,6 +63,15 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     for (n, rows) in all.iter().enumerate().skip(1) {
         println!("{} compared with 1:", n + 1);
         beside(&all[0], rows);
+        for row in rows {
+            let tests = [0, n].map(|side| args.runs[side].join(&row.planned.run));
+            if tests.iter().all(is_test) {
+                println!("\n{}:", row.planned.run);
+                if let Err(e) = findings::compare(&tests[0], &tests[1]) {
+                    return fail(exit::MALFORMED, e);
+                }
+            }
+        }
     }
     ExitCode::SUCCESS
 }
@@ -87,7 +102,7 @@ fn beside(first: &[Row], other: &[Row]) {
         }
     }
     let compared = noise::compare(first, other, true);
-    if compared.is_empty() {
+    if compared.is_empty() && other.iter().any(|row| row.planned.test.is_none()) {
         println!("  no figures are compared, because the runs have no scenario in common");
     }
     for c in compared {

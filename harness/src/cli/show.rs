@@ -126,7 +126,7 @@ pub(crate) fn results(results: &Results, page: &str) {
         if !matches!(row.outcome, Came::Not(_)) {
             println!(
                 "Repeat: fencepost {}\n",
-                summary::shell(&row.planned.command())
+                summary::shell(&results.command(&row.planned))
             );
         }
     }

@@ -50,8 +50,17 @@ pub(crate) fn last_lines(path: &Path) -> Vec<String> {
     };
     let bytes = read().unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    let said = text.lines().map(plain).filter(|l| !l.is_empty());
-    let mut lines: Vec<String> = said.rev().take(LINES).collect();
+    // Tracebacks underline code, and name frames that have no source.
+    let is_noise =
+        |line: &str| line.chars().all(|c| "~^".contains(c)) || line.starts_with("File \"<");
+    let mut lines: Vec<String> = text
+        .lines()
+        .rev()
+        .map(plain)
+        .filter(|l| !is_noise(l))
+        .collect();
+    lines.dedup();
+    lines.truncate(LINES);
     lines.reverse();
     lines
 }
@@ -84,6 +93,13 @@ mod tests {
         assert_eq!(last_lines(&path), ["12:00 ERROR it broke"]);
         std::fs::write(&path, format!("{long}\none\n\ntwo\n three \u{7}\nfour\n\n")).unwrap();
         assert_eq!(last_lines(&path), ["two", "three", "four"]);
+        let traceback =
+            "File \"a.py\", line 3\n  f()\n  ~^^\nFile \"<frozen os>\"\nKeyError\nKeyError";
+        std::fs::write(&path, traceback).unwrap();
+        assert_eq!(
+            last_lines(&path),
+            ["File \"a.py\", line 3", "f()", "KeyError"]
+        );
         std::fs::write(&path, &long).unwrap();
         assert_eq!(last_lines(&path), ["x".repeat(WIDTH)]);
     }

@@ -102,10 +102,12 @@ async fn first_grant(stage: &mut Stage, lock: &Lock, options: &Options) -> Resul
             let tls_error = stage.victim.proxy.capture().tls_error.clone();
             let text = match tls_error {
                 Some(error) => format!("could not connect with TLS ({error}). {NEEDS_TLS}"),
-                None if launch::is_command_lock(&options.worker) && why.is_some() => format!(
-                    "did not run {{hold}} for a free lock ({}). The command must run {{hold}} while it holds the lock, and wait for it",
-                    why.unwrap_or_default()
-                ),
+                None if launch::is_command_lock(&options.worker) && why.is_some() => {
+                    let why = why.unwrap_or_default();
+                    return Err(format!(
+                        "the command did not run {{hold}} for a free lock ({why}). It must run {{hold}} while it holds the lock, and wait for it"
+                    ));
+                }
                 None => unusable(lock, why, has_connected),
             };
             Err(stage.victim.explain(&text))

@@ -1,12 +1,9 @@
-//! The file of known findings: failures that a team has accepted, and that do not fail a test.
-
-use std::path::Path;
+//! Known findings: failures that a team has accepted, and that do not fail a test.
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Results};
 use serde::{Deserialize, Serialize};
 
 use super::selection::matches;
-use crate::refusal;
 
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -21,11 +18,11 @@ pub(crate) struct KnownFindings {
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
-    symptom: String,
+    pub(super) symptom: String,
     /// Without it, the entry applies to every system.
     system: Option<String>,
     /// Names or patterns, in which `N` stands for any request number.
-    cases: Vec<String>,
+    pub(super) cases: Vec<String>,
     #[serde(default)]
     reason: String,
     #[serde(default)]
@@ -62,37 +59,13 @@ impl Entry {
     }
 
     fn has_symptom_of(&self, case: &CaseResult) -> bool {
-        (case.failure.as_ref()).is_some_and(|failure| failure.symptom_name() == self.symptom)
+        (case.failure.as_ref()).is_some_and(|failure| {
+            [failure.symptom_name(), &failure.check].contains(&&*self.symptom)
+        })
     }
 }
 
 impl KnownFindings {
-    /// # Errors
-    /// A message with the place in the file.
-    pub(crate) fn read(path: &Path) -> Result<KnownFindings, String> {
-        let name = path.display().to_string();
-        let text = refusal::load(path).map_err(|e| {
-            format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
-        })?;
-        KnownFindings::parse(&name, &text)
-    }
-
-    pub(crate) fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
-        let known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
-        for (number, entry) in (1..).zip(&known.entries) {
-            let wrong = entry
-                .cases
-                .iter()
-                .find(|word| glob::Pattern::new(word).is_err());
-            if entry.cases.is_empty() || wrong.is_some() {
-                return Err(format!(
-                    "{name}: `cases` of finding {number} must list names or patterns, such as \"release/N/*\" or \"*\""
-                ));
-            }
-        }
-        Ok(known)
-    }
-
     /// What the file says about the failure of `case`. If `by_chance`, any case with a known
     /// symptom is taken for that finding.
     pub(crate) fn of(&self, system: &str, case: &CaseResult, by_chance: bool) -> Option<Known> {
@@ -191,12 +164,5 @@ mod tests {
             exit::NOT_SEEN
         );
         assert_eq!(exit_code("redis", "renew/1/outage", None, true), exit::OK);
-    }
-
-    #[test]
-    fn a_wrong_file_is_refused_with_its_place() {
-        let refused = |text: String| KnownFindings::parse("k.toml", &text).err().unwrap();
-        assert!(refused(FILE.replace("system", "sytem")).starts_with("k.toml:3:"));
-        assert!(refused(FILE.replace("release/N/outage", "[")).contains("finding 1"));
     }
 }

@@ -331,6 +331,11 @@ pub(super) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
     cases
 }
 
+/// Whether the case with this name leaves the order of events to chance.
+pub(crate) fn is_race(id: &str) -> bool {
+    (first_cases(&[], false).iter()).any(|case| case.is_race() && case.id() == id)
+}
+
 fn combinable() -> impl Iterator<Item = &'static dyn Step> {
     steps::ALL
         .iter()
@@ -338,14 +343,18 @@ fn combinable() -> impl Iterator<Item = &'static dyn Step> {
         .filter(|step| !step.about().is_single)
 }
 
-/// `id` with its misspelt words corrected, if it has any.
-pub(super) fn corrected(id: &str) -> Option<String> {
-    let words = (Operation::ALL.iter().map(|word| word.name()))
+/// The words of which the names of cases consist, apart from modes and request numbers.
+pub(super) fn words() -> impl Iterator<Item = &'static str> + Clone {
+    (Operation::ALL.iter().map(|word| word.name()))
         .chain(disturbances::ALL.iter().map(|d| d.about().name))
         .chain(steps::ALL.iter().map(|step| step.about().name))
         .chain(Quorum::ALL.iter().map(|word| word.name()))
-        .chain(Script::ALL.iter().map(|word| word.name()));
-    let correct = |part| crate::refusal::nearest(part, words.clone()).unwrap_or(part);
+        .chain(Script::ALL.iter().map(|word| word.name()))
+}
+
+/// `id` with its misspelt words corrected, if it has any.
+pub(super) fn corrected(id: &str) -> Option<String> {
+    let correct = |part| crate::refusal::nearest(part, words()).unwrap_or(part);
     let parts: Vec<&str> = id.split('/').map(correct).collect();
     Some(parts.join("/")).filter(|corrected| corrected != id)
 }

@@ -87,6 +87,14 @@ fn of_exchange(stage: &Stage, actor: Actor, exchange: &Exchange, numbered: bool)
         (None, _) => None,
     };
     let held = delay(exchange.seen, forwarded);
+    // A retry can come between the two lines, and look the same.
+    let fate = fate.map(|fate| {
+        if held.is_some() {
+            format!("arrives late, {fate}")
+        } else {
+            fate
+        }
+    });
     let held = held.map(|held| line(exchange.seen, None, Some(format!("delayed {held}"))));
     held.into_iter()
         .chain([line(forwarded, exchange.response.as_ref(), fate)])

@@ -127,10 +127,7 @@ impl Lock for CommandLock {
         io::Seek::rewind(&mut errors)?;
         errors.take(4096).read_to_end(&mut printed)?;
         let printed = String::from_utf8_lossy(&printed);
-        eprintln!(
-            "the command ended without running {{hold}} ({status}). {}",
-            printed.trim()
-        );
+        eprint!("{printed}");
         // A command that refuses without waiting, such as `flock -n`, prints nothing.
         match printed.trim().lines().last() {
             None if status.code().is_some() => Ok(None),

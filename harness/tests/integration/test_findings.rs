@@ -62,14 +62,16 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
     );
     assert_eq!(read(dir, "known-findings.toml"), file);
 
+    // Another bug in the same method, with the same symptom.
+    let other = read(dir, "first/test.json").replace("delay-past-lease", "late-request");
+    fs::create_dir(dir.join("other")).unwrap();
+    fs::write(dir.join("other/test.json"), other).unwrap();
+
     for (folders, exit, tally) in [
+        ("other first", 1, "1 new"),
         ("first shifted", 0, "0 new, 0 fixed, 1 unchanged"),
         ("first worse", 1, "1 new, 0 fixed, 1 unchanged"),
-        (
-            "worse first",
-            0,
-            "0 new, 0 fixed, 1 unchanged, 1 not tested again",
-        ),
+        ("worse first", 0, "0 new, 1 fixed, 1 unchanged"),
     ] {
         let out = fencepost(dir, &format!("compare {folders}"));
         assert!(

@@ -67,8 +67,11 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
             }
             // Names and times vary between runs, so only the finding and its command are compared.
             "text" => {
-                let is_stable =
-                    |line: &&str| line.starts_with("FAIL  release/") || line.starts_with("Repeat:");
+                let is_stable = |line: &&str| {
+                    ["FAIL  release/", "  sent from", "Repeat:"]
+                        .iter()
+                        .any(|start| line.starts_with(start))
+                };
                 for line in text.lines().filter(is_stable) {
                     assert!(printed.contains(line), "{line:?} is not in:\n{printed}");
                 }

@@ -94,7 +94,7 @@ fn at_lines(dir: &Path) -> Vec<String> {
 
 fn annotation(results: &Results, row: &Row) -> String {
     let command = test::repeat_finding(&row.planned, results.dir());
-    let again = summary::shell(&command.unwrap_or_else(|| row.planned.command()));
+    let again = summary::shell(&command.unwrap_or_else(|| results.command(&row.planned)));
     let text = format!(
         "{}\nRepeat: fencepost {again}",
         clip(&table::line(row), LONGEST)

@@ -1,31 +1,42 @@
 //! Compares the findings of two tests.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
 
 use crate::cli::show::wrapped;
+use crate::suite::is_race;
+use crate::suite::known::{Entry, KnownFindings};
 
-/// Whether two findings are the same bug: they have one symptom, in one method or in a common case.
-fn is_same(a: &[&CaseResult], b: &[&CaseResult]) -> bool {
-    let failures = a[0].failure.as_ref().zip(b[0].failure.as_ref());
-    failures.is_some_and(|(own, other)| {
-        let is_related = own.method == other.method || !ids(a).is_disjoint(&ids(b));
-        own.symptom_name() == other.symptom_name() && is_related
-    })
-}
-
-fn ids(cases: &[&CaseResult]) -> BTreeSet<String> {
-    cases.iter().map(|case| case.stable_id()).collect()
+/// Splits each finding of `results` into the cases that would be known from `other`, and the rest.
+fn split<'a>(
+    results: &'a Results,
+    other: &Results,
+) -> Vec<(Vec<&'a CaseResult>, Vec<&'a CaseResult>)> {
+    let findings = other.findings();
+    let entries = findings
+        .iter()
+        .filter_map(|cases| Entry::new(other, cases))
+        .collect();
+    let known = KnownFindings {
+        entries,
+        is_strict: false,
+    };
+    let is_known = |case: &&CaseResult| {
+        known
+            .of(&other.lock.name, case, is_race(&case.id))
+            .is_some()
+    };
+    (results.findings().into_iter())
+        .map(|cases| cases.into_iter().partition(is_known))
+        .collect()
 }
 
 /// Prints the findings that are new, fixed and unchanged. Returns the exit code.
 pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
     let read = |dir| Results::read(dir).map_err(|e| e.to_string());
     let (first, second) = (read(before)?, read(after)?);
-    let (old, now) = (first.findings(), second.findings());
     let print = |label: &str, cases: &[&CaseResult]| {
         let headline = cases[0].failure.as_ref().map(|failure| failure.headline());
         wrapped(
@@ -33,31 +44,31 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
             &format!("{}: {}", cases[0].id, headline.unwrap_or_default()),
         );
     };
-    let (mut new, mut fixed, mut untested) = (0, 0, 0);
-    for finding in &now {
-        let same = old.iter().filter(|other| is_same(finding, other));
-        let known: BTreeSet<String> = same.flat_map(|cases| ids(cases)).collect();
-        new += usize::from(known.is_empty());
-        print(if known.is_empty() { "NEW" } else { "unchanged" }, finding);
-        let more: Vec<String> = ids(finding).difference(&known).cloned().collect();
-        if !known.is_empty() && !more.is_empty() {
-            wrapped("  Now also fails: ", &more.join(", "));
+    let (mut new, mut fixed, mut unchanged, mut untested) = (0, 0, 0, 0);
+    for (same, added) in split(&second, &first) {
+        for (label, count, cases) in [
+            ("NEW", &mut new, added),
+            ("unchanged", &mut unchanged, same),
+        ] {
+            if !cases.is_empty() {
+                *count += 1;
+                print(label, &cases);
+            }
         }
     }
-    for finding in old
+    let is_whole = second.selection.is_empty() && !second.interrupted && !second.stopped_early;
+    for (_, gone) in split(&first, &second)
         .iter()
-        .filter(|gone| !now.iter().any(|other| is_same(gone, other)))
+        .filter(|(_, gone)| !gone.is_empty())
     {
         // The fix may have removed the request, and with it the cases of the finding.
-        let mut passed = second.with_status(CaseStatus::Passed);
-        let is_whole = second.selection.is_empty() && !second.interrupted && !second.stopped_early;
-        let is_fixed = passed.any(|case| {
-            ids(finding).contains(&case.stable_id()) || (is_whole && case.id == finding[0].method)
+        let is_fixed = second.with_status(CaseStatus::Passed).any(|case| {
+            gone.iter().any(|old| old.stable_id() == case.stable_id())
+                || (is_whole && case.id == gone[0].method)
         });
         *(if is_fixed { &mut fixed } else { &mut untested }) += 1;
-        print(if is_fixed { "fixed" } else { "not tested" }, finding);
+        print(if is_fixed { "fixed" } else { "not tested" }, gone);
     }
-    let unchanged = now.len() - new;
     let untested = if untested > 0 {
         format!(", {untested} not tested again")
     } else {

@@ -259,7 +259,8 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
         }
         exit::OK | exit::VIOLATED => return None,
         exit::NOT_SEEN => {
-            "A known finding no longer occurs, which --strict-known makes an error.".into()
+            "Strict mode fails the test until the entry is removed from the file of known findings."
+                .into()
         }
         exit::HARNESS => format!(
             "{} ended with an error.",

@@ -18,6 +18,20 @@ const STAYS_TAKEN: Named = (
 );
 
 impl Failure {
+    /// What [`Failure::symptom_name`] returns, apart from the names of other checks.
+    pub const SYMPTOMS: &[&str] = &[
+        "two-holders",
+        "stays-taken",
+        "refused",
+        "lost",
+        "late-timeout",
+        "missed-wakeup",
+        "hang",
+        "not-owner",
+        "token-order",
+        "unfair",
+    ];
+
     /// The name of the symptom in a file of known findings, such as `two-holders`.
     pub fn symptom_name(&self) -> &str {
         self.named().map_or(&self.check, |(name, _)| name)
