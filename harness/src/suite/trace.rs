@@ -89,7 +89,7 @@ fn of_exchange(stage: &Stage, actor: Actor, exchange: &Exchange, numbered: bool)
     let held = delay(exchange.seen, forwarded);
     // A retry can come between the two lines, and look the same.
     let fate = fate.map(|fate| {
-        if held.is_some() {
+        if held.is_some() && !exchange.is_refused {
             format!("arrives late, {fate}")
         } else {
             fate
