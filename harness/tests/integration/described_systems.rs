@@ -86,6 +86,18 @@ fn a_token_on_consul_must_come_from_the_grant() {
     passes("consul", "takeover");
 }
 
+/// Consul keeps a session for twice its TTL, which leaves little time before the client gives up.
+#[test]
+#[ignore = "needs python3 and consul"]
+fn a_delay_ends_with_the_real_lease() {
+    require(&["python3", "consul"]);
+    finds(
+        "consul --ttl 10s",
+        "bug=unchecked-session",
+        "acquire/4/delay-past-lease",
+    );
+}
+
 #[test]
 fn a_missing_server_is_reported_with_its_source() {
     let dir = tempfile::tempdir().unwrap();

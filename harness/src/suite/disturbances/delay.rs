@@ -35,14 +35,19 @@ impl Disturbance for Delay {
         let fault = held.begin()?;
         held.rival_acts().await;
         let (stage, operation) = (&mut *held.stage, held.running.operation);
-        // The lease that the service really grants can be longer than it promises.
-        let measured = *stage.lock.measured.expiry.wait().await;
-        let lease = measured
-            .unwrap_or_default()
-            .mul_f64(1.15)
-            .max(stage.leases(1.3));
-        let limit = stage.lock.expiry().mul_f64(1.7).max(lease);
-        let has_ended = stage.until(limit, Stage::rival_holds).await;
+        let was_free = stage.until(stage.leases(0.5), Stage::rival_holds).await;
+        let mut has_ended =
+            (stage.until(stage.lock.expiry().mul_f64(1.2), Stage::rival_holds)).await;
+        let mut lease = stage.leases(1.3);
+        // A rival that had to wait proves that A's lease has ended. Without that, the delay must
+        // cover the lease that the service really grants, which can be longer than it promises.
+        if was_free || !has_ended {
+            let measured = stage.lock.measured.expiry.wait().await.unwrap_or_default();
+            let longest = measured.mul_f64(1.15).max(lease);
+            let left = longest.saturating_sub(held.since.elapsed());
+            has_ended = stage.until(left, Stage::rival_holds).await;
+            lease = if was_free { longest } else { lease };
+        }
         // An acquire starts its lease, or its session's, only now.
         if operation.acquires() {
             stage
