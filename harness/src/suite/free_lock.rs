@@ -15,20 +15,20 @@ pub(super) fn evidence(dir: &Path, time: i64) -> Option<&'static str> {
     is_free_for_others(dir, time).then_some("another client then got the lock at its first attempt")
 }
 
-/// Whether the first refusal from `time` on came without a request, although the trace has other
-/// requests of that process.
+/// Whether the first refusal from `time` on, or that of the next call, came without a request,
+/// although the trace has other requests of that process.
 fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
-    let mut refusals = trace.iter().filter(|line| line.kind == LineKind::Refusal);
-    refusals
-        .find(|line| line.time >= time)
-        .is_some_and(|refusal| {
-            let call = refusal.invoked.unwrap_or(i64::MIN)..=refusal.time;
-            let is_own = |line: &&TraceLine| {
-                line.kind == LineKind::Request && refusal.actor.starts_with(&line.actor)
-            };
-            let mut requests = trace.iter().filter(is_own).peekable();
-            requests.peek().is_some() && !requests.any(|line| call.contains(&line.time))
-        })
+    let refusals = || trace.iter().filter(|line| line.kind == LineKind::Refusal);
+    let first = refusals().find(|line| line.time >= time);
+    let next = refusals().find(|line| line.invoked >= Some(time));
+    first.into_iter().chain(next).any(|refusal| {
+        let call = refusal.invoked.unwrap_or(i64::MIN)..=refusal.time;
+        let is_own = |line: &&TraceLine| {
+            line.kind == LineKind::Request && refusal.actor.starts_with(&line.actor)
+        };
+        let mut requests = trace.iter().filter(is_own).peekable();
+        requests.peek().is_some() && !requests.any(|line| call.contains(&line.time))
+    })
 }
 
 /// Whether the refusals that go on after `time` end with a grant to a client that has not tried
@@ -69,6 +69,9 @@ mod tests {
         refusal.invoked = Some(5);
         assert!(refuses_itself(&[request(1), refusal.clone()], 9));
         assert!(!refuses_itself(&[request(6), refusal.clone()], 9));
+        let mut next = refusal.clone();
+        (next.invoked, next.time) = (Some(10), 11);
+        assert!(refuses_itself(&[request(6), refusal.clone(), next], 9));
         assert!(!refuses_itself(&[refusal], 9));
     }
 }
