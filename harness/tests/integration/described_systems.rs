@@ -32,7 +32,7 @@ fn bugs_on_kubernetes_are_traced_through_tls() {
         "bug=retry-on-conflict",
         "release/2/delay-past-lease",
     );
-    assert!(trace.contains("PUT …/leases/fp"), "{trace}");
+    assert!(trace.contains("PUT …/leases/lock"), "{trace}");
     finds("kubernetes", "bug=patch", "takeover/2/interleave");
     // The rival must have watched the Lease since its holder died.
     passes("kubernetes", "takeover/2/interleave");

@@ -4,17 +4,17 @@ use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
 
-/// The name of a case's lock, a hexadecimal token, or a base64 one. The proxy may have cut the
+/// The name of a case's lock, or a hexadecimal token. The proxy may have cut the
 /// middle out of a hexadecimal token.
 static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
     let hex = "[0-9a-f]{6}…[0-9a-f]{4}|(?:0x)?[0-9a-f]{8,}(?:-[0-9a-f]{4,})*";
-    let pattern = format!(r"(fp[0-9a-f]{{8}}-[0-9]{{4,}})|\b(?:{hex})\b|\b[\w+/]{{20,}}=");
-    Regex::new(&format!("{pattern}=?")).expect("invariant: the pattern is valid")
+    let pattern = format!(r"(fp[0-9a-f]{{8}}-[0-9]{{4,}})|\b(?:{hex})\b");
+    Regex::new(&pattern).expect("invariant: the pattern is valid")
 });
 
-/// A long word, which may be a base64 or base62 token without padding.
+/// A long word, which may be a base64 or base62 token.
 static LONG_WORD: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"[\w+/]{20,}").expect("invariant: the pattern is valid"));
+    LazyLock::new(|| Regex::new(r"[\w+/]{20,}(?:=+\B)?").expect("invariant: the pattern is valid"));
 
 /// Names in camel case have few capitals, and rarely a digit.
 fn is_random(word: &str) -> bool {
@@ -92,7 +92,9 @@ mod tests {
                 "id=0x694d7a3b5c6e8f01 k/694d7a3b5c6e8f01",
                 "id=<id3> k/<id3>",
             ),
-            ("SET k XL53OZN3rVCMNkKv7Twm/4t/ NX", "SET k <id4> NX"),
+            ("leaseDurationSeconds=1", "leaseDurationSeconds=1"),
+            ("a=Sv9CWrCJJSr0WtcN76N132== b", "a=<id4> b"),
+            ("SET k XL53OZN3rVCMNkKv7Twm/4t/ NX", "SET k <id5> NX"),
         ] {
             assert_eq!(aliases.apply(text), wanted);
         }
