@@ -20,17 +20,17 @@ use super::{folder, test};
 /// A run that was told to end, and has not after so long, is killed.
 const ENDING: Duration = Duration::from_secs(120);
 
-/// One run and its row. It is told to end when `stop` says so, or when it takes longer than
-/// `limit`.
+/// Runs `fencepost` with the arguments `command`, and returns the run's row. The run is interrupted
+/// when `stop` becomes true, or when it takes longer than `limit`.
 pub(crate) async fn run(
     planned: &Planned,
-    test_options: &[OsString],
+    command: &[String],
     dir: &Path,
     limit: Duration,
     stop: watch::Receiver<bool>,
 ) -> Row {
     let started = Instant::now();
-    let mut row = match output(planned, test_options, dir, limit, stop).await {
+    let mut row = match output(command, dir, limit, stop).await {
         Ok(output) => row(planned, &output, dir),
         Err(e) => Row::new(planned, Came::Judged(Outcome::HarnessFailure), e),
     };
@@ -46,8 +46,7 @@ pub(crate) async fn run(
 }
 
 async fn output(
-    planned: &Planned,
-    test_options: &[OsString],
+    command: &[String],
     dir: &Path,
     limit: Duration,
     mut stop: watch::Receiver<bool>,
@@ -55,12 +54,9 @@ async fn output(
     if dir.exists() {
         return Err(format!("{} already exists", dir.display()));
     }
-    let mut args: Vec<OsString> = planned.command().into_iter().map(Into::into).collect();
+    let mut args: Vec<OsString> = command.iter().map(Into::into).collect();
     // These go first, because the command of a test ends with its worker's.
     args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
-    if planned.test.is_some() {
-        args.splice(1..1, test_options.iter().cloned());
-    }
     let stopped = async {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}

@@ -31,9 +31,8 @@ pub struct Ran {
     nodes: Option<u64>,
 }
 
-fn read<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<T, String> {
-    let path = dir.join(name);
-    let text = fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
+    let text = fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
     serde_json::from_slice(&text).map_err(|e| format!("{}: {e}", path.display()))
 }
 
@@ -42,7 +41,7 @@ fn read<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<T, String> {
 /// # Errors
 /// When it is no run folder.
 pub fn ran(dir: &Path) -> Result<Ran, String> {
-    read(dir, "run.json")
+    read(&dir.join("run.json"))
 }
 
 /// What a run answered.
@@ -50,7 +49,7 @@ pub fn ran(dir: &Path) -> Result<Ran, String> {
 /// # Errors
 /// When nobody has judged it.
 pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
-    read(dir, "verdict.json")
+    read(&dir.join("verdict.json"))
 }
 
 /// A clause for each fault of a `schedule.jsonl` that never started. The history has no event of
@@ -83,7 +82,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
         let schedule = fs::read_to_string(dir.join("schedule.jsonl")).unwrap_or_default();
         row.reason.extend(never_started(&schedule));
     }
-    row.figures = figures(&read(dir, "latency.json")?, dir);
+    row.figures = figures(&read(&dir.join("latency.json"))?, dir);
     row.undemanded = verdict.warnings.clone();
     row.undemanded.retain(|note| note.starts_with(NO_TOKEN));
     row.figures.version = Some(ran.system.version.clone());

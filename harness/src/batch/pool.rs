@@ -48,9 +48,9 @@ pub async fn carry_out(
         while !over && running.len() < pool.jobs.max(1) {
             let Some(planned) = left.next() else { break };
             running.push(tried(
+                results.command(&planned),
                 planned,
                 results.dir().to_owned(),
-                results.test_options.clone(),
                 pool.retries,
                 stopped.clone(),
             ));
@@ -73,9 +73,9 @@ pub async fn carry_out(
 
 /// One run; again where the harness failed, which the row says.
 async fn tried(
+    command: Vec<String>,
     planned: Planned,
     out: std::path::PathBuf,
-    test_options: Vec<std::ffi::OsString>,
     retries: u32,
     stop: watch::Receiver<bool>,
 ) -> Row {
@@ -83,7 +83,7 @@ async fn tried(
     let mut failed = Vec::new();
     loop {
         let limit = planned.length() + SLACK;
-        let mut row = execute::run(&planned, &test_options, &dir, limit, stop.clone()).await;
+        let mut row = execute::run(&planned, &command, &dir, limit, stop.clone()).await;
         let again =
             row.outcome == Came::Judged(Outcome::HarnessFailure) && failed.len() < retries as usize;
         if !again || *stop.borrow() {

@@ -1,7 +1,6 @@
 //! The folder of many runs: one JSON file that is always whole, and what is told from it.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +9,7 @@ use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use serde::{Deserialize, Serialize};
 
 use super::noise::{self, Compared};
-use super::{execute, junit, summary};
+use super::{execute, folder, junit, summary};
 use crate::outputs::{self, Claim};
 
 /// `ci.json` or `matrix.json`.
@@ -38,7 +37,7 @@ pub struct Results {
     title: String,
     file: File,
     /// Further options of every `fencepost test` among the runs.
-    pub(crate) test_options: Vec<OsString>,
+    pub(crate) test_options: Vec<String>,
     /// Of the folder: two programs in it would take each other's runs for leftovers.
     _lock: Claim,
 }
@@ -85,11 +84,11 @@ fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
 }
 
 impl Results {
-    /// The arguments of `fencepost` that repeat one of its runs.
+    /// The arguments of `fencepost` that make or repeat one of its runs.
     pub(crate) fn command(&self, planned: &Planned) -> Vec<String> {
         let mut words = planned.command();
         let options = self.test_options.iter().filter(|_| planned.test.is_some());
-        words.splice(1..1, options.map(|word| word.to_string_lossy().into()));
+        words.splice(1..1, options.cloned());
         words
     }
 
@@ -108,19 +107,12 @@ impl Results {
         if dir.join(name).exists() {
             return Err(format!("{shown} already holds {name}; name another --out"));
         }
-        check_reports(dir, name)?;
-        let results = Results {
-            _lock,
-            dir: dir.canonicalize().map_err(|e| format!("{shown}: {e}"))?,
-            name,
-            title: title.into(),
-            test_options: Vec::new(),
-            file: File {
-                format: 1,
-                planned,
-                ..File::default()
-            },
+        let file = File {
+            format: 1,
+            planned,
+            ..File::default()
         };
+        let results = Self::of(dir, name, title, file, _lock)?;
         results.check_run_folders()?;
         // Whoever is killed during the first run can go on as well.
         results.write()?;
@@ -144,28 +136,35 @@ impl Results {
             return Self::create(dir, name, title, planned);
         }
         let _lock = locked(dir)?;
-        let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        let file: File =
-            serde_json::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?;
+        let file: File = folder::read(&path)?;
         if file.planned != planned {
             return Err(format!(
                 "{} holds the results of different runs, because the gate, its options or a scenario changed; choose another --out",
                 path.display()
             ));
         }
-        check_reports(dir, name)?;
-        let mut results = Results {
-            _lock,
-            dir: dir
-                .canonicalize()
-                .map_err(|e| format!("{}: {e}", dir.display()))?,
-            name,
-            title: title.into(),
-            test_options: Vec::new(),
-            file,
-        };
+        let mut results = Self::of(dir, name, title, file, _lock)?;
         results.take_up()?;
         Ok(results)
+    }
+
+    fn of(
+        dir: &Path,
+        name: &'static str,
+        title: &str,
+        file: File,
+        _lock: Claim,
+    ) -> Result<Self, String> {
+        check_reports(dir, name)?;
+        let absolute = dir.canonicalize();
+        Ok(Results {
+            dir: absolute.map_err(|e| format!("{}: {e}", dir.display()))?,
+            name,
+            title: title.into(),
+            file,
+            test_options: Vec::new(),
+            _lock,
+        })
     }
 
     /// Makes room for the runs that have to be made, or made again.
@@ -305,7 +304,7 @@ impl Results {
         )?;
         self.replace(
             "summary.md",
-            &summary::summary(&self.title, &self.dir, rows, compared),
+            &summary::with_commands(&self.title, &self.dir, rows, compared, &|p| self.command(p)),
         )?;
         match self.name {
             MATRIX => fencepost_reports::render_matrix(&self.dir).map_err(|e| e.to_string()),
@@ -318,10 +317,7 @@ impl Results {
     /// # Errors
     /// When it cannot be read.
     pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
-        let text = fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-        let file: File =
-            serde_json::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?;
-        Ok(file.rows)
+        Ok(folder::read::<File>(path)?.rows)
     }
 
     pub fn json(&self) -> String {

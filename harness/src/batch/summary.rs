@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::exit;
-use fencepost_reports::row::{Came, Row, exit_code};
+use fencepost_reports::row::{Came, Planned, Row, exit_code};
 use fencepost_reports::summary::md;
 use fencepost_reports::words::clip;
 
@@ -22,13 +22,26 @@ const PART: usize = 200_000;
 const REASON: usize = 1000;
 
 pub fn summary(title: &str, dir: &Path, rows: &[Row], compared: &[Compared]) -> String {
+    with_commands(title, dir, rows, compared, &Planned::command)
+}
+
+/// Gives the arguments of `fencepost` that repeat a run.
+type Command<'a> = &'a dyn Fn(&Planned) -> Vec<String>;
+
+pub(super) fn with_commands(
+    title: &str,
+    dir: &Path,
+    rows: &[Row],
+    compared: &[Compared],
+    command: Command<'_>,
+) -> String {
     let code = exit_code(rows);
     let well = code == exit::OK && !compared.iter().any(Compared::is_worse);
     let mark = if well { "✅" } else { "❌" };
     let parts = [
         format!("# {mark} {}: {}\n\n{}", md(title), tally(rows), table(rows)),
         beside(compared) + &shares(rows),
-        first(dir, rows, code),
+        first(dir, rows, code, command),
         others(rows, code),
         retried(rows),
     ];
@@ -89,7 +102,7 @@ fn own_summary(dir: &Path, run: &str) -> String {
 }
 
 /// What is told at length is the first finding that decides the exit code.
-fn first(dir: &Path, rows: &[Row], code: u8) -> String {
+fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
         // A gate that passes still shows its known findings.
         let known = rows
@@ -113,7 +126,7 @@ fn first(dir: &Path, rows: &[Row], code: u8) -> String {
     if dir.join(run).join("report.html").exists() {
         text += &format!("\nReport: {}/report.html\n", md(run));
     }
-    text + &format!("\n    fencepost {}\n", shell(&row.planned.command()))
+    text + &format!("\n    fencepost {}\n", shell(&command(&row.planned)))
 }
 
 fn others(rows: &[Row], code: u8) -> String {
@@ -186,7 +199,6 @@ pub(crate) fn with_variables(assignments: &[String], line: &str) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_checker::verdict::Outcome;
-    use fencepost_reports::row::{Came, Planned};
 
     use super::*;
 

@@ -83,6 +83,20 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
 }
 
 #[test]
+fn the_commands_that_repeat_a_test_of_a_gate_keep_its_known_findings() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("k.toml"), "").unwrap();
+    let gate = "ci --system none --worker false --known k.toml --strict-known --format github";
+    let out = fencepost(dir.path(), &format!("{gate} --out out"));
+    let command = "fencepost test --known k.toml --strict-known --system none";
+    // One is in the text, and one in the annotation.
+    let repeats = stdout(&out).matches(&format!("Repeat: {command}")).count();
+    assert_eq!(repeats, 2, "{}", told(&out));
+    let summary = read(dir.path(), "out/summary.md");
+    assert!(summary.contains(command), "{summary}");
+}
+
+#[test]
 #[ignore = "needs python3 and redis-server"]
 fn cases_can_be_listed_and_repeated() {
     require(&["python3", "redis-server"]);

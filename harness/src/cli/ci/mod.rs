@@ -4,7 +4,6 @@ mod file;
 mod github;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -155,13 +154,15 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
 }
 
 /// The options that give the file of known findings to each test.
-fn known_options(args: &Args, gate: &Gate) -> Result<Vec<OsString>, String> {
+fn known_options(args: &Args, gate: &Gate) -> Result<Vec<String>, String> {
     let is_strict = args.strict_known || gate.strict_known;
     let Some(path) = args.known.as_ref().or(gate.known.as_ref()) else {
         let needs_file = "--strict-known needs a file of known findings; name one with --known";
         return (!is_strict).then(Vec::new).ok_or(needs_file.into());
     };
     KnownFindings::read(path)?;
+    let not_text = || format!("{}: the path is not UTF-8; rename the file", path.display());
+    let path = path.to_str().ok_or_else(not_text)?;
     let strict = is_strict.then(|| "--strict-known".into());
     Ok(["--known".into(), path.into()]
         .into_iter()
