@@ -11,7 +11,7 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
 use super::context::Context;
 use super::history::Actor;
 use super::operation::Operation;
-use super::plan::{Case, Core};
+use super::plan::{Case, Core, is_race};
 use super::scripts::{self, Script};
 use super::stage::{Stage, Stop};
 use super::{disturb, ending, folder, verdict};
@@ -110,10 +110,7 @@ pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
     if is_about_request && !stage.sent_from.is_empty() {
         result.source.get_or_insert_default().frames = std::mem::take(&mut stage.sent_from);
     }
-    result.known = cx
-        .options
-        .known
-        .of(&cx.lock.facts.name, &result, case.is_race());
+    result.known = cx.known(&result, is_race(&result.id));
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use fencepost_history::Mode;
+use fencepost_reports::suite::{CaseResult, Known};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::cluster::Cluster;
@@ -26,4 +27,11 @@ pub(super) struct Context {
     pub starting: AtomicUsize,
     /// Receives the requests of each undisturbed operation, before the ending of its case.
     pub recorded: UnboundedSender<((Mode, Operation), Vec<RequestId>)>,
+}
+
+impl Context {
+    /// The known finding to which the failure of `result` belongs, if there is one.
+    pub(super) fn known(&self, result: &CaseResult, by_chance: bool) -> Option<Known> {
+        (self.options.known).of(&self.lock.facts.name, result, by_chance)
+    }
 }

@@ -1,9 +1,13 @@
 //! Known findings: failures that a team has accepted, and that do not fail a test.
 
+use std::collections::BTreeSet;
+
 use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Results};
 use serde::{Deserialize, Serialize};
 
+use super::cluster::NO_SYSTEM;
 use super::selection::matches;
+use crate::system;
 
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -29,15 +33,19 @@ pub(crate) struct Entry {
     link: String,
 }
 
+/// Whether the failed cases of one finding are most of a whole test. The bug then shows whatever a
+/// case does.
+pub(crate) fn is_pervasive(results: &Results, failed: &[&CaseResult]) -> bool {
+    results.is_whole() && failed.len() > results.with_status(CaseStatus::Passed).count()
+}
+
 impl Entry {
-    /// The entry for these failed cases of one finding. If they are most of the test, the bug shows
-    /// whatever a case does, so the entry covers every case.
+    /// The entry for these failed cases of one finding. That of a pervasive one covers every case.
     pub(crate) fn new(results: &Results, failed: &[&CaseResult]) -> Option<Entry> {
         let mut cases: Vec<String> = failed.iter().map(|case| case.stable_id()).collect();
         cases.sort_unstable();
         cases.dedup();
-        let passed = results.with_status(CaseStatus::Passed).count();
-        if failed.len() > passed && results.selection.is_empty() && !results.stopped_early {
+        if is_pervasive(results, failed) {
             cases = vec!["*".into()];
         }
         Some(Entry {
@@ -93,16 +101,24 @@ impl KnownFindings {
                 && listed.clone().any(has_run)
                 && !listed.any(|case| entry.has_symptom_of(case))
         };
-        let is_whole =
-            results.selection.is_empty() && !results.interrupted && !results.stopped_early;
         let stale = self
             .entries
             .iter()
-            .filter(|entry| is_whole && is_stale(entry));
+            .filter(|entry| results.is_whole() && is_stale(entry));
         results.stale_known = stale
             .map(|e| format!("{} in {}", e.symptom, e.cases.join(", ")))
             .collect();
         results.strict_known = self.is_strict;
+        results.unknown_systems = self.unknown_systems(system);
+    }
+
+    /// These are no error, because one file may serve the tests of several system files.
+    fn unknown_systems(&self, tested: &str) -> Vec<String> {
+        let named = self.entries.iter().filter_map(|entry| entry.system.clone());
+        let mut others: BTreeSet<String> = named.collect();
+        others.retain(|name| name != tested && name != NO_SYSTEM);
+        others.retain(|name| system::all().iter().all(|(built_in, _)| built_in != name));
+        others.into_iter().collect()
     }
 }
 
@@ -150,6 +166,33 @@ mod tests {
         assert_eq!(
             exit_code("etcd", "release/1/outage", twice, false),
             exit::VIOLATED
+        );
+    }
+
+    #[test]
+    fn a_misspelt_system_is_reported() {
+        let text = |named: &str, tested: &str| {
+            let mut results = Results::new(Vec::new(), Facts::leased(tested));
+            let known = KnownFindings::parse("k.toml", &FILE.replace("redis", named));
+            known.unwrap().apply(&mut results);
+            fencepost_reports::suite::text("".as_ref(), &results)
+        };
+        assert!(text("rediss", "redis").contains("system \"rediss\" were ignored"));
+        for (named, tested) in [("redis", "etcd"), ("none", "etcd"), ("shop", "shop")] {
+            assert!(!text(named, tested).contains("ignored"), "{named}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_test_gives_an_entry_for_every_case() {
+        let mut case = CaseResult::new("release/1/outage", String::new(), "release");
+        case.failure = Some(Failure::new("fair", "release", String::new(), 0));
+        let mut results = Results::new(Vec::new(), Facts::default());
+        assert_eq!(Entry::new(&results, &[&case]).unwrap().cases, ["*"]);
+        results.interrupted = true;
+        assert_eq!(
+            Entry::new(&results, &[&case]).unwrap().cases,
+            ["release/N/outage"]
         );
     }
 

@@ -184,21 +184,6 @@ impl Case {
             || self.steps.iter().any(|step| step.about().is_thorough)
     }
 
-    /// Whether it leaves the order of events to chance.
-    pub(super) fn is_race(&self) -> bool {
-        use Script::*;
-        matches!(
-            self.core,
-            Core::Script(
-                DeadHolderWaiters
-                    | DeadHolderRace
-                    | TimeoutAtHandoff
-                    | CancelAtHandoff
-                    | Contention
-            )
-        )
-    }
-
     /// Whether B holds the lock with a longer lease than A's.
     pub(super) fn needs_long_lease(&self) -> bool {
         let operation = self.operation().map(|(_, operation)| operation);
@@ -333,7 +318,11 @@ pub(super) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
 
 /// Whether the case with this name leaves the order of events to chance.
 pub(crate) fn is_race(id: &str) -> bool {
-    (first_cases(&[], false).iter()).any(|case| case.is_race() && case.id() == id)
+    use Script::*;
+    matches!(
+        Script::of(id),
+        Some(DeadHolderWaiters | DeadHolderRace | TimeoutAtHandoff | CancelAtHandoff | Contention)
+    )
 }
 
 fn combinable() -> impl Iterator<Item = &'static dyn Step> {

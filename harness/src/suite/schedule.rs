@@ -240,7 +240,7 @@ impl Schedule {
         let (cx, first) = (self.cx.clone(), &mut self.finished[at]);
         let result = &mut first.attempt.result;
         case::set_aside(&cx, result);
-        let known = cx.options.known.of(&cx.lock.facts.name, result, true);
+        let known = cx.known(result, true);
         let mut again = case::run_alone(&cx, &first.case).await;
         // A known bug can fail any case by chance, and a new bug fails its case every time.
         for _ in (1..ATTEMPTS).filter(|_| known.is_some()) {
@@ -288,12 +288,7 @@ impl Schedule {
         let result = &attempt.result;
         let counts = alone == Alone::Confirmed || confirm::is_safety_violation(result);
         // A failure with a known symptom may yet turn out to be the known bug.
-        let may_be_known = self
-            .cx
-            .options
-            .known
-            .of(&self.cx.lock.facts.name, result, true)
-            .is_some();
+        let may_be_known = self.cx.known(result, true).is_some();
         if counts && result.known.is_none() && (alone == Alone::Confirmed || !may_be_known) {
             self.progress.confirmed(result);
         }

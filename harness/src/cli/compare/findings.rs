@@ -3,33 +3,41 @@
 use std::path::Path;
 
 use fencepost_checker::exit;
-use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Results};
 
 use crate::cli::show::wrapped;
 use crate::suite::is_race;
-use crate::suite::known::{Entry, KnownFindings};
+use crate::suite::known::is_pervasive;
 
-/// Splits each finding of `results` into the cases that would be known from `other`, and the rest.
+/// Whether the failure of `case` belongs to a finding of `other`. A pervasive finding also covers
+/// the cases that `other` did not run, but never one that passed there.
+fn occurs_in(other: &Results, findings: &[Vec<&CaseResult>], case: &CaseResult) -> bool {
+    let id = case.stable_id();
+    let is_same = |other: &CaseResult| other.stable_id() == id;
+    let has_passed = other.with_status(CaseStatus::Passed).any(is_same);
+    let mut alike = findings
+        .iter()
+        .filter(|cases| symptom(cases[0]) == symptom(case));
+    alike.any(|cases| {
+        cases.iter().copied().any(is_same)
+            || is_race(&case.id)
+            || (is_pervasive(other, cases) && !has_passed)
+    })
+}
+
+fn symptom(case: &CaseResult) -> Option<&str> {
+    case.failure.as_ref().map(Failure::symptom_name)
+}
+
+/// Splits each finding of `results` into the cases that also occur in `other`, and the rest.
 fn split<'a>(
     results: &'a Results,
     other: &Results,
 ) -> Vec<(Vec<&'a CaseResult>, Vec<&'a CaseResult>)> {
     let findings = other.findings();
-    let entries = findings
-        .iter()
-        .filter_map(|cases| Entry::new(other, cases))
-        .collect();
-    let known = KnownFindings {
-        entries,
-        is_strict: false,
-    };
-    let is_known = |case: &&CaseResult| {
-        known
-            .of(&other.lock.name, case, is_race(&case.id))
-            .is_some()
-    };
+    let is_shared = |case: &&CaseResult| occurs_in(other, &findings, case);
     (results.findings().into_iter())
-        .map(|cases| cases.into_iter().partition(is_known))
+        .map(|cases| cases.into_iter().partition(is_shared))
         .collect()
 }
 
@@ -56,7 +64,6 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
             }
         }
     }
-    let is_whole = second.selection.is_empty() && !second.interrupted && !second.stopped_early;
     for (_, gone) in split(&first, &second)
         .iter()
         .filter(|(_, gone)| !gone.is_empty())
@@ -64,7 +71,7 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
         // The fix may have removed the request, and with it the cases of the finding.
         let is_fixed = second.with_status(CaseStatus::Passed).any(|case| {
             gone.iter().any(|old| old.stable_id() == case.stable_id())
-                || (is_whole && case.id == gone[0].method)
+                || (second.is_whole() && case.id == gone[0].method)
         });
         *(if is_fixed { &mut fixed } else { &mut untested }) += 1;
         print(if is_fixed { "fixed" } else { "not tested" }, gone);
@@ -77,7 +84,7 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
     println!("Findings: {new} new, {fixed} fixed, {unchanged} unchanged{untested}.");
     for (dir, test) in [(before, &first), (after, &second)] {
         let has_verdict = [exit::OK, exit::VIOLATED, exit::NOT_SEEN].contains(&test.exit_code());
-        if !has_verdict || !test.selection.is_empty() || test.stopped_early || test.interrupted {
+        if !has_verdict || !test.is_whole() {
             wrapped(
                 "Warning: ",
                 &format!(
@@ -88,4 +95,36 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
         }
     }
     Ok(if new > 0 { exit::VIOLATED } else { exit::OK })
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_history::run::Facts;
+
+    use super::*;
+
+    fn test(failed: &[&str], passed: &[&str]) -> Results {
+        let mut results = Results::new(Vec::new(), Facts::default());
+        for id in failed.iter().chain(passed) {
+            let mut case = CaseResult::new(id, String::new(), "release");
+            case.status = CaseStatus::Passed;
+            if failed.contains(id) {
+                case.status = CaseStatus::Failed;
+                case.failure = Some(Failure::new("owner-only", "release", String::new(), 0));
+            }
+            results.cases.push(case);
+        }
+        results
+    }
+
+    #[test]
+    fn a_case_that_passed_is_new_even_if_most_others_failed() {
+        let before = test(&["release/1/outage", "long-hold"], &["stale-release"]);
+        let after = test(
+            &["release/2/outage", "release/2/kill-after", "stale-release"],
+            &[],
+        );
+        let (_, new) = &split(&after, &before)[0];
+        assert_eq!(Vec::from_iter(new.iter().map(|c| &c.id)), ["stale-release"]);
+    }
 }

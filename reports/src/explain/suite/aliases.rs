@@ -24,6 +24,15 @@ fn is_random(word: &str) -> bool {
         && count(u8::is_ascii_lowercase) > 3
 }
 
+/// What the generated name of a case's lock is shown as.
+const LOCK: &str = "lock";
+
+/// Replaces only the lock's name.
+pub(super) fn with_lock_alias(text: &str) -> String {
+    let alias = |found: &Captures<'_>| found.get(1).map_or(&found[0], |_| LOCK).to_owned();
+    GENERATED.replace_all(text, alias).into()
+}
+
 #[derive(Default)]
 pub(super) struct Aliases {
     /// The first six and the last four characters of each token, in order of appearance.
@@ -39,7 +48,7 @@ impl Aliases {
                 .get(0)
                 .is_some_and(|all| text[all.end()..].starts_with('…'));
             if found.get(1).is_some() {
-                return "lock".into();
+                return LOCK.into();
             }
             // A long number is more likely a time or a sequence number.
             if is_cut || token.bytes().all(|b| b.is_ascii_digit() || b == b'-') {

@@ -5,6 +5,7 @@ use std::path::Path;
 use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 
+use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
 use crate::read::metadata::shell_line;
 use crate::read::suite::{CaseResult, CaseStatus, Failure, Recorded, Results, read_trace};
@@ -32,9 +33,9 @@ impl<'a> Finding<'a> {
         })
     }
 
-    /// The name of the violated check, and its reason.
+    /// The name of the violated check, and its reason with the lock named as in the trace.
     pub(crate) fn explanation(&self) -> String {
-        let reason = self.failure.explanation.trim_end_matches('.');
+        let reason = with_lock_alias(self.failure.explanation.trim_end_matches('.'));
         format!("{}: {reason}.", self.failure.check)
     }
 
@@ -301,7 +302,7 @@ pub(crate) fn counts(results: &Results) -> String {
 }
 
 /// Remarks on the test as a whole: that it is partial, how often repeated cases failed, and which
-/// known findings no longer occur.
+/// known findings no longer occur or cannot apply.
 pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let selection = results.selection.join(", ");
     let partial = format!("This test is partial: it ran only the cases that match {selection}.");
@@ -317,6 +318,35 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let stale = (results.stale_known.iter()).map(|entry| {
         format!("A known finding no longer occurs, so its entry can be removed: {entry}.")
     });
+    let ignored = results.unknown_systems.iter().map(|system| {
+        format!(
+            "The known findings of the system {system:?} were ignored, because it is not built in and this test is of {:?}.",
+            results.lock.name
+        )
+    });
     let partial = (!selection.is_empty()).then_some(partial);
-    partial.into_iter().chain(repeated).chain(stale).collect()
+    partial
+        .into_iter()
+        .chain(repeated)
+        .chain(stale)
+        .chain(ignored)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn an_explanation_names_the_lock_as_its_trace_does() {
+        let reason = "lock \"fp0d3ec5bc-0002-other1\" was refused after token 0x694d7a3b5c6e8f01";
+        let mut case = CaseResult::new("acquire", String::new(), "acquire");
+        case.status = CaseStatus::Failed;
+        case.failure = Some(Failure::new("usable", "acquire", reason.into(), 0));
+        assert_eq!(
+            Finding::of(&case).unwrap().explanation(),
+            "usable: lock \"lock-other1\" was refused after token 0x694d7a3b5c6e8f01."
+        );
+    }
 }

@@ -135,6 +135,9 @@ pub struct Results {
     /// Such an entry fails the test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_known: bool,
+    /// The systems in that file that are neither built in nor under test, and may be misspelt.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown_systems: Vec<String>,
     /// A failure of the harness or a server that concerns the whole test.
     pub failure: Option<String>,
 }
@@ -216,6 +219,7 @@ impl Results {
             selection: Vec::new(),
             stale_known: Vec::new(),
             strict_known: false,
+            unknown_systems: Vec::new(),
             failure: None,
         }
     }
@@ -233,6 +237,11 @@ impl Results {
             line: e.line() as u64,
             reason: e.to_string(),
         })
+    }
+
+    /// Whether every case was selected, and the test ran to its end.
+    pub fn is_whole(&self) -> bool {
+        self.selection.is_empty() && !self.interrupted && !self.stopped_early
     }
 
     pub fn with_status(&self, status: CaseStatus) -> impl Iterator<Item = &CaseResult> {
