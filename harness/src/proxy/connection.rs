@@ -28,8 +28,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 pub(super) struct Gate {
     pub hold_requests: bool,
     pub hold_responses: bool,
-    /// `hold_responses` is due once the body of the trapped request has arrived.
-    pub awaits_body: bool,
+    /// `hold_responses` is due once the request at this position of the capture has its body.
+    pub awaits_body: Option<usize>,
     /// Servers whose connections are reset, including new ones.
     pub unreachable: Vec<usize>,
     /// Counts the resets of all connections.
@@ -77,9 +77,8 @@ struct Connection<'a> {
     decoder: Mutex<Box<dyn Decoder>>,
     /// The position in the capture of each unanswered request.
     unanswered: Mutex<HashMap<u64, usize>>,
-    /// The request whose body is still to come: its position in the capture, and whether its
-    /// response must be held.
-    partial: Mutex<Option<(usize, bool)>>,
+    /// The position in the capture of the request whose body is still to come.
+    partial: Mutex<Option<usize>>,
     /// The value of [`Gate::resets`] when it was accepted.
     resets: u64,
 }
@@ -291,7 +290,7 @@ impl Connection<'_> {
             self.unanswered.lock().insert(id, position);
             kept.push((position, offset));
             if is_partial {
-                *self.partial.lock() = Some((position, stop_at == Some(StopAt::Response)));
+                *self.partial.lock() = Some(position);
             }
             match stop_at {
                 Some(StopAt::Request) => {
@@ -299,9 +298,10 @@ impl Connection<'_> {
                     self.shared.gate.send_modify(|g| g.hold_requests = true);
                 }
                 // The client may wait for `100 Continue` before it sends the body.
-                Some(StopAt::Response) if is_partial => {
-                    self.shared.gate.send_modify(|g| g.awaits_body = true)
-                }
+                Some(StopAt::Response) if is_partial => self
+                    .shared
+                    .gate
+                    .send_modify(|g| g.awaits_body = Some(position)),
                 Some(StopAt::Response) => {
                     self.shared.gate.send_modify(|g| g.hold_responses = true);
                 }
@@ -316,17 +316,14 @@ impl Connection<'_> {
         let Some(text) = self.decoder.lock().completed() else {
             return;
         };
-        let Some((position, hold_response)) = self.partial.lock().take() else {
+        let Some(position) = self.partial.lock().take() else {
             return;
         };
         if let Some(request) = &mut self.shared.capture.lock().exchanges[position].request {
             request.text = text;
         }
-        if hold_response {
-            self.shared
-                .gate
-                .send_modify(|g| g.hold_responses |= g.awaits_body);
-        }
+        let gate = &self.shared.gate;
+        gate.send_modify(|g| g.hold_responses |= g.awaits_body == Some(position));
     }
 
     fn mark_forwarded<'a>(&self, requests: impl Iterator<Item = &'a (usize, usize)>) {
