@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::body::{Action, Body, Claim, FaultStatus, worker_named};
 use fencepost_history::{Event, EventType, F, Process, Refusal, names};
-use fencepost_reports::suite::{LineKind, TraceLine};
+use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
 use super::history::Actor;
 use super::stage::{OTHER, Stage};
@@ -125,35 +125,17 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                 lines.push(line);
             }
             (_, Body::Fault(fault)) => {
-                let text = match (&*fault.fault, fault.action, fault.status) {
-                    ("pause", Action::Install, Some(FaultStatus::Installed)) => "is paused",
-                    ("pause", Action::Heal, Some(FaultStatus::Started)) => "is resumed",
-                    ("kill", _, Some(FaultStatus::Installed)) => "is killed",
-                    ("restart", _, Some(FaultStatus::Installed)) => {
-                        "loses its servers, which restart"
-                    }
-                    (names::WALL_CLOCK, _, Some(FaultStatus::Installed)) => {
-                        "has its wall clock skewed"
-                    }
-                    (name, Action::Install, Some(FaultStatus::Installed)) => {
-                        match name.strip_prefix(names::PROXY) {
-                            Some("outage") => "cannot reach any server",
-                            Some("minority") => "can reach only a minority of the servers",
-                            Some("majority") => "can reach only a bare majority of the servers",
-                            _ => continue,
-                        }
-                    }
-                    _ => continue,
+                let Some((text, effect)) = of_fault(&fault.fault, fault.action, fault.status)
+                else {
+                    continue;
                 };
                 let target = fault
                     .targets
                     .first()
                     .and_then(|t| of_worker(t.strip_prefix("worker:")?));
-                lines.push(line(
-                    target.unwrap_or(Actor::A),
-                    LineKind::Event,
-                    text.into(),
-                ));
+                let mut line = line(target.unwrap_or(Actor::A), LineKind::Event, text.into());
+                line.effect = effect;
+                lines.push(line);
             }
             (Process::Named(name), body) => {
                 let (kind, text) = match body {
@@ -175,6 +157,30 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
         }
     }
     lines
+}
+
+/// The sentence for an event of a fault, if the trace shows that event.
+fn of_fault(
+    name: &str,
+    action: Action,
+    status: Option<FaultStatus>,
+) -> Option<(&'static str, Option<Effect>)> {
+    if (name, action, status) == ("pause", Action::Heal, Some(FaultStatus::Started)) {
+        return Some(("is resumed", Some(Effect::Resumes)));
+    }
+    status.filter(|status| *status == FaultStatus::Installed)?;
+    Some(match name {
+        "pause" => ("is paused", Some(Effect::Stops)),
+        "kill" => ("is killed", Some(Effect::Stops)),
+        "restart" => ("loses its servers, which restart", None),
+        names::WALL_CLOCK => ("has its wall clock skewed", None),
+        _ => match name.strip_prefix(names::PROXY)? {
+            "outage" => ("cannot reach any server", None),
+            "minority" => ("can reach only a minority of the servers", None),
+            "majority" => ("can reach only a bare majority of the servers", None),
+            _ => return None,
+        },
+    })
 }
 
 /// A line for each claim of a lock that has since been granted to another worker.

@@ -44,6 +44,7 @@ pub(crate) enum What {
     Answer {
         from: Place,
         to: Place,
+        is_grant: bool,
     },
     /// A request to the lock service. Its `outcome` is written below its text.
     Request {

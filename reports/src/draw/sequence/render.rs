@@ -263,7 +263,7 @@ impl Pen<'_> {
         }
         let middle = match row.what {
             What::Call { from, to, answered } => self.arrow((from, to), y, answered, row.tone),
-            What::Answer { from, to } => self.arrow((from, to), y, false, row.tone),
+            What::Answer { from, to, .. } => self.arrow((from, to), y, false, row.tone),
             What::Request { from, answered, .. } => {
                 self.arrow((from, Place::Service), y, answered, row.tone)
             }

@@ -4,7 +4,7 @@ use fencepost_checker::fold::{Grant, Stamp};
 
 use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
 use crate::explain::suite::excerpt;
-use crate::read::suite::trace::{KILLED, PAUSED, RESUMED};
+use crate::read::suite::Effect;
 use crate::words::of;
 
 /// One lane for each process that appears in `rows`, and one for the servers of `service`.
@@ -64,10 +64,10 @@ fn process(actor: &str) -> char {
 fn draw(row: &excerpt::Row, lane: usize) -> Row {
     let line = &row.line;
     if !row.is_request() {
-        let what = match line.text.as_str() {
-            PAUSED | KILLED => What::Stops(lane),
-            RESUMED => What::GoesOn(lane),
-            _ => What::Note(Place::Client(lane)),
+        let what = match line.effect {
+            Some(Effect::Stops) => What::Stops(lane),
+            Some(Effect::Resumes) => What::GoesOn(lane),
+            None => What::Note(Place::Client(lane)),
         };
         let text = format!("{} {}", line.actor, line.text);
         return at(row.end, what, text, Tone::Plain);

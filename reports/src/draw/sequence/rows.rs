@@ -85,7 +85,7 @@ fn culprit(run: &Run) -> Option<&Culprit> {
 
 fn touches(row: &Row, place: Place) -> bool {
     match row.what {
-        What::Call { from, to, .. } | What::Answer { from, to } => from == place || to == place,
+        What::Call { from, to, .. } | What::Answer { from, to, .. } => from == place || to == place,
         What::Note(at) => at == place,
         _ => false,
     }
@@ -204,6 +204,7 @@ impl Excerpt<'_> {
                 what: What::Answer {
                     from: place,
                     to: from,
+                    is_grant: act.op.f == F::Acquire && act.answer == Answer::Ok,
                 },
                 text: answer,
                 tone,
@@ -441,7 +442,7 @@ fn refused(why: &str) -> String {
 fn join(rows: &mut Vec<Row>) {
     let mut joined: Vec<Row> = Vec::with_capacity(rows.len());
     for row in rows.drain(..) {
-        if let What::Answer { from, to } = row.what
+        if let What::Answer { from, to, is_grant } = row.what
             && let Some(call) = joined.last_mut()
             && call.what
                 == (What::Call {
@@ -456,7 +457,7 @@ fn join(rows: &mut Vec<Row>) {
                 answered: true,
             };
             // Whom nobody asked nobody grants anything.
-            call.text = match row.text.starts_with("granted") {
+            call.text = match is_grant {
                 true => row.text,
                 false => format!("{}: {}", call.text, row.text),
             };

@@ -9,4 +9,4 @@ pub use self::results::{
     CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
 };
 pub use self::source::{Frame, Source};
-pub use self::trace::{LineKind, TRACE_FILE, TraceLine, read_trace};
+pub use self::trace::{Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

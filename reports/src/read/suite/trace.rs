@@ -9,10 +9,18 @@ use crate::error::ReportError;
 
 pub const TRACE_FILE: &str = "trace.jsonl";
 
-/// The texts of the events that stop and resume a process.
-pub(crate) const PAUSED: &str = "is paused";
-pub(crate) const RESUMED: &str = "is resumed";
-pub(crate) const KILLED: &str = "is killed";
+words! {
+    /// What an event does to the process of its actor.
+    #[non_exhaustive]
+    Effect { Stops = "stops", Resumes = "resumes" }
+}
+
+/// Release a2ab6930 wrote no `effect`, and had these texts for such events.
+const RELEASED_TEXTS: [(&str, Effect); 3] = [
+    ("is paused", Effect::Stops),
+    ("is killed", Effect::Stops),
+    ("is resumed", Effect::Resumes),
+];
 
 words! {
     #[non_exhaustive]
@@ -55,6 +63,8 @@ pub struct TraceLine {
     /// When the operation began whose result this is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invoked: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effect: Option<Effect>,
 }
 
 impl TraceLine {
@@ -68,6 +78,7 @@ impl TraceLine {
             disturbed: None,
             server: None,
             invoked: None,
+            effect: None,
         }
     }
 }
@@ -82,12 +93,16 @@ pub fn read_trace(dir: &Path) -> Result<Vec<TraceLine>, ReportError> {
         path: path.clone(),
         source,
     })?;
-    let parse = |(line, text): (u64, &str)| {
-        serde_json::from_str(text).map_err(|e| ReportError::Malformed {
-            path: path.clone(),
-            line,
-            reason: e.to_string(),
-        })
+    let parse = |(number, text): (u64, &str)| {
+        let mut line: TraceLine =
+            serde_json::from_str(text).map_err(|e| ReportError::Malformed {
+                path: path.clone(),
+                line: number,
+                reason: e.to_string(),
+            })?;
+        let released = RELEASED_TEXTS.iter().find(|(text, _)| *text == line.text);
+        line.effect = line.effect.or(released.map(|(_, effect)| *effect));
+        Ok(line)
     };
     (1..).zip(text.lines()).map(parse).collect()
 }
