@@ -1,10 +1,8 @@
 //! How a worker begins and ends: each of these needs a process of its own.
 
-use std::sync::Arc;
+use fencepost_workloads::protocol::{Acquire, Answer, Init, Op};
 
-use fencepost_workloads::protocol::{Acquire, Answer, Init, Mode, Op};
-
-use super::talk::{Started, Talk, Wrong};
+use super::talk::{Silence, Started, Talk, Wrong};
 use super::terms::{Found, Start, Terms, greet};
 
 /// No version of the protocol will ever have this number.
@@ -35,18 +33,6 @@ pub(crate) fn version(terms: &Terms, started: Started) -> Found {
 /// Numbers of 53 bits round it.
 const BIG_ID: u64 = (1 << 53) - 1000;
 
-/// Of the last lock that is held when a worker ends.
-fn last_lock(terms: &Terms) -> Acquire {
-    Acquire {
-        client: 0,
-        key: Arc::from("check-last"),
-        mode: Mode::Exclusive,
-        ttl_ms: terms.init.ttl_ms,
-        wait_ms: 0,
-        permits: None,
-    }
-}
-
 /// `close` frees what is held, the mere end of input does not; both end the process.
 ///
 /// # Errors
@@ -57,17 +43,14 @@ pub(crate) fn ends(
     start: Start<'_>,
     tell: &mut dyn FnMut(&str, &Found),
 ) -> Result<(), String> {
-    let lock = last_lock(terms);
+    let lock = terms.acquire(0, "last", 0);
     let closed = held(&mut first, &lock)
         .and_then(|()| close(&mut first))
         .and_then(|()| first.hang_up());
     let closed = closed.map(|how| format!("responded, then exited ({how})"));
     tell("close", &told(closed));
     let mut second = Talk::with(2, start(2)?, terms.timeout);
-    let wait = Acquire {
-        wait_ms: 2_000,
-        ..lock.clone()
-    };
+    let wait = terms.acquire(0, "last", 2_000);
     let freed = greet(terms, &mut second, 2).and_then(|_| held(&mut second, &wait));
     let freed = freed.map(|()| "its lock was released".to_owned());
     let goes_on = freed.is_ok();
@@ -137,7 +120,7 @@ fn unknown_members(mut talk: Talk) -> Found {
     match talk.answer(number) {
         Ok(Answer::Claims(_)) => Found::Right("ignored".into()),
         Ok(_) => Found::Right("refused".into()),
-        Err(wrong) if wrong.why.starts_with("it ended") => {
+        Err(wrong) if wrong.silence == Some(Silence::Exited) => {
             Found::Right(format!("refused: {}", wrong.why))
         }
         Err(wrong) => Found::Wrong(wrong),

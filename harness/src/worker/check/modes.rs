@@ -1,6 +1,5 @@
 //! What a lock may promise beyond one holder at a time is so.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::Refusal;
@@ -21,12 +20,9 @@ pub(crate) const STEPS: &[(&str, Step)] = &[
 impl Bench<'_> {
     fn ask(&mut self, client: u32, name: &str, mode: Mode) -> Result<(usize, Answer), Wrong> {
         self.talk.say(Op::Acquire(Acquire {
-            client,
-            key: Arc::from(format!("check-{name}")),
             mode,
-            ttl_ms: self.terms.init.ttl_ms,
-            wait_ms: 0,
             permits: (mode == Mode::Semaphore).then_some(2),
+            ..self.terms.acquire(client, name, 0)
         }))
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fencepost_history::Refusal;
 use fencepost_workloads::protocol::{
-    Acquire, Add, Answer, BEFORE_STORE_WRITE, Claim, Granted, Hello, Hold, Item, Mode, Op, Renew,
-    WorkerEvent, Write,
+    Add, Answer, BEFORE_STORE_WRITE, Claim, Granted, Hello, Hold, Item, Op, Renew, WorkerEvent,
+    Write,
 };
 
 use super::talk::{Talk, Wrong};
@@ -66,14 +66,7 @@ impl<'a> Bench<'a> {
     }
 
     pub(super) fn lock(&self, client: u32, name: &str, wait_ms: u64) -> Op {
-        Op::Acquire(Acquire {
-            client,
-            key: Arc::from(format!("check-{name}")),
-            mode: Mode::Exclusive,
-            ttl_ms: self.terms.init.ttl_ms,
-            wait_ms,
-            permits: None,
-        })
+        Op::Acquire(self.terms.acquire(client, name, wait_ms))
     }
 
     /// Client 0 takes the lock of this name, which is free.
@@ -139,12 +132,7 @@ impl<'a> Bench<'a> {
     /// Writes a value and reads it back; `None` where the worker has no store.
     fn keeps(&mut self, name: &str, value: Item) -> Result<Option<usize>, Wrong> {
         let (_, _, hold) = self.take(name)?;
-        let (number, answer) = self.talk.say(Op::Write(Write {
-            hold: hold.clone(),
-            value: value.clone(),
-            prev: None,
-            stop_at: None,
-        }))?;
+        let (number, answer) = self.talk.say(write_of(&hold, value.clone(), None))?;
         match answer {
             Answer::Done => {}
             Answer::Fail(_) => {
@@ -156,11 +144,9 @@ impl<'a> Bench<'a> {
             }
         }
         let (number, read) = self.talk.say(Op::Read(hold.clone()))?;
-        if read != Answer::Value(Some(value)) {
-            return Err(self
-                .talk
-                .wrong(number, "the read did not return the value just written"));
-        }
+        let why = "the read did not return the value just written";
+        self.talk
+            .require(read == Answer::Value(Some(value)), number, why)?;
         self.free(hold)?;
         Ok(Some(number))
     }
@@ -184,55 +170,58 @@ pub(crate) fn hold_of(client: u32, name: &str, granted: &Granted) -> Hold {
     }
 }
 
+fn write_of(hold: &Hold, value: Item, stop_at: Option<&str>) -> Op {
+    Op::Write(Write {
+        hold: hold.clone(),
+        value,
+        prev: None,
+        stop_at: stop_at.map(Into::into),
+    })
+}
+
 /// A free lock is granted, claimed until it is released, and granted to a new owner then.
 fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (number, before) = b.claims()?;
-    if !before.is_empty() {
-        return Err(b
-            .talk
-            .wrong(number, "claims a lock before it has acquired one"));
-    }
+    b.talk.require(
+        before.is_empty(),
+        number,
+        "claims a lock before it has acquired one",
+    )?;
     let (number, first, hold) = b.take("acquire")?;
-    if first.owner.is_empty() {
-        return Err(b.talk.wrong(number, "`owner` is empty: name each grant"));
-    }
+    b.talk.require(
+        !first.owner.is_empty(),
+        number,
+        "`owner` is empty: name each grant",
+    )?;
     let (number, claims) = b.claims_while_holding()?;
     let claim = Claim {
         key: hold.key.clone(),
         owner: hold.owner.clone(),
         fence: hold.fence,
     };
-    if claims != [claim] {
-        return Err(b.talk.wrong(
-            number,
-            "does not claim the lock that it holds, as it was granted",
-        ));
-    }
+    let why = "does not claim the lock that it holds, as it was granted";
+    b.talk.require(claims == [claim], number, why)?;
     b.free(hold)?;
     let (number, claims) = b.claims()?;
-    if !claims.is_empty() {
-        return Err(b.talk.wrong(number, "claims a lock that was released"));
-    }
+    b.talk
+        .require(claims.is_empty(), number, "claims a lock that was released")?;
     let (number, second, hold) = b.take("acquire")?;
-    if second.owner == first.owner {
-        return Err(b.talk.wrong(
-            number,
-            "two grants have the same `owner`, which must be unique",
-        ));
-    }
-    if second.fence.is_some() && second.fence <= first.fence {
-        return Err(b
-            .talk
-            .wrong(number, "the fencing token of a later grant is not higher"));
-    }
+    let why = "two grants have the same `owner`, which must be unique";
+    b.talk.require(second.owner != first.owner, number, why)?;
+    let why = "the fencing token of a later grant is not higher";
+    b.talk.require(
+        second.fence.is_none() || second.fence > first.fence,
+        number,
+        why,
+    )?;
     b.free(hold)?;
-    let said = |what: Option<u64>, none: &str| what.map_or(none.to_owned(), |n| n.to_string());
-    let fence = said(first.fence.map(|f| f.0), "none");
-    let lease = said(first.ttl_ms, "none");
-    right(
-        format!("granted, claimed, released; fence {fence}, lease of {lease} ms")
-            .replace("none ms", "none"),
-    )
+    let fence = first
+        .fence
+        .map_or("none".into(), |fence| fence.0.to_string());
+    let lease = first.ttl_ms.map_or("none".into(), |ms| format!("{ms} ms"));
+    right(format!(
+        "granted, claimed, released; fence {fence}, lease of {lease}"
+    ))
 }
 
 /// What another client holds is `busy`.
@@ -271,12 +260,8 @@ fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let waits = b.talk.ask(b.lock(1, "wait", 8_000));
     std::thread::sleep(Duration::from_millis(100));
     b.claims()?;
-    if b.talk.is_answered(waits) {
-        return Err(b.talk.wrong(
-            waits,
-            "responded while the lock was held, instead of waiting",
-        ));
-    }
+    let why = "responded while the lock was held, instead of waiting";
+    b.talk.require(!b.talk.is_answered(waits), waits, why)?;
     b.free(hold)?;
     let Answer::Granted(granted) = b.talk.answer(waits)? else {
         return Err(b
@@ -413,12 +398,9 @@ fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         );
     }
     let (_, _, hold) = b.take("point")?;
-    let write = b.talk.ask(Op::Write(Write {
-        hold: hold.clone(),
-        value: Item::str("v1"),
-        prev: None,
-        stop_at: Some(BEFORE_STORE_WRITE.into()),
-    }));
+    let write = b
+        .talk
+        .ask(write_of(&hold, Item::str("v1"), Some(BEFORE_STORE_WRITE)));
     let id = b
         .talk
         .event(write, "the event `point`", |event| match event {
@@ -427,13 +409,18 @@ fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         })?;
     std::thread::sleep(Duration::from_millis(100));
     b.claims()?;
-    if b.talk.is_answered(write) {
-        return Err(b.talk.wrong(write, "continued before it received `go`"));
-    }
+    b.talk.require(
+        !b.talk.is_answered(write),
+        write,
+        "continued before it received `go`",
+    )?;
     b.talk.go(id);
-    if b.talk.answer(write)? != Answer::Done {
-        return Err(b.talk.wrong(write, "received `go`, but did not write"));
-    }
+    let answer = b.talk.answer(write)?;
+    b.talk.require(
+        answer == Answer::Done,
+        write,
+        "received `go`, but did not write",
+    )?;
     b.free(hold)?;
     right("waits for `go`")
 }
@@ -460,12 +447,7 @@ fn deadline(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
     let (_, _, hold) = b.take("deadline")?;
     b.free(hold.clone())?;
-    let (number, answer) = b.talk.say(Op::Write(Write {
-        hold,
-        value: Item::str("late"),
-        prev: None,
-        stop_at: None,
-    }))?;
+    let (number, answer) = b.talk.say(write_of(&hold, Item::str("late"), None))?;
     match answer {
         Answer::Fail(_) => right("nothing is written after the release"),
         _ => Err(b.talk.wrong(

@@ -16,12 +16,17 @@ use crate::record::Stamp;
 /// How long a pipe is waited for at a time.
 const SLICE: u16 = 20;
 
-const NO_ANSWER: &str = "no answer";
-
 /// A worker's process.
 pub(crate) struct Started {
     pub link: Link,
     pub exit: watch::Receiver<Option<ExitStatus>>,
+}
+
+/// Why a response did not come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    TimedOut,
+    Exited,
 }
 
 /// What a worker did wrong.
@@ -31,6 +36,7 @@ pub(crate) struct Wrong {
     /// The request that it is about, as it was sent.
     pub asked: Option<String>,
     pub answered: Option<String>,
+    pub silence: Option<Silence>,
 }
 
 impl Wrong {
@@ -138,10 +144,13 @@ impl Talk {
                 return Ok(answer);
             }
             if Instant::now() > until {
-                let why = format!("{NO_ANSWER} within {} ms", limit.as_millis());
-                return Err(self.wrong(number, why));
+                let why = format!("no answer within {} ms", limit.as_millis());
+                return Err(Wrong {
+                    silence: Some(Silence::TimedOut),
+                    ..self.wrong(number, why)
+                });
             }
-            self.hear().map_err(|why| self.wrong(number, why))?;
+            self.hear(number)?;
         }
     }
 
@@ -153,7 +162,7 @@ impl Talk {
     pub(crate) fn answer_unless_blocked(&mut self, number: usize) -> Result<Option<Answer>, Wrong> {
         match self.answer(number) {
             Ok(answer) => Ok(Some(answer)),
-            Err(wrong) if wrong.why.starts_with(NO_ANSWER) => {
+            Err(wrong) if wrong.silence == Some(Silence::TimedOut) => {
                 self.say(Op::Ping).map(|_| None).map_err(|_| wrong)
             }
             Err(wrong) => Err(wrong),
@@ -196,8 +205,14 @@ impl Talk {
                 let ms = self.limit.as_millis();
                 return Err(self.wrong(number, format!("no {what} within {ms} ms")));
             }
-            self.hear().map_err(|why| self.wrong(number, why))?;
+            self.hear(number)?;
         }
+    }
+
+    /// # Errors
+    /// `why`, about this exchange, unless `holds`.
+    pub(crate) fn require(&self, holds: bool, number: usize, why: &str) -> Result<(), Wrong> {
+        holds.then_some(()).ok_or_else(|| self.wrong(number, why))
     }
 
     /// What is wrong with an exchange.
@@ -207,11 +222,12 @@ impl Talk {
             why: why.into(),
             asked: Some(exchange.asked.clone()),
             answered: exchange.answered.clone(),
+            silence: None,
         }
     }
 
-    /// Takes in what came within a moment.
-    fn hear(&mut self) -> Result<(), String> {
+    /// Takes in what came within a moment. An error is about the exchange `number`.
+    fn hear(&mut self, number: usize) -> Result<(), Wrong> {
         self.session.send();
         let mut fds = [PollFd::new(self.session.link().output(), PollFlags::POLLIN)];
         // An interrupted wait is a short one.
@@ -238,10 +254,13 @@ impl Talk {
         match reading {
             Ok(Reading::Drained) => Ok(()),
             Ok(Reading::Closed) => Err(match self.exited(Duration::from_secs(2)) {
-                Some(how) => format!("it ended: {how}"),
-                None => "it closed its output but did not exit".into(),
+                Some(how) => Wrong {
+                    silence: Some(Silence::Exited),
+                    ..self.wrong(number, format!("it ended: {how}"))
+                },
+                None => self.wrong(number, "it closed its output but did not exit"),
             }),
-            Err(e) => Err(e.to_string()),
+            Err(e) => Err(self.wrong(number, e.to_string())),
         }
     }
 

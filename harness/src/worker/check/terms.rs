@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fencepost_workloads::protocol::{Hello, Init, Op, Promises};
+use fencepost_workloads::protocol::{Acquire, Hello, Init, Mode, Op, Promises};
 
 use super::talk::{Started, Talk, Wrong};
 use crate::system::Facts;
@@ -37,6 +37,18 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
+    /// An exclusive acquire of the lock of one step.
+    pub(crate) fn acquire(&self, client: u32, name: &str, wait_ms: u64) -> Acquire {
+        Acquire {
+            client,
+            key: format!("check-{name}").into(),
+            mode: Mode::Exclusive,
+            ttl_ms: self.init.ttl_ms,
+            wait_ms,
+            permits: None,
+        }
+    }
+
     /// With what the worker says of its lock.
     pub(crate) fn promised(&self, said: &Promises) -> Terms {
         let mut all = self.clone();
