@@ -1,11 +1,11 @@
 //! Bridges, veths and addresses by rtnetlink: nothing needs to be installed.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 
 use futures_util::TryStreamExt;
-use rtnetlink::{Handle, LinkBridge, LinkUnspec, LinkVeth};
+use rtnetlink::{Error, Handle, LinkBridge, LinkUnspec, LinkVeth};
 
 use super::HostError;
 use super::namespace::NetNs;
@@ -23,47 +23,33 @@ pub(crate) struct Plug<'a> {
 
 /// Makes a bridge with an address in this process's namespace, and lifts loopback.
 pub(super) fn make_bridge(name: &str, addr: Ipv4Addr, prefix: u8) -> Result<(), HostError> {
-    let made = std::thread::scope(|s| {
-        s.spawn(|| {
-            netlink(async |h| {
-                up_loopback(&h).await?;
-                h.link()
-                    .add(LinkBridge::new(name).up().build())
-                    .execute()
-                    .await?;
-                let index = index_of(&h, name).await?;
-                h.address()
-                    .add(index, IpAddr::V4(addr), prefix)
-                    .execute()
-                    .await
-            })
-        })
-        .join()
+    let made = netlink_aside(async |h| {
+        up_loopback(&h).await?;
+        h.link()
+            .add(LinkBridge::new(name).up().build())
+            .execute()
+            .await?;
+        let index = index_of(&h, name).await?;
+        h.address().add(index, addr.into(), prefix).execute().await
     });
-    flat(made).map_err(|e| failed(format!("bridge {name}"), &e))
+    made.map_err(|e| failed(format!("bridge {name}"), &e))
 }
 
 /// Removes an interface of this process's namespace; its veths' ends too, where it is one.
 pub(super) fn remove_link(name: &str) -> Result<(), HostError> {
-    let removed = std::thread::scope(|s| {
-        s.spawn(|| {
-            netlink(async |h| {
-                let index = index_of(&h, name).await?;
-                h.link().del(index).execute().await
-            })
-        })
-        .join()
+    let removed = netlink_aside(async |h| {
+        let index = index_of(&h, name).await?;
+        h.link().del(index).execute().await
     });
-    flat(removed).map_err(|e| failed(format!("removing {name}"), &e))
+    removed.map_err(|e| failed(format!("removing {name}"), &e))
 }
 
 /// Connects a namespace to a bridge: inside it, `eth0` with the address.
 pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
     let peer = format!("{}p", at.veth);
     let peer = peer.as_str();
-    let outside =
-        std::thread::scope(|s| s.spawn(|| netlink(|h| join_bridge(h, ns, at, peer))).join());
-    flat(outside).map_err(|e| failed(format!("veth {} on {}", at.veth, at.bridge), &e))?;
+    let outside = netlink_aside(|h| join_bridge(h, ns, at, peer));
+    outside.map_err(|e| failed(format!("veth {} on {}", at.veth, at.bridge), &e))?;
     ns.run(|| {
         netlink(async |h| {
             up_loopback(&h).await?;
@@ -71,12 +57,7 @@ pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
             let link = LinkUnspec::new_with_index(index).name("eth0");
             let link = link.address(hardware(at.addr)).build();
             h.link().set(link).execute().await?;
-            h.address()
-                .add(index, IpAddr::V4(at.addr), at.prefix)
-                .execute()
-                .await?;
-            let link = LinkUnspec::new_with_index(index).up().build();
-            h.link().set(link).execute().await
+            up_with_address(&h, index, at.addr, at.prefix).await
         })
     })
     .map_err(|e| failed(format!("address {}", at.addr), &e))
@@ -95,17 +76,7 @@ pub(super) fn take_link(
         let link = link.setns_by_pid(std::process::id()).name(name);
         h.link().set(link.build()).execute().await
     };
-    let lift = async |h: Handle| {
-        let index = index_of(&h, name).await?;
-        h.address()
-            .add(index, addr.into(), prefix)
-            .execute()
-            .await?;
-        h.link()
-            .set(LinkUnspec::new_with_index(index).up().build())
-            .execute()
-            .await
-    };
+    let lift = async |h: Handle| up_with_address(&h, index_of(&h, name).await?, addr, prefix).await;
     let taken = from
         .run(|| netlink(give))
         .and_then(|()| here.run(|| netlink(lift)));
@@ -119,12 +90,7 @@ fn hardware(addr: Ipv4Addr) -> Vec<u8> {
     [&[0x02, 0x46][..], &addr.octets()].concat()
 }
 
-async fn join_bridge(
-    h: Handle,
-    ns: &NetNs,
-    at: &Plug<'_>,
-    peer: &str,
-) -> Result<(), rtnetlink::Error> {
+async fn join_bridge(h: Handle, ns: &NetNs, at: &Plug<'_>, peer: &str) -> Result<(), Error> {
     let bridge = index_of(&h, at.bridge).await?;
     h.link()
         .add(LinkVeth::new(&at.veth, peer).build())
@@ -142,21 +108,29 @@ async fn join_bridge(
     h.link().set(joined).execute().await
 }
 
-async fn up_loopback(h: &Handle) -> Result<(), rtnetlink::Error> {
+async fn up_with_address(h: &Handle, index: u32, addr: Ipv4Addr, prefix: u8) -> Result<(), Error> {
+    h.address()
+        .add(index, addr.into(), prefix)
+        .execute()
+        .await?;
+    let link = LinkUnspec::new_with_index(index).up().build();
+    h.link().set(link).execute().await
+}
+
+async fn up_loopback(h: &Handle) -> Result<(), Error> {
     let index = index_of(h, "lo").await?;
     let link = LinkUnspec::new_with_index(index).up().build();
     h.link().set(link).execute().await
 }
 
-async fn index_of(h: &Handle, name: &str) -> Result<u32, rtnetlink::Error> {
+async fn index_of(h: &Handle, name: &str) -> Result<u32, Error> {
     let mut found = h.link().get().match_name(name.to_string()).execute();
     let link = found.try_next().await?;
-    link.map(|l| l.header.index)
-        .ok_or(rtnetlink::Error::RequestFailed)
+    link.map(|l| l.header.index).ok_or(Error::RequestFailed)
 }
 
 /// Talks to the kernel from the calling thread's network namespace.
-fn netlink<T>(ask: impl AsyncFnOnce(Handle) -> Result<T, rtnetlink::Error>) -> io::Result<T> {
+fn netlink<T>(ask: impl AsyncFnOnce(Handle) -> Result<T, Error>) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;
@@ -167,7 +141,11 @@ fn netlink<T>(ask: impl AsyncFnOnce(Handle) -> Result<T, rtnetlink::Error>) -> i
     })
 }
 
-fn flat<T>(joined: std::thread::Result<io::Result<T>>) -> io::Result<T> {
+/// The same on a new thread, because the calling one may run an async runtime.
+fn netlink_aside<T: Send>(
+    ask: impl AsyncFnOnce(Handle) -> Result<T, Error> + Send,
+) -> io::Result<T> {
+    let joined = std::thread::scope(|s| s.spawn(|| netlink(ask)).join());
     joined.unwrap_or_else(|_| Err(io::Error::other("the netlink thread panicked")))
 }
 

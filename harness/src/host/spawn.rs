@@ -106,7 +106,7 @@ pub(crate) async fn beside_controller(
     launch(id, process).await
 }
 
-fn open_log(path: &Path) -> Result<File, HostError> {
+pub(super) fn open_log(path: &Path) -> Result<File, HostError> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir).map_err(HostError::io(dir.display()))?;
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_history::body::{Body, Call, Claim as Named, Granted, NodeExit, Phase, PointState};
 use fencepost_history::{Event, EventType, F, Process, Stamp, Value, names};
 use fencepost_nemesis::Report;
-use fencepost_workloads::protocol::{Answer, Claim, Fence, Hold, Item, Op, OpName, WorkerEvent};
+use fencepost_workloads::protocol::{Answer, Claim, Fence, Item, Op, OpName, WorkerEvent};
 
 /// How a server ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,70 +36,38 @@ pub(crate) fn operation(op: OpName) -> Option<F> {
 /// The invocation of an operation by a client of `worker`, and when the load meant it to be asked;
 /// none for requests that are not operations.
 pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Event> {
-    let call = Call {
+    let mut call = Call {
         f: operation(op.name())?,
         worker: Some(worker as u32),
         due,
         ..Call::default()
     };
-    let under = |h: &Hold| Call {
-        owner: Value::Str(h.owner.clone()),
-        fence: number(h.fence),
-        ..call.clone()
-    };
-    let (key, call) = match op {
+    let invoke =
+        |key, call: Call| of_client(process, EventType::Invoke, call.f, key, Body::Call(call));
+    let hold = match op {
         Op::Acquire(a) => {
-            let call = Call {
-                mode: a.mode,
-                ttl_ms: millis(a.ttl_ms),
-                wait_ms: a.wait_ms as f64,
-                permits: a.permits.map(u64::from),
-                ..call
-            };
-            (&a.key, call)
+            (call.mode, call.permits) = (a.mode, a.permits.map(u64::from));
+            (call.ttl_ms, call.wait_ms) = (millis(a.ttl_ms), a.wait_ms as f64);
+            return Some(invoke(&a.key, call));
         }
         Op::Renew(r) => {
-            let ttl_ms = millis(r.ttl_ms);
-            (
-                &r.hold.key,
-                Call {
-                    ttl_ms,
-                    ..under(&r.hold)
-                },
-            )
+            call.ttl_ms = millis(r.ttl_ms);
+            &r.hold
         }
-        Op::Release(h) | Op::Read(h) => (&h.key, under(h)),
+        Op::Release(hold) | Op::Read(hold) => hold,
         Op::Write(x) => {
-            let value = Item::to_history(Some(&x.value));
-            let prev = Item::to_history(x.prev.as_ref());
-            (
-                &x.hold.key,
-                Call {
-                    value,
-                    prev,
-                    ..under(&x.hold)
-                },
-            )
+            call.value = Item::to_history(Some(&x.value));
+            call.prev = Item::to_history(x.prev.as_ref());
+            &x.hold
         }
         Op::Add(x) => {
-            let value = Item::to_history(Some(&x.element));
-            (
-                &x.hold.key,
-                Call {
-                    value,
-                    ..under(&x.hold)
-                },
-            )
+            call.value = Item::to_history(Some(&x.element));
+            &x.hold
         }
         Op::Init(_) | Op::Ping | Op::Close => return None,
     };
-    Some(of_client(
-        process,
-        EventType::Invoke,
-        call.f,
-        key,
-        Body::Call(call),
-    ))
+    (call.owner, call.fence) = (Value::Str(hold.owner.clone()), number(hold.fence));
+    Some(invoke(&hold.key, call))
 }
 
 /// An invocation or a completion.
@@ -346,7 +314,7 @@ fn millis(ms: Option<u64>) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use fencepost_workloads::protocol::{Acquire, Granted, Mode, Write};
+    use fencepost_workloads::protocol::{Acquire, Granted, Hold, Mode, Write};
 
     use super::*;
 

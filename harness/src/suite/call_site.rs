@@ -32,16 +32,10 @@ fn is_driver(frame: &Frame) -> bool {
     let is_installed = ["-packages/", "/pkg/mod/", "/gocode/", "/vendor/"]
         .iter()
         .any(|p| path.contains(p));
-    let has_driver = |from: &str| {
-        DRIVERS
-            .split(' ')
-            .any(|driver| from.contains(&format!("/{driver}")))
-    };
+    let mut drivers = DRIVERS.split(' ');
     let is_driver = match path.ends_with(".java") {
-        true => DRIVERS
-            .split(' ')
-            .any(|driver| frame.file.starts_with(driver)),
-        false => is_installed && has_driver(&path),
+        true => drivers.any(|driver| frame.file.starts_with(driver)),
+        false => is_installed && drivers.any(|driver| path.contains(&format!("/{driver}"))),
     };
     is_driver && !LOCK_WORDS.iter().any(|word| name.contains(word))
 }

@@ -1,6 +1,6 @@
 //! The end of every case. It exposes the state that a step or a disturbance has left in A.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fencepost_workloads::protocol::Answer;
 
@@ -45,8 +45,7 @@ async fn ask_bystander(stage: &mut Stage) {
     };
     let mut rivals = stage.rivals().iter().copied();
     if let Some(bystander) = rivals.find(|rival| stage.is_idle(*rival) && !has_failed(*rival)) {
-        stage.acquire(bystander, Duration::ZERO);
-        stage.returned(bystander, stage.leases(0.3)).await;
+        stage.try_once(bystander, stage.leases(0.3)).await;
     }
 }
 
@@ -61,8 +60,7 @@ async fn hold(stage: &mut Stage) {
 /// A is refused the lock that `rival` holds, and then goes through a whole hold of its own.
 async fn use_again(stage: &mut Stage, rival: Actor) -> bool {
     let name = stage.name.clone();
-    stage.acquire(A, Duration::ZERO);
-    stage.returned(A, stage.leases(0.3)).await;
+    stage.try_once(A, stage.leases(0.3)).await;
     // The checks excuse the loss of a lock that was requested within a lease of a fault.
     let last_fault = stage.faults.iter().filter_map(|(_, end)| *end).max();
     if let Some(end) = last_fault.filter(|_| stage.lock.renews) {

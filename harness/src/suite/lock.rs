@@ -40,7 +40,7 @@ pub(super) struct Measured {
     pub expiry: SetOnce<Option<Duration>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Lock {
     pub facts: Facts,
     pub fence_declared: bool,
@@ -72,21 +72,13 @@ impl Lock {
         let shortest = Duration::from_secs(facts.min_ttl_ms.div_ceil(1000));
         let lease = ttl.unwrap_or(DEFAULT_TTL.max(shortest));
         Lock {
-            fence_declared: false,
             ttl: facts.lease.then_some(lease),
             lease,
-            renews: false,
             endpoints,
             clients: 1,
-            stops_before_write: false,
             promised: facts.clone(),
-            synchronised_clocks: false,
-            owns_servers: false,
-            uses_quorum: false,
-            helpers: Vec::new(),
-            measured: Arc::default(),
-            grants_early_attempts: Arc::default(),
             facts,
+            ..Lock::default()
         }
     }
 

@@ -25,6 +25,18 @@ impl Stage {
         holds
     }
 
+    /// Releases the client's last grant, even if that has ended.
+    pub(super) async fn release_and_wait(&mut self, actor: Actor) {
+        self.release(actor);
+        self.returned(actor, self.lock.timeout()).await;
+    }
+
+    /// Tries the lock without a wait, and gives the call `limit` to return.
+    pub(super) async fn try_once(&mut self, actor: Actor, limit: Duration) {
+        self.acquire(actor, Duration::ZERO);
+        self.returned(actor, limit).await;
+    }
+
     /// Releases the client's grant of this name even if it was lost, and retries after an error.
     pub(super) async fn let_go(&mut self, actor: Actor, name: &str) {
         let owes = |s: &Stage| s.client(actor).grant(name).is_some_and(Grant::owes_release);

@@ -176,9 +176,8 @@ async fn show_dead_holder(stage: &mut Stage) -> Result<(), Stop> {
         return Ok(());
     }
     for client in [A, B, C] {
-        stage.acquire(client, Duration::ZERO);
         stage
-            .returned(client, stage.lock.expiry() + stage.lock.timeout())
+            .try_once(client, stage.lock.expiry() + stage.lock.timeout())
             .await;
         if stage.holds(client) {
             stage.lock.grants_early_attempts.store(true, Relaxed);

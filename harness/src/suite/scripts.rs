@@ -109,17 +109,14 @@ pub(super) async fn run(stage: &mut Stage, script: Script) -> Result<(), Stop> {
         Script::FractionalLease => expire(stage).await?,
         Script::StaleRelease => {
             expire(stage).await?;
-            stage.release(A);
-            stage.returned(A, stage.lock.timeout()).await;
+            stage.release_and_wait(A).await;
         }
         Script::StaleRenew => stale_renew(stage).await?,
         Script::ReleaseTwice => {
             stage.take(A).await?;
-            stage.release(A);
-            stage.returned(A, stage.lock.timeout()).await;
+            stage.release_and_wait(A).await;
             stage.take(B).await?;
-            stage.release(A);
-            stage.returned(A, stage.lock.timeout()).await;
+            stage.release_and_wait(A).await;
         }
         Script::CrashAfterRenewal => {
             renewed(stage).await?;
@@ -189,8 +186,7 @@ async fn stale_renew(stage: &mut Stage) -> Result<(), Stop> {
     }
     stage.observe(stage.leases(0.2)).await;
     stage.contend(&[]);
-    stage.release(B);
-    stage.returned(B, stage.lock.timeout()).await;
+    stage.release_and_wait(B).await;
     stage.renew(A);
     stage.returned(A, stage.lock.timeout()).await;
     Ok(())
@@ -198,8 +194,7 @@ async fn stale_renew(stage: &mut Stage) -> Result<(), Stop> {
 
 async fn two_callers(stage: &mut Stage) -> Result<(), Stop> {
     stage.take(A).await?;
-    stage.acquire(A2, Duration::ZERO);
-    stage.returned(A2, stage.leases(0.2)).await;
+    stage.try_once(A2, stage.leases(0.2)).await;
     if !stage.lock.facts.lease || stage.holds(A2) {
         return Ok(());
     }
@@ -210,8 +205,7 @@ async fn two_callers(stage: &mut Stage) -> Result<(), Stop> {
     if !stage.holds(A2) {
         stage.take(A2).await?;
     }
-    stage.release(A);
-    stage.returned(A, stage.lock.timeout()).await;
+    stage.release_and_wait(A).await;
     Ok(())
 }
 

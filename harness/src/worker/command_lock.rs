@@ -15,7 +15,7 @@ use fencepost_worker::{Acquire, Held, Lock, NoEffect, Result, Setup, Value, json
 use parking_lot::Mutex;
 
 use super::launch;
-use crate::system::{fill, placeholders};
+use crate::system::fill;
 
 /// Has the name of the worker's socket. With it and without arguments, this program is `{hold}`.
 const SOCKET: &str = "FENCEPOST_HOLD";
@@ -89,12 +89,7 @@ impl Lock for CommandLock {
 
     /// Silence is no refusal, so this ignores the wait, and blocks for as long as the command does.
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
-        let has_seconds = self
-            .words
-            .iter()
-            .flat_map(|w| placeholders(w))
-            .any(|name| name == "ttl");
-        let ttl = match has_seconds {
+        let ttl = match launch::uses(&self.words, "ttl") {
             true => Duration::from_secs(ask.ttl.as_millis().div_ceil(1000) as u64),
             false if self.setup.endpoints.is_empty() && !launch::takes_lease(&self.words) => {
                 Duration::ZERO

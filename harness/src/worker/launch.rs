@@ -34,7 +34,7 @@ fn split(words: &[String]) -> (&[String], &[String]) {
     words.split_at(words.iter().take_while(|word| is_assignment(word)).count())
 }
 
-fn uses(words: &[String], name: &str) -> bool {
+pub(super) fn uses(words: &[String], name: &str) -> bool {
     words
         .iter()
         .flat_map(|word| placeholders(word))

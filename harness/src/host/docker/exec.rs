@@ -17,7 +17,7 @@ use nix::sys::signal::Signal;
 use super::engine::docker_error;
 use crate::host::machine::KILL_WITHIN;
 use crate::host::ran::{OUTPUT, late};
-use crate::host::spawn::{self, RUN_VAR};
+use crate::host::spawn::{self, RUN_VAR, open_log};
 use crate::host::spec::IMAGE_WORKDIR;
 use crate::host::unprivileged::NOBODY;
 use crate::host::{HostError, NodeSpec, Ran, RunAs, UnitId, log};
@@ -43,7 +43,7 @@ impl Exec<'_> {
     ) -> Result<(), HostError> {
         let exec = self.create(program, args).await?;
         let output = self.attach(&exec).await?;
-        drain(output, open(&self.log)?).await;
+        drain(output, open_log(&self.log)?).await;
         match self.inspect(&exec).await?.exit_code {
             Some(0) => Ok(()),
             code => Err(HostError::Start {
@@ -63,7 +63,7 @@ impl Exec<'_> {
     pub(crate) async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
         let exec = self.create(&self.spec.program, &self.args().await?).await?;
         let output = self.attach(&exec).await?;
-        let drained = tokio::spawn(drain(output, open(&self.log)?));
+        let drained = tokio::spawn(drain(output, open_log(&self.log)?));
         let failed = |reason: String| HostError::Start {
             id,
             reason: format!(
@@ -199,17 +199,6 @@ pub(in crate::host) fn in_words(code: i64) -> String {
         Some(Ok(signal)) => format!("signal: {} ({signal})", code - 128),
         _ => format!("exit status: {code}"),
     }
-}
-
-fn open(log: &std::path::Path) -> Result<File, HostError> {
-    if let Some(dir) = log.parent() {
-        std::fs::create_dir_all(dir).map_err(HostError::io(dir.display()))?;
-    }
-    File::options()
-        .create(true)
-        .append(true)
-        .open(log)
-        .map_err(HostError::io(log.display()))
 }
 
 /// Copies output to the log until the program ends.

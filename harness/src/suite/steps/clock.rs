@@ -78,8 +78,7 @@ impl Step for Clock {
         .await?;
         if *self == Clock::Ahead {
             stage.take(B).await?;
-            stage.acquire(A, Duration::ZERO);
-            stage.returned(A, stage.leases(0.3)).await;
+            stage.try_once(A, stage.leases(0.3)).await;
         }
         stage.give_to_victim().await
     }

@@ -17,8 +17,7 @@ impl Step for Reenter {
 
     async fn run(&self, stage: &mut Stage) -> Result<(), Stop> {
         stage.take(A).await?;
-        stage.release(A);
-        stage.returned(A, stage.lock.timeout()).await;
+        stage.release_and_wait(A).await;
         Ok(())
     }
 }

@@ -30,8 +30,7 @@ impl Step for SecondCaller {
 
     async fn run(&self, stage: &mut Stage) -> Result<(), Stop> {
         if !self.waits {
-            stage.acquire(A2, Duration::ZERO);
-            stage.returned(A2, stage.lock.lease).await;
+            stage.try_once(A2, stage.lock.lease).await;
             return Ok(());
         }
         stage.acquire(A2, stage.leases(3.0));
