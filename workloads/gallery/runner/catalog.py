@@ -22,25 +22,28 @@ class Release:
 
     id: str
     requirement: str
-    """`NAME==VERSION` from PyPI for a Python adapter, or `PACKAGE=VERSION` from Debian for a Java or Go adapter."""
+    """`NAME==VERSION` from PyPI for a Python adapter, or else `NAME=VERSION` of a crate, Debian package or program."""
     pins: tuple[str, ...]
     system: str
-    adapter: Path
+    adapter: Path | None
+    """A command that is the lock needs none."""
     args: tuple[str, ...] = ()
     python: str = ""
     """The interpreter's version, if the release cannot run on the one that runs the gallery."""
     jars: tuple[str, ...] = ()
+    features: tuple[str, ...] = ()
+    probe: tuple[str, ...] = ()
 
     @property
     def version(self) -> str:
         version = self.requirement.rpartition("=")[2]
         is_debian = "==" not in self.requirement
-        return re.sub(r"^\d+:|-[^-]*$", "", version) if is_debian else version
+        return re.sub(r"^\d+:|(\+dfsg)?-[^-]*$", "", version) if is_debian else version
 
     def fingerprint(self) -> str:
         """Changes if the entry or its adapter changes, which makes a saved result obsolete."""
-        entry = repr((self.requirement, self.pins, self.system, self.args, self.python, self.jars))
-        return hashlib.sha256(entry.encode() + self.adapter.read_bytes()).hexdigest()
+        entry = repr((self.requirement, self.pins, self.system, self.args, self.python, self.jars, self.features))
+        return hashlib.sha256(entry.encode() + (self.adapter.read_bytes() if self.adapter else b"")).hexdigest()
 
 
 @dataclass(frozen=True)
@@ -76,13 +79,13 @@ class Pair:
 
 def take_releases(fields: dict[str, Any], folder: Path, ids: dict[str, str]) -> list[Release]:
     """Removes the keys that describe releases from `fields`. `ids` maps each requirement's key to a release id."""
-    adapter = (folder / fields.pop("adapter")).resolve()
-    if not adapter.is_file():
+    adapter = None if "probe" in fields else (folder / fields.pop("adapter")).resolve()
+    if adapter and not adapter.is_file():
         raise ValueError(f"the adapter {adapter} does not exist")
-    pins, args, jars = (tuple(fields.pop(key, ())) for key in ("pins", "args", "jars"))
+    pins, args, *rest = (tuple(fields.pop(key, ())) for key in ("pins", "args", "jars", "features", "probe"))
     system, python = fields.pop("system"), fields.pop("python", "")
-    releases = [Release(id, fields.pop(key), pins, system, adapter, args, python, jars) for key, id in ids.items()]
-    pattern = r"[^=<>~]+==[^=*]+" if adapter.suffix == ".py" else r"[^=]+=[^=]+"
+    releases = [Release(id, fields.pop(key), pins, system, adapter, args, python, *rest) for key, id in ids.items()]
+    pattern = r"[^=<>~]+==[^=*]+" if adapter and adapter.suffix == ".py" else r"[^=]+=[^=]+"
     for release in releases:
         if not re.fullmatch(pattern, release.requirement):
             raise ValueError(f"{release.requirement!r} does not name one version")

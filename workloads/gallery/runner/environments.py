@@ -47,41 +47,69 @@ def install_from_pypi(release: Release, folder: Path) -> None:
 
 
 def unpack_from_debian(release: Release, folder: Path) -> None:
-    """Unpacks the package and all Java and Go libraries that it depends on. This needs no root."""
+    """Unpacks the package and all Java, Go, Node and PHP libraries that it depends on. This needs no root."""
     # With an empty status file, apt also lists the dependencies that this machine already has.
     options = ["--simulate", "--no-install-recommends", "-o", "Dir::State::status=/dev/null"]
     plan = call("apt-get", "install", *options, release.requirement, *release.pins)
-    packages = re.findall(r"^Inst (golang-\S+|\S+-java) \((\S+)", plan, re.MULTILINE)
+    packages = re.findall(r"^Inst ((?:golang|node|php)-\S+|\S+-java) \((\S+)", plan, re.MULTILINE)
     call("apt-get", "download", *(f"{name}={version}" for name, version in packages), cwd=folder)
     for archive in sorted(folder.glob("*.deb")):
         call("dpkg-deb", "--extract", archive, folder)
         archive.unlink()
 
 
-def build_java(release: Release, folder: Path) -> list[str]:
+def build_java(release: Release, adapter: Path, folder: Path) -> list[str]:
     jars = [jar for pattern in release.jars for jar in sorted(folder.glob(f"usr/share/java/{pattern}.jar"))]
     classes = folder / "classes"
     class_path = os.pathsep.join(map(str, [classes, *jars]))
-    call("javac", "-cp", class_path, "-d", classes, KITS / "java/Fencepost.java", release.adapter)
-    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", class_path, release.adapter.stem]
+    call("javac", "-cp", class_path, "-d", classes, KITS / "java/Fencepost.java", adapter)
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", class_path, adapter.stem]
 
 
-def build_go(release: Release, folder: Path) -> list[str]:
-    go_path, program = folder / "usr/share/gocode", folder / release.adapter.stem
+def build_go(adapter: Path, folder: Path) -> list[str]:
+    go_path, program = folder / "usr/share/gocode", folder / adapter.stem
     shutil.copytree(KITS / "go", go_path / "src/fencepost", dirs_exist_ok=True)
-    call("go", "build", "-o", program, release.adapter, GO111MODULE="off", GOPATH=str(go_path))
+    call("go", "build", "-o", program, adapter, GO111MODULE="off", GOPATH=str(go_path))
     return [str(program)]
+
+
+def build_rust(release: Release, adapter: Path, cache: Path) -> list[str]:
+    """Only the release itself is pinned. All adapters share one target folder."""
+    manifest, target = cache / release.id / "Cargo.toml", cache / "cargo"
+    manifest.parent.mkdir(parents=True, exist_ok=True)
+    crates = [pin.split("=", 1) for pin in (release.requirement.replace("=", "=="), *release.pins)]
+    manifest.write_text(
+        f'workspace = {{}}\npackage = {{ name = "{adapter.stem}", edition = "2024" }}\n'
+        f'bin = [{{ name = "{adapter.stem}", path = "{adapter}" }}]\nprofile.dev.debug = false\n[dependencies]\n'
+        f'fencepost-worker = {{ path = "{KITS / "rust"}", features = ["tokio"] }}\n'
+        + "".join(f'{name} = "{version}"\n' for name, version in crates)
+    )
+    features = ",".join(release.features)
+    call("cargo", "build", "--manifest-path", manifest, "--target-dir", target, "--features", features)
+    return [str(target / "debug" / adapter.stem)]
 
 
 def prepare_worker(release: Release, cache: Path) -> list[str]:
     """Installs the release unless it is cached, and returns the command line of its worker."""
-    match release.adapter.suffix:
+    if (adapter := release.adapter) is None:
+        if not re.search(rf"(?<![\d.]){re.escape(release.version)}\b", found := call(*release.probe)):
+            raise InstallError(f"{release.requirement} is needed, but the PATH has {found.strip()}")
+        return list(release.args)
+    match adapter.suffix:
         case ".py":
-            command = [str(cached(release, cache, install_from_pypi) / "bin/python"), str(release.adapter)]
+            command = [str(cached(release, cache, install_from_pypi) / "bin/python"), str(adapter)]
         case ".java":
-            command = build_java(release, cached(release, cache, unpack_from_debian))
+            command = build_java(release, adapter, cached(release, cache, unpack_from_debian))
         case ".go":
-            command = build_go(release, cached(release, cache, unpack_from_debian))
+            command = build_go(adapter, cached(release, cache, unpack_from_debian))
+        case ".rs":
+            command = build_rust(release, adapter, cache)
+        case ".cjs":
+            folder = cached(release, cache, unpack_from_debian)
+            command = [f"NODE_PATH={folder}/usr/share/nodejs", f"TMPDIR={folder}", "node", str(adapter)]
+        case ".php":
+            folder = cached(release, cache, unpack_from_debian)
+            command = ["php", "-d", f"include_path='{folder}/usr/share/php'", str(adapter)]
         case _:
-            raise InstallError(f"{release.adapter.name} is not a Python, Java or Go file")
+            raise InstallError(f"{adapter.name} is not a Python, Java, Go, Rust, Node or PHP file")
     return [*command, *release.args]

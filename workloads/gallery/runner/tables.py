@@ -75,7 +75,11 @@ def pairs_table(pairs: Sequence[Pair], results: Results) -> str:
     )
     header = ["Library", "Reported bug", "Buggy release", "Fixed release", "Seconds"]
     rows = table(header, (pair_row(pair, results) for pair in pairs))
-    notes = "\n".join(f"- {pair.library or pair.name} {pair.buggy.version}: {pair.note}" for pair in pairs if pair.note)
+    notes = "\n".join(
+        f"- {pair.library or pair.name} {pair.buggy.version} and {pair.fixed.version}: {pair.note}"
+        for pair in pairs
+        if pair.note
+    )
     return "\n\n".join(filter(None, [summary, rows, notes]))
 
 

@@ -1,0 +1,35 @@
+//! This worker runs rslock's Redlock. The kit retries it and renews its lease.
+
+use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
+use rslock::{Lock, LockError, LockManager};
+
+struct Redlock(LockManager);
+
+impl AsyncLock for Redlock {
+    type Guard = Lock;
+
+    async fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Lock>>> {
+        match self.0.lock(ask.key.as_str(), ask.ttl).await {
+            Err(LockError::Unavailable) => Ok(None),
+            lock => Ok(Some(ask.held(lock?))),
+        }
+    }
+
+    async fn renew(&self, held: &Held<Lock>) -> Result<bool> {
+        Ok(self.0.extend(&held.guard, held.ttl).await.is_ok())
+    }
+
+    async fn release(&self, held: &Held<Lock>) -> Result<Option<bool>> {
+        self.0.unlock(&held.guard).await;
+        Ok(None)
+    }
+}
+
+fn main() {
+    run_async(async |setup| {
+        let urls = setup.endpoints.iter().map(|addr| format!("redis://{addr}"));
+        let mut manager = LockManager::new(urls.collect());
+        manager.set_retry(1, Default::default());
+        Ok(Redlock(manager))
+    })
+}
