@@ -13,15 +13,13 @@ use serde_json::Value;
 use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
 
+use super::lock::NO_SYSTEM;
 use super::options::Options;
 use super::worker::Worker;
 use crate::host::{Host, Unit, UnitId, spawn};
 use crate::proxy::{Proxy, Server, replace_address};
 use crate::system::{Facts, System};
 use crate::testbed::{RunError, Testbed, programs};
-
-/// The name under which `--system` accepts a lock without a server.
-pub(crate) const NO_SYSTEM: &str = "none";
 
 /// What a worker is started with.
 pub(super) struct WorkerSpec {

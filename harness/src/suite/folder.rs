@@ -10,10 +10,10 @@ use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::TRACE_FILE;
 
-use super::cluster::NO_SYSTEM;
 use super::confirm::is_safety;
 use super::context::Context;
 use super::history::Actor;
+use super::lock::NO_SYSTEM;
 use super::plan::{Case, Core};
 use super::scripts::Script;
 use super::stage::{PERMITS, Stage};

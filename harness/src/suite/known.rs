@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Results};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::NO_SYSTEM;
+use super::lock::NO_SYSTEM;
 use super::selection::matches;
 use crate::system;
 

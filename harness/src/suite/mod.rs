@@ -49,8 +49,8 @@ use indicatif::ProgressBar;
 
 use self::capacity::Capacity;
 use self::cluster::Cluster;
-pub(crate) use self::cluster::NO_SYSTEM;
 use self::context::Context;
+pub(crate) use self::lock::NO_SYSTEM;
 pub(crate) use self::options::Options;
 pub(crate) use self::plan::is_race;
 use self::progress::Progress;
