@@ -13,6 +13,7 @@ use serde_json::json;
 use super::process::{block_on, fail};
 use super::run::{On, parameters};
 use super::show;
+use crate::host::log::last_worker_lines;
 use crate::host::{Host, HostOptions, Process, ProcessSpec, UnitId};
 use crate::out::raw;
 use crate::record::{LogLimiter, RunFolder};
@@ -24,8 +25,6 @@ use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
 /// Of the locks that are held: no step lasts as long.
 const TTL: Duration = Duration::from_secs(30);
-/// Last lines of a standard error that are told.
-const LINES: usize = 3;
 
 /// Check that your worker follows the worker protocol
 ///
@@ -236,10 +235,7 @@ impl Report<'_> {
 
     fn evidence(&self, wrong: &Wrong) -> Vec<(&'static str, String)> {
         let log = self.folder.log(&format!("worker-{}", self.started));
-        let log = std::fs::read(log).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        let lines: Vec<&str> = log.lines().filter(|l| !l.trim().is_empty()).collect();
-        let last = lines[lines.len().saturating_sub(LINES)..].join(" | ");
+        let last = last_worker_lines(&log).join(" | ");
         let said = [
             ("asked", wrong.asked.clone()),
             ("answered", wrong.answered.clone()),

@@ -26,8 +26,15 @@ pub(crate) fn excerpt(path: &Path) -> String {
 
 /// How a worker's standard error ends, unless it is empty.
 pub(crate) fn last_words(path: &Path) -> Option<String> {
-    let lines = last_lines(path);
+    let lines = last_worker_lines(path);
     (!lines.is_empty()).then(|| format!("its standard error ends: {}", lines.join(" | ")))
+}
+
+pub(crate) fn last_worker_lines(path: &Path) -> Vec<String> {
+    // Python's tracebacks underline code, and name frames that have no source.
+    let is_noise =
+        |line: &str| line.chars().all(|c| "~^".contains(c)) || line.starts_with("File \"<");
+    last_lines_except(path, is_noise)
 }
 
 fn first_line(path: &Path) -> Option<String> {
@@ -40,6 +47,10 @@ fn first_line(path: &Path) -> Option<String> {
 
 /// None where there is no such file, or nothing in it.
 pub(crate) fn last_lines(path: &Path) -> Vec<String> {
+    last_lines_except(path, |_| false)
+}
+
+fn last_lines_except(path: &Path, is_noise: impl Fn(&str) -> bool) -> Vec<String> {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(path)?;
         let from = file.metadata()?.len().saturating_sub(TAIL);
@@ -50,17 +61,15 @@ pub(crate) fn last_lines(path: &Path) -> Vec<String> {
     };
     let bytes = read().unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    // Tracebacks underline code, and name frames that have no source.
-    let is_noise =
-        |line: &str| line.chars().all(|c| "~^".contains(c)) || line.starts_with("File \"<");
-    let mut lines: Vec<String> = text
-        .lines()
-        .rev()
-        .map(plain)
-        .filter(|l| !is_noise(l))
-        .collect();
-    lines.dedup();
-    lines.truncate(LINES);
+    let mut lines: Vec<String> = Vec::new();
+    for line in text.lines().rev().map(plain) {
+        if !line.is_empty() && !is_noise(&line) && lines.last() != Some(&line) {
+            lines.push(line);
+        }
+        if lines.len() == LINES {
+            break;
+        }
+    }
     lines.reverse();
     lines
 }
@@ -97,9 +106,12 @@ mod tests {
             "File \"a.py\", line 3\n  f()\n  ~^^\nFile \"<frozen os>\"\nKeyError\nKeyError";
         std::fs::write(&path, traceback).unwrap();
         assert_eq!(
-            last_lines(&path),
-            ["File \"a.py\", line 3", "f()", "KeyError"]
+            last_words(&path).unwrap(),
+            "its standard error ends: File \"a.py\", line 3 | f() | KeyError"
         );
+        // A server may underline the wrong part of its configuration.
+        std::fs::write(&path, "port = x\n       ^").unwrap();
+        assert_eq!(last_lines(&path), ["port = x", "^"]);
         std::fs::write(&path, &long).unwrap();
         assert_eq!(last_lines(&path), ["x".repeat(WIDTH)]);
     }

@@ -50,3 +50,15 @@ fn a_worker_for_another_service_is_stopped_at_its_first_acquire() {
     assert_eq!(text.matches("WRONG").count(), 1, "{text}");
     assert!(text.contains("`--system NAME`"), "{text}");
 }
+
+#[test]
+fn a_password_in_the_standard_error_is_masked() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut check = command(dir.path(), "worker-check -- sh -c");
+    let out = check
+        .arg("echo redis://app:hunter2pw@db >&2")
+        .output()
+        .unwrap();
+    assert!(stdout(&out).contains("app:***@db"), "{}", told(&out));
+    assert!(!told(&out).contains("hunter2pw"), "{}", told(&out));
+}
