@@ -201,6 +201,9 @@ impl Setup {
                         kind.name, s.system
                     )));
                 }
+                if let Some((name, value)) = client.params.get_key_value("password") {
+                    self.store.params.entry(name).or_insert(value.clone());
+                }
                 self.store.addr = match kind.home {
                     Home::Cluster => addrs.join(","),
                     _ => addrs[0].clone(),

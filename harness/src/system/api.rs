@@ -127,6 +127,15 @@ pub(crate) fn client_params(params: &mut Params, client: &str) -> Params {
     own
 }
 
+/// The `password` among a client's parameters. `--param` reads digits as a number, which is made
+/// text here.
+pub(super) fn password(client: &mut Params) -> Option<String> {
+    let value = client.get_mut("password").filter(|v| !v.is_null())?;
+    let text = value.as_str().map_or(value.to_string(), Into::into);
+    *value = text.clone().into();
+    Some(text).filter(|text| !text.is_empty())
+}
+
 /// Reads a system's parameters into its own struct (`deny_unknown_fields` there).
 pub(crate) fn params<T: serde::de::DeserializeOwned>(
     system: &str,

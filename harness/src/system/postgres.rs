@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::ServerClock;
 use serde::Deserialize;
+use tokio_postgres::Config;
 
-use super::api::cause;
+use super::api::{cause, password};
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
@@ -18,7 +19,7 @@ use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
 
 const PORT: u16 = 5432;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Postgres {
     /// The server ends an idle session after this: the bound for a silent holder. 0, PostgreSQL's
@@ -26,15 +27,8 @@ struct Postgres {
     idle_session_timeout_ms: u64,
     #[serde(skip)]
     client: Params,
-}
-
-impl Default for Postgres {
-    fn default() -> Self {
-        Self {
-            idle_session_timeout_ms: 0,
-            client: Params::new(),
-        }
-    }
+    #[serde(skip)]
+    password: Option<String>,
 }
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
@@ -44,8 +38,9 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
-    let client = client_params(&mut params, "postgres");
-    let made: Postgres = super::params("postgres", params)?;
+    let mut client = client_params(&mut params, "postgres");
+    let mut made: Postgres = super::params("postgres", params)?;
+    made.password = password(&mut client);
     Ok(Box::new(Postgres { client, ..made }))
 }
 
@@ -91,6 +86,7 @@ impl System for Postgres {
             ("tcp_keepalives_count", "3".into()),
             ("client_connection_check_interval", "1000".into()),
         ];
+        let method = self.password.as_ref().map_or("trust", |_| "scram-sha-256");
         let mut spec = NodeSpec::new("postgres-0", "postgres", "postgres")
             .args(["-D", &cluster])
             .args(
@@ -98,13 +94,17 @@ impl System for Postgres {
                     .iter()
                     .flat_map(|(k, v)| ["-c".into(), format!("{k}={v}")]),
             )
-            .file("pg_hba.conf", "host all all 0.0.0.0/0 trust\n");
+            .file("pg_hba.conf", format!("host all all 0.0.0.0/0 {method}\n"));
         spec.run_as = RunAs::Unprivileged;
         let initdb = [
             "-D", &cluster, "-U", "postgres", "-A", "trust", "-E", "UTF8",
         ];
         let mut args: Vec<String> = initdb.map(Into::into).into();
         args.extend(["--locale=C".into(), "--no-sync".into()]);
+        if let Some(password) = &self.password {
+            spec = spec.file("password", password);
+            args.push(format!("--pwfile={data}/password"));
+        }
         spec.prepare = Some(Prepare {
             program: "initdb".into(),
             args,
@@ -129,40 +129,41 @@ impl System for Postgres {
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let site = host.site();
-        let addr = addr(site);
-        let ask = || query(addr, "SHOW server_version");
+        let (addr, mut config) = (addr(host.site()), Config::new());
+        config.host(addr.ip().to_string()).port(addr.port());
+        config.user("postgres");
+        if let Some(password) = &self.password {
+            config.password(password);
+        }
+        let ask = || query(&config, "SHOW server_version");
         let version = until_ready("postgres", within, ask).await?;
         // `17.5 (Debian 17.5-1)`
         let version = version.split(' ').next().unwrap_or_default().to_string();
         Ok(Service {
             version,
-            server_clock: Some(Arc::new(Clock(addr))),
+            server_clock: Some(Arc::new(Clock(config))),
             ..Service::default()
         })
     }
 }
 
-/// One text from a server that trusts the user `postgres`, on a connection of its own. The caller
-/// bounds the time.
-async fn query(addr: SocketAddr, sql: &str) -> Result<String, String> {
-    let mut config = tokio_postgres::Config::new();
-    config
-        .host(addr.ip().to_string())
-        .port(addr.port())
-        .user("postgres");
+/// Queries one text on a connection of its own. The caller bounds the time.
+async fn query(config: &Config, sql: &str) -> Result<String, String> {
     let (client, connection) = config.connect(tokio_postgres::NoTls).await.map_err(cause)?;
     // The connection ends when its client is dropped.
     let asked = async move { client.query_one(sql, &[]).await?.try_get(0) };
     tokio::join!(asked, connection).0.map_err(cause)
 }
 
-struct Clock(SocketAddr);
+struct Clock(Config);
 
 #[async_trait]
 impl ServerClock for Clock {
     async fn server_time(&self, _id: ProcId) -> Result<Duration, String> {
-        let ask = query(self.0, "SELECT extract(epoch FROM clock_timestamp())::text");
+        let ask = query(
+            &self.0,
+            "SELECT extract(epoch FROM clock_timestamp())::text",
+        );
         let answer = tokio::time::timeout(Duration::from_secs(2), ask).await;
         let text = answer.map_err(|_| "no response within 2 s".to_string())??;
         let seconds: f64 = text.parse().map_err(|e| format!("{text:?}: {e}"))?;

@@ -11,6 +11,7 @@ use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::Deserialize;
 
+use super::api::password;
 use super::cluster::Cluster;
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
@@ -40,7 +41,11 @@ struct Redis {
     aof: Aof,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    password: Password,
 }
+
+type Password = Option<String>;
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "redis",
@@ -49,8 +54,9 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
-    let client = client_params(&mut params, "redis");
-    let made: Redis = super::params("redis", params)?;
+    let mut client = client_params(&mut params, "redis");
+    let mut made: Redis = super::params("redis", params)?;
+    made.password = password(&mut client);
     Ok(Box::new(Redis { client, ..made }))
 }
 
@@ -65,7 +71,8 @@ impl System for Redis {
     }
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
-        vec![server(site, 0, self.aof)]
+        let login = self.password.iter().flat_map(|p| ["--requirepass", p]);
+        vec![server(site, 0, self.aof).args(login)]
     }
 
     fn client(&self, site: &Site) -> SystemConf {
@@ -82,11 +89,14 @@ impl System for Redis {
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let site = host.site();
-        let version = ready("redis", addr(site, 0), within).await?;
+        let version =
+            until_ready("redis", within, || serving(addr(site, 0), &self.password)).await?;
+        let versions = Versions(Cluster::new(host, 1, PORT), self.password.clone());
+        let clock = Clock(vec![site.node_addr(0)], self.password.clone());
         Ok(Service {
             version,
-            server_version: Some(Arc::new(Versions(Cluster::new(host, 1, PORT)))),
-            server_clock: Some(Arc::new(Clock(vec![site.node_addr(0)]))),
+            server_version: Some(Arc::new(versions)),
+            server_clock: Some(Arc::new(clock)),
             ..Service::default()
         })
     }
@@ -132,13 +142,13 @@ pub(super) async fn ready(
     addr: SocketAddr,
     within: Duration,
 ) -> Result<String, SystemError> {
-    until_ready(system, within, || serving(addr)).await
+    until_ready(system, within, || serving(addr, &None)).await
 }
 
 /// The version of a server that has loaded its data: until then it refuses a PING.
-async fn serving(addr: SocketAddr) -> Result<String, String> {
-    ask::<()>(addr, &["PING"]).await?;
-    let info: InfoDict = ask(addr, &["INFO", "server"]).await?;
+async fn serving(addr: SocketAddr, password: &Password) -> Result<String, String> {
+    ask::<()>(addr, password, &["PING"]).await?;
+    let info: InfoDict = ask(addr, password, &["INFO", "server"]).await?;
     info.get("redis_version")
         .ok_or_else(|| "INFO names no redis_version".into())
 }
@@ -146,26 +156,29 @@ async fn serving(addr: SocketAddr) -> Result<String, String> {
 /// One command to a server or sentinel, on a connection of its own. The caller bounds the time.
 pub(super) async fn ask<T: FromRedisValue>(
     addr: SocketAddr,
+    password: &Password,
     command: &[&str],
 ) -> Result<T, String> {
     let link = RedisLink::new(addr.to_string(), Duration::from_secs(60));
-    link.call(Cmd::new().arg(command))
+    link.with_password(password.clone())
+        .call(Cmd::new().arg(command))
         .await
         .map_err(|e| e.to_string())
 }
 
-pub(super) struct Versions(pub Cluster);
+pub(super) struct Versions(pub Cluster, pub Password);
 
 #[async_trait]
 impl ServerVersion for Versions {
     async fn version(&self, id: ProcId) -> Result<String, String> {
-        let answer = tokio::time::timeout(Duration::from_secs(2), serving(self.0.addr(id)?)).await;
+        let version = serving(self.0.addr(id)?, &self.1);
+        let answer = tokio::time::timeout(Duration::from_secs(2), version).await;
         answer.map_err(|_| format!("{id} does not respond"))?
     }
 }
 
 /// Reads a server's clock with TIME.
-pub(super) struct Clock(pub Vec<Ipv4Addr>);
+pub(super) struct Clock(pub Vec<Ipv4Addr>, pub Password);
 
 #[async_trait]
 impl ServerClock for Clock {
@@ -177,7 +190,7 @@ impl ServerClock for Clock {
             .0
             .get(n as usize)
             .ok_or_else(|| format!("{id} is not a Redis server"))?;
-        let ask = ask((ip, PORT).into(), &["TIME"]);
+        let ask = ask((ip, PORT).into(), &self.1, &["TIME"]);
         let (seconds, micros) = tokio::time::timeout(Duration::from_secs(2), ask)
             .await
             .map_err(|_| "TIME: no response within 2 s".to_string())??;

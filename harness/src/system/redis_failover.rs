@@ -184,14 +184,14 @@ impl System for Failover {
             transfer_leader: Some(control.clone()),
             // The sentinels forget what they were set to.
             promote: ours.then_some(control as Arc<dyn Promote>),
-            server_clock: Some(Arc::new(Clock(servers))),
+            server_clock: Some(Arc::new(Clock(servers, None))),
             ..Service::default()
         })
     }
 }
 
 async fn replicas_online(primary: SocketAddr) -> Result<(), String> {
-    let info: String = redis::ask(primary, &["INFO", "replication"]).await?;
+    let info: String = redis::ask(primary, &None, &["INFO", "replication"]).await?;
     let online = info.matches("state=online").count();
     if online == SERVERS - 1 {
         return Ok(());
@@ -201,7 +201,7 @@ async fn replicas_online(primary: SocketAddr) -> Result<(), String> {
 
 async fn knows_all(sentinel: SocketAddr) -> Result<(), String> {
     let master: std::collections::HashMap<String, String> =
-        redis::ask(sentinel, &["SENTINEL", "MASTER", MASTER]).await?;
+        redis::ask(sentinel, &None, &["SENTINEL", "MASTER", MASTER]).await?;
     let field = |name: &str| master.get(name).cloned();
     let seen = (field("num-slaves"), field("num-other-sentinels"));
     let wanted = ((SERVERS - 1).to_string(), (SENTINELS - 1).to_string());
@@ -222,7 +222,7 @@ struct Control {
 }
 
 async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, redis::ask(addr, command)).await;
+    let answer = tokio::time::timeout(ASK, redis::ask(addr, &None, command)).await;
     answer.unwrap_or_else(|_| Err(format!("{addr} does not respond")))
 }
 

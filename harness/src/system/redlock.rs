@@ -83,10 +83,11 @@ impl System for Redlock {
             version = redis::ready("redlock", redis::addr(site, i), within).await?;
         }
         let servers = (0..self.nodes).map(|i| site.node_addr(i)).collect();
+        let versions = Versions(Cluster::new(host, self.nodes, PORT), None);
         Ok(Service {
             version,
-            server_version: Some(Arc::new(Versions(Cluster::new(host, self.nodes, PORT)))),
-            server_clock: Some(Arc::new(Clock(servers))),
+            server_version: Some(Arc::new(versions)),
+            server_clock: Some(Arc::new(Clock(servers, None))),
             ..Service::default()
         })
     }

@@ -236,6 +236,32 @@ fn a_worker_finds_its_server_in_its_environment() {
     assert!(stderr(&out).contains("ends: x://127."), "{}", told(&out));
 }
 
+/// The server refuses a worker without the password, and the built-in client and store have it.
+fn takes_a_password(system: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let options = format!("--system {system} --param password=4711");
+    let scenario = format!(
+        "about = 'short'\nworkers = 1\nclients = 1\nstore.kind = '{system}'\nallow.min_grants = 1\n\
+         load = {{ rate = 5.0, duration = '1s', calm = '100ms' }}"
+    );
+    std::fs::write(dir.path().join("short.toml"), scenario).unwrap();
+    let run = format!("run short.toml {options}");
+    built(&mut command(dir.path(), &run));
+    built(&mut command(dir.path(), &format!("init --system {system}")));
+    let line = format!("test {options} --case acquire -- python3 -B lock-test/worker.py");
+    let out = fencepost(dir.path(), &line);
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    assert!(told(&out).contains("uthenticat"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3, redis-server and PostgreSQL"]
+fn redis_and_postgres_take_a_password() {
+    require(&["python3", "redis-server"]);
+    takes_a_password("redis");
+    takes_a_password("postgres");
+}
+
 /// Redis has no readers and writers: the lock on it has, and says so. A short lease must not end a
 /// long one.
 #[test]

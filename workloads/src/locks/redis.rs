@@ -21,7 +21,7 @@ use crate::wire::redis::{RedisLink, eval};
 pub(crate) const KIND: LockKind = LockKind {
     name: "redis",
     about: "one Redis server: SET NX PX, owner-checked scripts, fence from INCR",
-    params: &["retry_ms"],
+    params: &["retry_ms", "password"],
     new: |cx| open(&cx, Right),
 };
 
@@ -175,6 +175,15 @@ impl Server {
 /// The steps of the lock, done right unless they are replaced.
 #[async_trait]
 pub(super) trait Steps: Send + Sync + 'static {
+    const ACQUIRE: &str = ACQUIRE;
+    const RENEW: &str = RENEW;
+    const RELEASE: &str = RELEASE;
+
+    /// The third argument of the scripts that acquire and renew, if they have one.
+    fn argument(&self) -> Option<String> {
+        None
+    }
+
     fn owner(&self, _want: &Want) -> String {
         random_owner()
     }
@@ -189,7 +198,10 @@ pub(super) trait Steps: Send + Sync + 'static {
         server: &Arc<Server>,
         ask: &Ask<'_>,
     ) -> Result<Option<Grant>, CallError> {
-        server.granted(ACQUIRE, ask, &[]).await
+        let argument = self.argument();
+        server
+            .granted(Self::ACQUIRE, ask, argument.as_deref().as_slice())
+            .await
     }
 
     async fn acquire(&self, server: &Arc<Server>, want: &Want) -> Result<Grant, CallError> {
@@ -203,11 +215,14 @@ pub(super) trait Steps: Send + Sync + 'static {
         grant: &Grant,
         ttl: Duration,
     ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[]).await
+        let argument = self.argument();
+        server
+            .renewed(Self::RENEW, grant, ttl, argument.as_deref().as_slice())
+            .await
     }
 
     async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        server.checked(RELEASE, grant, &[]).await
+        server.checked(Self::RELEASE, grant, &[]).await
     }
 }
 
@@ -232,8 +247,9 @@ pub(super) fn open(cx: &LockContext, steps: impl Steps) -> Result<BoxedLock, Con
             cx.system.name
         )));
     };
+    let link = RedisLink::new(first.addr.clone(), cx.timeout);
     let server = Arc::new(Server {
-        link: RedisLink::new(first.addr.clone(), cx.timeout),
+        link: link.with_password(cx.param("password", None)?),
         retry: Retry::from(cx)?,
     });
     Ok(Box::new(RedisLock { server, steps }))

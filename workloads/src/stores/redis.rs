@@ -69,9 +69,10 @@ fn open(cx: StoreContext) -> Result<RedisStore, ConfError> {
     if cx.conf.addr.is_empty() {
         return Err(ConfError("store \"redis\" needs an \"addr\"".into()));
     }
+    let password = param(&cx.conf.params, "password", None)?;
     Ok(RedisStore(Arc::new(Inner {
         raise_on_read: param(&cx.conf.params, "raise_on_read", true)?,
-        link: RedisLink::new(cx.conf.addr, cx.timeout),
+        link: RedisLink::new(cx.conf.addr, cx.timeout).with_password(password),
         fenced: cx.conf.fenced,
     })))
 }

@@ -97,6 +97,7 @@ fn classify(e: &RedisError) -> CallError {
 /// One client's way to one server.
 pub struct RedisLink {
     slot: Slot<RespConn>,
+    password: Option<String>,
     timeout: Duration,
 }
 
@@ -104,8 +105,16 @@ impl RedisLink {
     pub fn new(addr: String, timeout: Duration) -> Self {
         RedisLink {
             slot: Slot::new(addr, timeout),
+            password: None,
             timeout,
         }
+    }
+
+    /// Sends `AUTH` on each new connection, if there is a password.
+    #[must_use]
+    pub fn with_password(self, password: Option<String>) -> Self {
+        let password = password.filter(|text| !text.is_empty());
+        RedisLink { password, ..self }
     }
 
     /// Bound of one call.
@@ -118,7 +127,13 @@ impl RedisLink {
     /// # Errors
     /// Definite: nothing was sent.
     pub async fn take(&self) -> Result<RespConn, CallError> {
-        self.slot.take().await
+        let (mut conn, is_new) = self.slot.take_or_open().await?;
+        if let Some(password) = self.password.as_ref().filter(|_| is_new) {
+            let auth = redis::cmd("AUTH").arg(password).get_packed_command();
+            let response = conn.exchange(auth, self.timeout).await;
+            response.map_err(|e| CallError::definite(format!("AUTH: {e}")))?;
+        }
+        Ok(conn)
     }
 
     /// Keeps a connection from [`RedisLink::take`] on which nothing is outstanding.

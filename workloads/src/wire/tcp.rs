@@ -49,12 +49,18 @@ impl<C: FromSocket> Slot<C> {
     /// # Errors
     /// Definite: without a connection nothing was sent.
     pub(crate) async fn take(&self) -> Result<C, CallError> {
+        Ok(self.take_or_open().await?.0)
+    }
+
+    /// As [`Slot::take`], and whether the connection is new.
+    pub(crate) async fn take_or_open(&self) -> Result<(C, bool), CallError> {
         while let Some(conn) = self.idle.lock().pop() {
             if conn.is_open() {
-                return Ok(conn);
+                return Ok((conn, false));
             }
         }
-        connect(&self.addr, self.timeout).await.map(C::from_socket)
+        let socket = connect(&self.addr, self.timeout).await?;
+        Ok((C::from_socket(socket), true))
     }
 
     /// Gives back a connection on which nothing is outstanding.

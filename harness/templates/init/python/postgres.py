@@ -63,6 +63,8 @@ def read_response(wire: Any) -> str:
         body = wire.exactly(length - 4)
         if kind == b"E":
             raise ConnectionError(body.replace(b"\0", b" ").decode(errors="replace"))
+        if kind == b"R" and any(body):
+            raise ConnectionError("the server requires authentication, which this example does not implement")
         if kind == b"D":
             value = body[6:].decode()
         if kind == b"Z":
