@@ -41,6 +41,7 @@ struct Lock {
     refusals: Option<(i64, i64)>,
     /// When its last acquire returned, and when the last one of unknown outcome did.
     last_response: i64,
+    last_grant: i64,
     uncertain: Option<i64>,
     /// The client whose acquires have failed in a row, and the first of them.
     failing: Option<(u64, Stamp)>,
@@ -134,7 +135,9 @@ impl Usable {
         };
         let lock = self.locks.entry(op.key).or_default();
         let is_certain = lock.uncertain.is_none_or(is_old);
-        lock.released = (should_free && is_certain).then_some((g.id, cx.seen.now));
+        // The next grant can return before the release does.
+        let is_last = lock.last_grant <= op.invoke.time;
+        lock.released = (should_free && is_certain && is_last).then_some((g.id, cx.seen.now));
         lock.refusals = None;
     }
 
@@ -148,7 +151,9 @@ impl Usable {
         if is_answer {
             self.overran(cx, baseline, op);
         }
-        if is_answer && is_free {
+        let mut open = cx.fold.open_ops();
+        let is_releasing = open.any(|other| other.f == F::Release && other.key == op.key);
+        if is_answer && is_free && !is_releasing {
             self.kept_waiting(cx, baseline, op, kind);
         }
         if kind != EventType::Ok && is_free {
@@ -162,8 +167,10 @@ impl Usable {
         if kind != EventType::Fail {
             lock.released = None;
         }
-        if kind == EventType::Info {
-            lock.uncertain = Some(now.time);
+        match kind {
+            EventType::Ok => lock.last_grant = now.time,
+            EventType::Info => lock.uncertain = Some(now.time),
+            _ => {}
         }
     }
 
@@ -337,7 +344,7 @@ impl Check for Usable {
 
     fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
         if self.baseline.is_none() {
-            return not_applicable("the history has no baseline of its client").into();
+            return not_applicable("only `fencepost test` measures a client's usual times").into();
         }
         let holds = plural(self.exercised, "acquire") + ", and the lock worked without faults";
         let otherwise = holds_if(self.exercised, holds, "no acquire returned");

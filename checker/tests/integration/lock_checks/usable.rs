@@ -44,6 +44,16 @@ fn a_waiter_that_backs_off_may_sleep_as_long_as_it_has_waited() {
     release(s, 900).t(1700).got(1, "b", 2).holds(CHECK);
 }
 
+/// Each release returns only after the next grant, as that of a command does.
+#[test]
+fn a_waiter_is_not_late_for_a_release_that_another_grant_followed() {
+    let s = client(20).grant(0, "a", 1).t(10).waits(1, 3000);
+    let s = s.t(100).rel(0, "a", 1).t(110).got(1, "b", 2);
+    let s = s.t(115).waits(2, 3000).t(120).held(0, true);
+    let s = s.t(900).rel(1, "b", 2).t(910).got(2, "c", 3);
+    s.t(920).held(1, true).holds(CHECK);
+}
+
 #[test]
 fn a_lone_waiter_must_not_be_refused_a_released_lock() {
     let s = client(20).grant(0, "a", 1).t(10).waits(1, 1000);
