@@ -61,7 +61,7 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
         ));
     }
     if !facts.fifo && expects(checks::FAIR, &[Expected::Violated, Expected::Holds]) {
-        return unfit("promises no order of waiters, which `fair` requires".into());
+        return unfit("does not promise FIFO order, which `fair` requires".into());
     }
     if facts.lease && s.shortest_ttl() < Duration::from_millis(facts.min_ttl_ms) {
         return unfit(format!(
@@ -77,7 +77,7 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
     }
     if s.store.sequencer && facts.name != SEQUENCER {
         return unfit(format!(
-            "cannot be asked whether a token is current, as `store.sequencer` does; {SEQUENCER} can"
+            "cannot report whether a token is current, which `store.sequencer` needs; use {SEQUENCER}"
         ));
     }
     Ok(())

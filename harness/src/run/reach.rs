@@ -50,7 +50,7 @@ pub(crate) fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
         .flat_map(|(_, hit)| &hit.0);
     match targets.find(missing) {
         Some(target) => Err(format!(
-            "there is no {target}: it takes --on swarm, and enough machines"
+            "there is no {target}: this target needs --on swarm with enough machines"
         )),
         None => Ok(()),
     }
@@ -69,7 +69,10 @@ impl Cluster<'_> {
         let able = |fault: &str, targets: &Targets, params: &_| self.able(fault, targets, params);
         let possible = narrowed(plan, &able)?;
         if plan.serves.is_some() && self.nodes < 2 && plan.target.0.contains(&Target::Leader) {
-            return Err("has one server, so no other can serve in its place".into());
+            return Err(
+                "has one server, but the scenario needs another to take over from the leader"
+                    .into(),
+            );
         }
         Ok(possible)
     }
@@ -291,7 +294,10 @@ mod tests {
         };
         let all = serde_json::json!({"fault": "partition", "target": "all", "at": "1s"});
         let why = one(all, 3).unwrap_err();
-        assert!(why.starts_with("has 3 servers: no link leads"), "{why}");
+        assert!(
+            why.starts_with("has 3 servers: there is no process"),
+            "{why}"
+        );
         assert!(
             why.ends_with("fault `partition` on all cannot take effect"),
             "{why}"
@@ -317,7 +323,7 @@ mod tests {
     #[test]
     fn a_leader_is_moved_by_those_who_can() {
         let why = of("leader-transfer", true, 3).unwrap_err();
-        assert!(why.starts_with("cannot move its leader"), "{why}");
+        assert!(why.starts_with("cannot change its leader"), "{why}");
     }
 
     #[test]

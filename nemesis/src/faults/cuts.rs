@@ -81,7 +81,7 @@ pub(crate) fn cuts(
     ring.sort_unstable();
     ring.shuffle(rng);
     let n = ring.len();
-    let few = |need: usize| Reason(format!("its shape needs {need} targets, and there are {n}"));
+    let few = |need: usize| Reason(format!("this shape needs {need} targets, but has {n}"));
     let mut cut = BTreeSet::new();
     let mut between = |a: ProcId, b: ProcId| {
         if direction != Direction::In {
@@ -130,7 +130,7 @@ pub(crate) fn cuts(
     }
     if cut.is_empty() {
         return Err(Reason::new(
-            "no link leads from its targets to anybody that `from` names: nobody is on the other side",
+            "there is no process on the other side of the fault",
         ));
     }
     Ok(cut)

@@ -60,8 +60,8 @@ impl Fault for Failover {
             How::Promote => service.promote,
         };
         match (moves, service.leader_hint) {
-            (false, _) => Err(Reason::new("cannot move its leader that way")),
-            (true, false) => Err(Reason::new("does not say who leads")),
+            (false, _) => Err(Reason::new("cannot change its leader by this method")),
+            (true, false) => Err(Reason::new("does not report which server is the leader")),
             (true, true) => Ok(()),
         }
     }
@@ -85,7 +85,7 @@ impl Fault for Failover {
         let asked = match (self.how, env.transfer_leader(), env.promote()) {
             (How::Any | How::Transfer, Some(t), _) => t.transfer(self.to).await,
             (How::Any | How::Promote, _, Some(p)) => p.promote(self.to).await,
-            _ => Err("this system cannot move its leader that way".into()),
+            _ => Err("this system cannot change its leader by this method".into()),
         };
         if let Err(e) = asked {
             let r = Reason(format!("the system refused: {e}"));

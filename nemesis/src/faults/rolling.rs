@@ -75,7 +75,9 @@ pub(crate) async fn roll(
 /// Refuses workers as targets.
 pub(crate) fn only_nodes(targets: &[ProcId]) -> Result<(), Reason> {
     match targets.iter().find(|id| matches!(id, ProcId::Worker(_))) {
-        Some(id) => Err(Reason(format!("{id} is no server, aim at nodes"))),
+        Some(id) => Err(Reason(format!(
+            "{id} is not a server; target nodes instead"
+        ))),
         None => Ok(()),
     }
 }

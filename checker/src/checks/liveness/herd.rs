@@ -137,7 +137,7 @@ impl Check for Herd {
     fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
         let woken: u64 = self.locks.values().map(|l| l.woken).sum();
         let otherwise = if self.shared {
-            Otherwise::Unknown("not applicable: a lock that is shared may wake several".into())
+            Otherwise::Unknown("not applicable: a shared lock may wake several waiters".into())
         } else if woken == 0 {
             Otherwise::Unknown("no client reports its wake-ups".into())
         } else if self.exercised == 0 {

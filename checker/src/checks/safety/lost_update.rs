@@ -200,7 +200,7 @@ fn undemanded(run: &RunFile) -> Option<&'static str> {
     match mode {
         Mode::Shared => Some("readers share the lock"),
         Mode::Semaphore if run.permits.unwrap_or(1) > 1 => {
-            Some("more than one may hold the lock at once")
+            Some("several clients may hold the lock at once")
         }
         _ => None,
     }
