@@ -1,4 +1,5 @@
-//! Follows docs/guides/testing-a-lock.md, one fenced block after another.
+//! Follows docs/guides/testing-a-lock.md, one fenced block after another, and runs the examples of
+//! docs/guides/kits.md.
 
 use std::fs;
 use std::path::Path;
@@ -80,4 +81,44 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
         }
     }
     assert_eq!(codes, [1, 1, 0, 0]);
+}
+
+/// Saves the guide's block in this language beside the worker of `init`. The runner must pass that
+/// worker, and must fail it with a finding once its release no longer checks the owner.
+fn runs_from_a_test_suite(language: &str, worker: &str, runner: &str) {
+    let page = fs::read_to_string(repo("docs/guides/kits.md")).unwrap();
+    let (_, text) = blocks(&page).find(|(of, _)| *of == language).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let init = format!("fencepost init --lang {language} --system redis");
+    assert_eq!(code(&shell(dir.path(), &init)), 0);
+    let project = dir.path().join("lock-test");
+    let file = project.join(text.split_whitespace().nth(1).unwrap());
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, text).unwrap();
+    let out = shell(&project, runner);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("1 passed"), "{}", told(&out));
+
+    let source = fs::read_to_string(project.join(worker)).unwrap();
+    let delete = "then return redis.call('DEL'";
+    let buggy = source.replace(delete, &format!("or true {delete}"));
+    fs::write(project.join(worker), buggy).unwrap();
+    let out = shell(&project, runner);
+    assert_ne!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("Repeat: "), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs redis-server and pytest"]
+fn the_test_runs_from_pytest() {
+    require(&["redis-server", "pytest"]);
+    runs_from_a_test_suite("python", "worker.py", "pytest");
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn the_test_runs_from_cargo_test() {
+    require(&["redis-server"]);
+    let runner = "cargo test --offline --target-dir target";
+    runs_from_a_test_suite("rust", "worker.rs", runner);
 }
