@@ -21,7 +21,7 @@ use crate::system;
 /// List the built-in scenarios, systems, faults, checks and more
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// List only this kind
+    /// What to list [default: the kinds, or with --json the entries of all kinds]
     kind: Option<Kind>,
     /// List only the scenarios that use this lock service by default
     #[arg(long)]
@@ -43,6 +43,25 @@ enum Kind {
     Checks,
     Guides,
 }
+
+impl Kind {
+    fn about(self) -> &'static str {
+        match self {
+            Kind::Scenarios => "loads with faults, for `fencepost run`",
+            Kind::Systems => "lock services, for --system",
+            Kind::Faults => "failures that a scenario can inject",
+            Kind::Workloads => "what a client does while it holds a lock",
+            Kind::Stores => "resources that a lock can protect",
+            Kind::Bugs => "known bugs of the built-in clients, for --param bug=NAME",
+            Kind::Models => "specifications, for `fencepost check --model`",
+            Kind::Checks => "properties that every run is checked for",
+            Kind::Guides => "pages of the manual",
+        }
+    }
+}
+
+const EXPLAIN: &str =
+    "For details of a check, fault, scenario, system or guide: fencepost explain NAME";
 
 type Rows = Vec<(String, String)>;
 
@@ -96,7 +115,19 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         raw(serde_json::Value::Object(all.collect()));
         return ExitCode::SUCCESS;
     }
-    for (kind, title, rows) in chosen {
+    if only.is_none() {
+        let count = |(kind, name, rows): (Kind, &str, Rows)| {
+            (name.into(), format!("{:>3}  {}", rows.len(), kind.about()))
+        };
+        print_section("fencepost list KIND", &chosen.map(count).collect());
+        println!("{EXPLAIN}");
+        return ExitCode::SUCCESS;
+    }
+    for (kind, title, mut rows) in chosen {
+        // The JSON key of a bug also has its old ids, which still select it.
+        for (name, _) in &mut rows {
+            name.truncate(name.find(" (").unwrap_or(name.len()));
+        }
         if kind != Kind::Scenarios {
             print_section(title, &rows);
             continue;
@@ -111,13 +142,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         }
         println!("To run another scenario on it: fencepost run NAME --system {name}");
     }
-    if !matches!(
-        only,
-        Some(Kind::Workloads | Kind::Stores | Kind::Bugs | Kind::Models)
-    ) {
-        println!(
-            "For details of a check, fault, scenario, system or guide: fencepost explain NAME"
-        );
+    match only {
+        Some(Kind::Workloads | Kind::Stores | Kind::Models) => {}
+        Some(Kind::Bugs) => println!("For the parameters: fencepost explain lock-clients"),
+        _ => println!("{EXPLAIN}"),
     }
     ExitCode::SUCCESS
 }
@@ -169,7 +197,7 @@ fn bugs() -> Rows {
         let of = m.of.unwrap_or("any lock client");
         let mut about = format!("{of}: {}", m.about);
         if !m.params.is_empty() {
-            about += &format!(" (parameters: {})", m.params.join(", "));
+            about += &format!(" (parameters: `{}`)", m.params.join("`, `"));
         }
         (m.to_string(), about)
     };

@@ -15,9 +15,11 @@ macro_rules! pages {
 pages! {
     "guides" / "install",
     "guides" / "testing-a-lock",
+    "guides" / "kits",
     "guides" / "leader-election",
     "guides" / "concepts",
     "guides" / "ci",
+    "guides" / "reading-a-report",
     "guides" / "adding-a-system",
     "guides" / "your-own",
     "guides" / "many-machines",
@@ -32,6 +34,14 @@ pages! {
     "reference" / "lock-clients",
     "reference" / "history-format",
     "reference" / "limits",
+    "reference" / "scenarios",
+    "reference" / "disks",
+    "reference" / "s3",
+    "reference" / "gallery",
+    "reference" / "track-record",
+    "reference" / "measured",
+    "reference" / "raftlock",
+    "reference" / "raftlock-api",
 }
 
 /// The width of the text if the output is not a terminal.

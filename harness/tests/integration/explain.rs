@@ -91,6 +91,31 @@ fn scenarios_are_filtered_by_system() {
     assert!(output("list scenarios --system nats").contains("No built-in scenario uses nats"));
 }
 
+#[test]
+fn the_list_names_its_kinds_on_one_screen() {
+    let text = output("list");
+    assert!(text.lines().count() <= 24 && text.lines().all(|line| line.len() <= 80));
+    let all: serde_json::Value = serde_json::from_str(&output("list --json")).unwrap();
+    for kind in all.as_object().unwrap().keys() {
+        assert!(text.contains(&format!(" {kind} ")), "{kind}: {text}");
+    }
+    assert!(all["bugs"]["separate-expire (A1)"].is_string());
+    assert!(!output("list bugs").contains("A1"));
+}
+
+#[test]
+fn every_page_of_the_manual_is_explained_and_in_the_index() {
+    let index = fs::read_to_string(repo("docs/README.md")).unwrap();
+    for folder in ["guides", "reference"] {
+        for page in fs::read_dir(repo("docs").join(folder)).unwrap() {
+            let page = page.unwrap().path();
+            let name = page.file_stem().unwrap().to_str().unwrap();
+            output(&format!("explain {name} --kind guide"));
+            assert!(index.contains(&format!("({folder}/{name}.md)")), "{name}");
+        }
+    }
+}
+
 /// Every page that a message or a help text cites must be in the binary.
 #[test]
 fn every_cited_name_is_explained() {
