@@ -1,13 +1,10 @@
 //! ShedLock#231: a worker whose clock is ahead takes a live lock. `skew_ms` is how far this
 //! client's clock is ahead.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use async_trait::async_trait;
-
-use crate::locks::client::{CallError, Grant, Mistake};
-use crate::locks::redis::{Ask, Server, Steps, ms, open};
+use crate::locks::client::Mistake;
+use crate::locks::redis::{Steps, ms, open};
 
 pub(crate) const MISTAKE: Mistake = Mistake {
     name: "clients-clocks",
@@ -18,51 +15,27 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     client: Some(|cx| open(cx, ClientsClocks(cx.millis("skew_ms", 0)?))),
 };
 
-/// ARGV: owner, TTL, and now by the caller's clock, in ms.
-const ACQUIRE: &str = "
+struct ClientsClocks(Duration);
+
+impl Steps for ClientsClocks {
+    /// ARGV: owner, TTL, and now by the caller's clock, in ms.
+    const ACQUIRE: &str = "
 local till = redis.call('HGET', KEYS[1], 'until')
 if till and tonumber(till) > tonumber(ARGV[3]) then return false end
 redis.call('HSET', KEYS[1], 'owner', ARGV[1], 'until', ARGV[3] + ARGV[2])
 return redis.call('INCR', KEYS[2])";
 
-const RENEW: &str = "
+    const RENEW: &str = "
 if redis.call('HGET', KEYS[1], 'owner') ~= ARGV[1] then return 0 end
 redis.call('HSET', KEYS[1], 'until', ARGV[3] + ARGV[2])
 return 1";
 
-const RELEASE: &str = "
+    const RELEASE: &str = "
 if redis.call('HGET', KEYS[1], 'owner') ~= ARGV[1] then return 0 end
 return redis.call('DEL', KEYS[1])";
 
-struct ClientsClocks(Duration);
-
-impl ClientsClocks {
-    fn now(&self) -> String {
+    fn argument(&self) -> Option<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        ms(now.unwrap_or_default() + self.0)
-    }
-}
-
-#[async_trait]
-impl Steps for ClientsClocks {
-    async fn attempt(
-        &self,
-        server: &Arc<Server>,
-        ask: &Ask<'_>,
-    ) -> Result<Option<Grant>, CallError> {
-        server.granted(ACQUIRE, ask, &[&self.now()]).await
-    }
-
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[&self.now()]).await
-    }
-
-    async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        server.checked(RELEASE, grant, &[]).await
+        Some(ms(now.unwrap_or_default() + self.0))
     }
 }

@@ -40,6 +40,9 @@ struct CountThenAdd {
 
 #[async_trait]
 impl Steps for CountThenAdd {
+    const RENEW: &str = leased_set::RENEW;
+    const RELEASE: &str = leased_set::LEAVE;
+
     fn ask<'a>(&self, want: &'a Want) -> Result<Ask<'a>, CallError> {
         let ttl = want
             .ttl
@@ -65,18 +68,5 @@ impl Steps for CountThenAdd {
             most.clear();
         }
         server.granted(&format!("{NOW}{ADD}"), ask, &[&most]).await
-    }
-
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        leased_set::renew(server, grant, ttl).await
-    }
-
-    async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        leased_set::leave(server, grant).await
     }
 }

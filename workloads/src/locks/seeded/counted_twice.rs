@@ -2,7 +2,6 @@
 //! counted twice, it outlives its one release, and is renewed for as long as it counts.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -25,10 +24,6 @@ redis.call('HINCRBY', KEYS[1], ARGV[1], 1)
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
 return redis.call('INCR', KEYS[2])";
 
-const RENEW: &str = "
-if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end
-return redis.call('PEXPIRE', KEYS[1], ARGV[2])";
-
 /// Answers the count before it.
 const RELEASE: &str = "
 if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end
@@ -40,6 +35,10 @@ struct CountedTwice;
 
 #[async_trait]
 impl Steps for CountedTwice {
+    const RENEW: &str = "
+if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end
+return redis.call('PEXPIRE', KEYS[1], ARGV[2])";
+
     async fn attempt(
         &self,
         server: &Arc<Server>,
@@ -49,15 +48,6 @@ impl Steps for CountedTwice {
             Err(CallError::Unknown(_)) => server.granted(ACQUIRE, ask, &[]).await,
             other => other,
         }
-    }
-
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[]).await
     }
 
     async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
@@ -78,7 +68,8 @@ async fn renew_on(server: Weak<Server>, grant: Grant) {
         let Some(server) = server.upgrade() else {
             return;
         };
-        if server.renewed(RENEW, &grant, ttl, &[]).await == Err(CallError::not_held()) {
+        if server.renewed(CountedTwice::RENEW, &grant, ttl, &[]).await == Err(CallError::not_held())
+        {
             return;
         }
     }

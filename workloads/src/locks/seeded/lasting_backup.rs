@@ -1,13 +1,8 @@
 //! hazelcast PR#9842: when the backup of a lock is promoted after the lock's own entry is gone, it
 //! is never freed. The twin's backup ends with the lease.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use async_trait::async_trait;
-
-use crate::locks::client::{CallError, Grant, Mistake};
-use crate::locks::redis::{Ask, Server, Steps, open};
+use crate::locks::client::Mistake;
+use crate::locks::redis::{Steps, open};
 
 pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lasting-backup",
@@ -21,7 +16,10 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     }),
 };
 
-const ACQUIRE: &str = "
+struct LastingBackup(&'static str);
+
+impl Steps for LastingBackup {
+    const ACQUIRE: &str = "
 local backup = KEYS[1] .. ':backup'
 if redis.call('GET', KEYS[1]) then return false end
 local kept = redis.call('GET', backup)
@@ -34,38 +32,17 @@ redis.call('SET', backup, ARGV[1])
 if ARGV[3] == 'ends' then redis.call('PEXPIRE', backup, ARGV[2]) end
 return redis.call('INCR', KEYS[2])";
 
-const RENEW: &str = "
+    const RENEW: &str = "
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 if ARGV[3] == 'ends' then redis.call('PEXPIRE', KEYS[1] .. ':backup', ARGV[2]) end
 return redis.call('PEXPIRE', KEYS[1], ARGV[2])";
 
-const RELEASE: &str = "
+    const RELEASE: &str = "
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 redis.call('DEL', KEYS[1] .. ':backup')
 return redis.call('DEL', KEYS[1])";
 
-struct LastingBackup(&'static str);
-
-#[async_trait]
-impl Steps for LastingBackup {
-    async fn attempt(
-        &self,
-        server: &Arc<Server>,
-        ask: &Ask<'_>,
-    ) -> Result<Option<Grant>, CallError> {
-        server.granted(ACQUIRE, ask, &[self.0]).await
-    }
-
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[self.0]).await
-    }
-
-    async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        server.checked(RELEASE, grant, &[]).await
+    fn argument(&self) -> Option<String> {
+        Some(self.0.into())
     }
 }

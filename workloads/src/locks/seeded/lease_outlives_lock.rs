@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::locks::client::{CallError, Grant, Mistake};
-use crate::locks::redis::{Ask, Server, Steps, open};
+use crate::locks::redis::{Server, Steps, open};
 
 pub(crate) const MISTAKE: Mistake = Mistake {
     name: "lease-outlives-lock",
@@ -27,18 +27,6 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     }),
 };
 
-/// A lock whose owner has no lease any more is free.
-const ACQUIRE: &str = "
-local owner = redis.call('GET', KEYS[1])
-if owner and redis.call('EXISTS', KEYS[1] .. ':lease:' .. owner) == 1 then return false end
-redis.call('SET', KEYS[1], ARGV[1])
-redis.call('SET', KEYS[1] .. ':lease:' .. ARGV[1], '', 'PX', ARGV[2])
-return redis.call('INCR', KEYS[2])";
-
-const RENEW: &str = "
-if ARGV[3] == 'both' and redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-return redis.call('PEXPIRE', KEYS[1] .. ':lease:' .. ARGV[1], ARGV[2])";
-
 const FREE: &str = "
 if ARGV[2] == 'both' then redis.call('DEL', KEYS[1] .. ':lease:' .. ARGV[1]) end
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
@@ -53,21 +41,20 @@ struct LeaseOutlivesLock {
 
 #[async_trait]
 impl Steps for LeaseOutlivesLock {
-    async fn attempt(
-        &self,
-        server: &Arc<Server>,
-        ask: &Ask<'_>,
-    ) -> Result<Option<Grant>, CallError> {
-        server.granted(ACQUIRE, ask, &[]).await
-    }
+    /// A lock whose owner has no lease any more is free.
+    const ACQUIRE: &str = "
+local owner = redis.call('GET', KEYS[1])
+if owner and redis.call('EXISTS', KEYS[1] .. ':lease:' .. owner) == 1 then return false end
+redis.call('SET', KEYS[1], ARGV[1])
+redis.call('SET', KEYS[1] .. ':lease:' .. ARGV[1], '', 'PX', ARGV[2])
+return redis.call('INCR', KEYS[2])";
 
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[self.how]).await
+    const RENEW: &str = "
+if ARGV[3] == 'both' and redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+return redis.call('PEXPIRE', KEYS[1] .. ':lease:' .. ARGV[1], ARGV[2])";
+
+    fn argument(&self) -> Option<String> {
+        Some(self.how.into())
     }
 
     async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {

@@ -23,12 +23,6 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     }),
 };
 
-const RELEASE: &str = "
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-redis.call('DEL', KEYS[1])
-redis.call('PUBLISH', 'fencepost:freed:' .. KEYS[1], '')
-return 1";
-
 struct MissedWakeUp {
     gap: Duration,
     twin: bool,
@@ -36,6 +30,12 @@ struct MissedWakeUp {
 
 #[async_trait]
 impl Steps for MissedWakeUp {
+    const RELEASE: &str = "
+if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+redis.call('DEL', KEYS[1])
+redis.call('PUBLISH', 'fencepost:freed:' .. KEYS[1], '')
+return 1";
+
     async fn acquire(&self, server: &Arc<Server>, want: &Want) -> Result<Grant, CallError> {
         let (ask, until) = (self.ask(want)?, Instant::now() + want.wait);
         if let Some(grant) = self.attempt(server, &ask).await? {
@@ -63,9 +63,5 @@ impl Steps for MissedWakeUp {
                 return Err(CallError::busy());
             }
         }
-    }
-
-    async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        server.checked(RELEASE, grant, &[]).await
     }
 }

@@ -1,12 +1,7 @@
 //! redlock-rb#36: it resurrects the grant after another held and released the lock.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use async_trait::async_trait;
-
-use crate::locks::client::{CallError, Grant, Mistake};
-use crate::locks::redis::{Server, Steps, open};
+use crate::locks::client::Mistake;
+use crate::locks::redis::{Steps, open};
 
 pub(crate) const MISTAKE: Mistake = Mistake {
     name: "reviving-renewal",
@@ -17,22 +12,12 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     client: Some(|cx| open(cx, RevivingRenewal)),
 };
 
-const RENEW: &str = "
+struct RevivingRenewal;
+
+impl Steps for RevivingRenewal {
+    const RENEW: &str = "
 local owner = redis.call('GET', KEYS[1])
 if owner and owner ~= ARGV[1] then return 0 end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 return 1";
-
-struct RevivingRenewal;
-
-#[async_trait]
-impl Steps for RevivingRenewal {
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        server.renewed(RENEW, grant, ttl, &[]).await
-    }
 }

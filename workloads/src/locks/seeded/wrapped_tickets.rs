@@ -3,7 +3,7 @@
 //! and always 20 digits.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 
@@ -52,6 +52,9 @@ impl WrappedTickets {
 
 #[async_trait]
 impl Steps for WrappedTickets {
+    const RENEW: &str = leased_set::RENEW;
+    const RELEASE: &str = leased_set::LEAVE;
+
     async fn acquire(&self, server: &Arc<Server>, want: &Want) -> Result<Grant, CallError> {
         let ttl = exclusive_ttl(want)?;
         let ask = Ask::new(want, ttl, self.ticket(server, &want.key).await?);
@@ -59,21 +62,9 @@ impl Steps for WrappedTickets {
         let once = || server.granted(&turn, &ask, &[]);
         let got = server.retry.until_granted(want.wait, once).await;
         if got.is_err() {
-            leased_set::leave(server, &ask.grant(None, Instant::now())).await?;
+            self.release(server, &ask.grant(None, Instant::now()))
+                .await?;
         }
         got
-    }
-
-    async fn renew(
-        &self,
-        server: &Arc<Server>,
-        grant: &Grant,
-        ttl: Duration,
-    ) -> Result<Duration, CallError> {
-        leased_set::renew(server, grant, ttl).await
-    }
-
-    async fn release(&self, server: &Arc<Server>, grant: &Grant) -> Result<bool, CallError> {
-        leased_set::leave(server, grant).await
     }
 }
