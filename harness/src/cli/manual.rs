@@ -8,7 +8,10 @@ macro_rules! pages {
         /// The name and Markdown of each page. Messages cite one as `fencepost explain NAME`.
         pub(super) const PAGES: &[(&str, &str)] = &[$(
             ($name, include_str!(concat!("../../embedded/docs/", $folder, "/", $name, ".md"))),
-        )*];
+        )*
+            // Its file has the name of a system, and of a page in docs/internals.
+            ("raftlock-operation", include_str!("../../embedded/docs/reference/raftlock.md")),
+        ];
     };
 }
 
@@ -40,7 +43,6 @@ pages! {
     "reference" / "gallery",
     "reference" / "track-record",
     "reference" / "measured",
-    "reference" / "raftlock",
     "reference" / "raftlock-api",
 }
 

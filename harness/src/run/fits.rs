@@ -300,7 +300,7 @@ mod tests {
         assert!(
             refused("fifo-waiters", "redis")
                 .unwrap()
-                .contains("no order")
+                .contains("FIFO order")
         );
         assert!(refused("fifo-waiters", "etcd").is_none());
     }

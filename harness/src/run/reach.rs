@@ -274,7 +274,7 @@ mod tests {
             );
         }
         let why = of("disk-full", true, 1).unwrap_err();
-        assert!(why.contains("no other can serve"), "{why}");
+        assert!(why.contains("another to take over"), "{why}");
         for scenario in ["minority-partition", "partial-partitions", "nodes-packets"] {
             let why = of(scenario, true, 1).unwrap_err();
             assert!(why.contains("one server"), "{scenario}: {why}");

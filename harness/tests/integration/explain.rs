@@ -110,7 +110,8 @@ fn every_page_of_the_manual_is_explained_and_in_the_index() {
         for page in fs::read_dir(repo("docs").join(folder)).unwrap() {
             let page = page.unwrap().path();
             let name = page.file_stem().unwrap().to_str().unwrap();
-            output(&format!("explain {name} --kind guide"));
+            let suffix = if name == "raftlock" { "-operation" } else { "" };
+            output(&format!("explain {name}{suffix} --kind guide"));
             assert!(index.contains(&format!("({folder}/{name}.md)")), "{name}");
         }
     }
