@@ -35,6 +35,9 @@ const OUT_LIMIT: usize = 64 << 10;
 /// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives
 /// must pass a flood.
 const TURN: usize = 32 << 10;
+/// A turn also ends after this many bytes of errors for invalid lines. An error costs far more per
+/// byte than a response, so whole turns of them on a few streams would delay keepalives by seconds.
+const ERROR_TURN: usize = 2 << 10;
 /// How often a client is looked for that sends nothing: it is asked twice whether it is there, and
 /// then it is gone.
 const QUIET: Duration = match cfg!(test) {
@@ -159,7 +162,7 @@ impl Talk {
         let (mut read_gate, mut notice_gate) = (Gate::new(), Gate::new());
         loop {
             let from = self.unread.at;
-            self.take_lines();
+            self.take_lines().await;
             handled += self.unread.at - from;
             if !self.lines.can_wait() {
                 along.set(None);
@@ -219,12 +222,17 @@ impl Talk {
         }
     }
 
-    fn take_lines(&mut self) {
+    async fn take_lines(&mut self) {
+        let mut turn_start = self.lines.out.len();
         while self.lines.has_room() && self.lines.out.len() < OUT_LIMIT {
             match self.unread.next() {
                 Some("") => {}
                 Some(line) => self.lines.request(line),
                 None => return,
+            }
+            if self.lines.out.len() >= turn_start + ERROR_TURN {
+                turn_start = self.lines.out.len();
+                tokio::task::yield_now().await;
             }
         }
     }
