@@ -118,7 +118,11 @@ impl Fressian {
         }
         match self.value()? {
             Value::Null => {}
-            Value::Map(others) => members.extend(others),
+            // Jepsen repeats `:type` and `:f` among the further fields.
+            Value::Map(mut others) => {
+                others.retain(|field| !members.contains(field));
+                members.extend(others);
+            }
             _ => {
                 return Err(Bad::at(
                     at,

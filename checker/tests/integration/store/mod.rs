@@ -234,7 +234,16 @@ impl Stream {
             }
         }
         let others = members.iter().filter(|(k, _)| !six.contains(&k.as_str()));
-        let others: Vec<_> = others.cloned().collect();
+        let mut others: Vec<_> = others.cloned().collect();
+        // Jepsen repeats these two if an operation has any further field.
+        if !others.is_empty() {
+            others.extend(
+                members
+                    .iter()
+                    .filter(|(k, _)| k == "type" || k == "f")
+                    .cloned(),
+            );
+        }
         match others.is_empty() {
             true => self.out.push(0xF7),
             false => self.map(&others, dice),
