@@ -3,11 +3,12 @@
 
     checker/benches/read.py FENCEPOST [OLDER_FENCEPOST] [--events N] [--rows N] [--runs N]
 
-It checks a JSON-lines history with each binary in turn, and then a CSV log of N and of 10 N rows
-with the first binary. It prints the medians of the wall-clock time and of the peak memory.
+It checks a JSON-lines history, and a log as CSV and as logfmt, with each binary in turn.
+It prints the medians of the wall-clock time and of the peak memory.
 """
 
 import argparse
+import itertools
 import os
 import statistics
 import subprocess
@@ -49,6 +50,12 @@ def csv_lines(rows: int) -> Iterator[str]:
                 yield f"{stamp}.{millis:03}Z,web-{host},{event},L{cycle % (LOCKS - 1)},{cycle + 1}\n"
 
 
+def logfmt_lines(rows: int) -> Iterator[str]:
+    """The same logs as `name=value` pairs."""
+    for row in itertools.islice(csv_lines(rows), 1, None):
+        yield 'ts={} level=info host={} msg="lock {}" lock={} token={}'.format(*row.split(","))
+
+
 def check(binary: str, path: Path) -> tuple[float, float]:
     """The seconds and the peak megabytes of one check."""
     started = time.perf_counter()
@@ -85,18 +92,17 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("older", nargs="?")
     parser.add_argument("--events", type=int, default=2_000_000)
-    parser.add_argument("--rows", type=int, default=100_000)
+    parser.add_argument("--rows", type=int, default=1_000_000)
     parser.add_argument("--runs", type=int, default=7)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
-        history = write(Path(scratch, "history.jsonl"), json_lines(args.events))
-        binaries = [(binary, binary, history) for binary in (args.binary, args.older) if binary]
-        compare(f"JSON lines, {args.events} events", binaries, args.runs)
-        tables = [
-            (f"{rows} rows", args.binary, write(Path(scratch, f"{rows}.csv"), csv_lines(rows)))
-            for rows in (10 * args.rows, args.rows)
-        ]
-        compare("CSV", tables, args.runs)
+        for title, lines in [
+            (f"JSON lines, {args.events} events", json_lines(args.events)),
+            (f"CSV, {args.rows} rows", csv_lines(args.rows)),
+            (f"logfmt, {args.rows} lines", logfmt_lines(args.rows)),
+        ]:
+            path = write(Path(scratch, "history"), lines)
+            compare(title, [(binary, binary, path) for binary in (args.binary, args.older) if binary], args.runs)
 
 
 if __name__ == "__main__":

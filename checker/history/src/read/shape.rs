@@ -10,9 +10,9 @@ use crate::raw::Members;
 pub struct Shape(pub Vec<(String, String)>);
 
 /// What an event or an operation can have.
-const MEMBERS: [&str; 16] = [
+const MEMBERS: [&str; 21] = [
     "index", "time", "process", "type", "f", "key", "value", "error", "call", "return", "output",
-    "owner", "fence", "ttl", "outcome", "held",
+    "owner", "fence", "ttl", "outcome", "held", "start", "end", "mode", "weight", "zone",
 ];
 const TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
 /// In place of a name: what the events call so is not read.

@@ -19,6 +19,10 @@ pub(super) struct Answer {
     pub warnings: Vec<String>,
     /// Clients that are named by text.
     pub names: Vec<(u64, Arc<str>)>,
+    /// How logs were read. The notes repeat it.
+    pub summary: Vec<String>,
+    /// The mapping of their fields.
+    pub fields: Vec<(String, String)>,
 }
 
 /// Word and exit code.
@@ -38,6 +42,8 @@ impl Answer {
             report,
             warnings,
             names,
+            summary: Vec::new(),
+            fields: Vec::new(),
         };
         answer.name_clients();
         answer
@@ -147,6 +153,7 @@ impl Answer {
     }
 
     fn text(&self, word: &str) {
+        self.summary.iter().for_each(|text| line(text));
         self.first(word);
         let r = &self.report;
         match &r.outcome {
@@ -190,7 +197,12 @@ impl Answer {
         for u in &r.unjudged {
             line(&format!("not checked: {}", counted(u.count, &u.what)));
         }
-        for note in r.notes.iter().chain(&self.warnings) {
+        for note in r
+            .notes
+            .iter()
+            .filter(|note| !self.summary.contains(note))
+            .chain(&self.warnings)
+        {
             line(&format!("note: {note}"));
         }
     }

@@ -1,8 +1,10 @@
 //! Checks a history file: as a stream if the reader knows all its fields, or else as logs.
 
+use std::time::Instant;
+
 use fencepost_checker::{
-    CheckError, Leases, ModelKind, Options, OwnerBy, Report, Unjudged, check_history, check_leases,
-    check_records, check_stream,
+    CheckError, Leases, ModelKind, Options, Outcome, OwnerBy, Report, Spent, Unjudged,
+    check_history, check_leases, check_records, check_stream,
 };
 use fencepost_history::import::{self, ImportError, Imported, Settings};
 use fencepost_history::{EventType, Process, ReadError, Value};
@@ -28,13 +30,17 @@ pub(super) struct Job<'a> {
     pub options: Options,
     pub settings: Settings,
     pub leases: Leases,
+    /// The file is read as a log even if it could be streamed.
+    pub must_import: bool,
 }
 
 impl Job<'_> {
     pub(super) fn run(&self, origin: &Origin) -> Result<Answer, Trouble> {
         let settings = &self.settings;
         let retimed = !settings.clock_skew.is_zero() || settings.time_unit.is_some();
-        let ([input], false) = (&origin.inputs[..], retimed) else {
+        let is_log =
+            self.must_import || !settings.patterns.is_empty() || settings.time_format.is_some();
+        let ([input], false) = (&origin.inputs[..], retimed || is_log) else {
             return self.imported(origin);
         };
         let first = import::survey(input, settings, FIRST_ROWS);
@@ -146,18 +152,22 @@ impl Job<'_> {
     }
 
     fn imported(&self, origin: &Origin) -> Result<Answer, Trouble> {
+        match self.check_every_reading(origin) {
+            Err(Trouble::Import(e)) if self.settings.is_late() => {
+                let report = check_records([], self.model, None, &Options::default());
+                let report = out_of_time(report.map_err(Trouble::Check)?, e.to_string());
+                Ok(Answer::new(report, Vec::new(), Vec::new()))
+            }
+            other => other,
+        }
+    }
+
+    fn check_every_reading(&self, origin: &Origin) -> Result<Answer, Trouble> {
         let logs = import::import(&origin.inputs, &self.settings).map_err(Trouble::Import)?;
-        // The import has applied these options.
-        let mut options = self.options.clone();
-        let intake = &mut options.intake;
-        (intake.map, intake.owner, intake.fence) = (Vec::new(), OwnerBy::Found, None);
-        intake.independent &= !self.settings.locks;
-        let mut leases = self.leases.clone();
-        leases.resolution = logs.resolution;
-        let report = check_records(logs.records(), self.model, self.initial.as_ref(), &options);
-        let report =
-            report.and_then(|report| check_leases(logs.records(), report, &leases, &options));
-        let mut report = with_unread(report.map_err(|e| placed(e, &logs))?, &logs.unread);
+        let mut report = with_unread(
+            self.check(&logs).map_err(|e| placed(e, &logs))?,
+            &logs.unread,
+        );
         report.notes.extend_from_slice(&logs.notes);
         report
             .unjudged
@@ -167,8 +177,58 @@ impl Job<'_> {
             }));
         let mut answer = Answer::new(report, Vec::new(), logs.names().to_vec());
         answer.add_places(|index| logs.place(index).map(ToString::to_string));
+        (answer.summary, answer.fields) = (logs.summary.clone(), logs.fields.clone());
+        let verdict = |report: &Report| match report.outcome {
+            Outcome::Violated(_) => Some(true),
+            Outcome::Linearizable if !report.is_vacuous() => Some(false),
+            _ => None,
+        };
+        // If the search gave up, another reading would only hide that.
+        if !matches!(&answer.report.outcome, Outcome::Unknown(spent) if spent.states > 0 || self.settings.is_late())
+        {
+            let check = |other: &Imported| verdict(&self.check(other).ok()?);
+            let resolved =
+                logs.into_doubts()
+                    .resolve(&origin.inputs, verdict(&answer.report), check);
+            resolved.map_err(Trouble::Import)?;
+        }
         Ok(answer)
     }
+
+    fn check(&self, logs: &Imported) -> Result<Report, CheckError> {
+        // The import has applied these options.
+        let mut options = self.options.clone();
+        let intake = &mut options.intake;
+        (intake.map, intake.owner, intake.fence) = (Vec::new(), OwnerBy::Found, None);
+        intake.independent &= !self.settings.locks;
+        let deadline = self.settings.deadline;
+        options.limit = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let mut leases = self.leases.clone();
+        leases.resolution = logs.resolution;
+        let report = check_records(logs.records(), self.model, self.initial.as_ref(), &options)?;
+        let mut is_cut = false;
+        let in_time = logs.records().take_while(|record| {
+            is_cut = record.event.index % 1024 == 0 && self.settings.is_late();
+            !is_cut
+        });
+        let report = check_leases(in_time, report, &leases, &options)?;
+        let reason = "the time limit was reached before the leases were checked: raise --limit";
+        Ok(if is_cut {
+            out_of_time(report, reason.into())
+        } else {
+            report
+        })
+    }
+}
+
+fn out_of_time(mut report: Report, reason: String) -> Report {
+    report.outcome = Outcome::Unknown(Spent {
+        reason,
+        ..Spent::default()
+    });
+    (report.violations, report.holding, report.picture) = (Vec::new(), Vec::new(), None);
+    (report.undecided, report.held, report.violated) = (report.keys, 0, 0);
+    report
 }
 
 /// Gives an error about an event the file and line that the event came from.

@@ -2,6 +2,7 @@
 
 mod answer;
 mod job;
+mod mapping;
 mod origin;
 mod propose;
 
@@ -9,18 +10,19 @@ use std::fs::File;
 use std::io::{BufWriter, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_checker::judge::{JudgeError, judge};
 use fencepost_checker::{
     CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, OwnerBy, exit,
 };
-use fencepost_history::import::{Settings, Unit, Zone};
-use fencepost_history::{F, ReadError, Reading, Shape, Value, Writer, units};
+use fencepost_history::import::{Settings, Unit};
+use fencepost_history::{F, ReadError, Value, Writer, units};
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
 
 use self::job::{Job, Trouble};
+use self::mapping::Mapping;
 use self::origin::Origin;
 use super::process::fail;
 use super::show;
@@ -33,9 +35,9 @@ use crate::scenario::absolute_time;
 /// For a run folder, this repeats all checks and writes verdict.json.
 ///
 /// A history file or Jepsen store folder is checked for linearizability against --model. The file
-/// may be JSON lines, a JSON array, CSV, logfmt, Jepsen's EDN or text format, or test.jepsen, and
-/// may be compressed with gzip or zstd. Several files, such as the logs of several hosts, are
-/// merged by time.
+/// may be JSON lines, a JSON array, CSV, an application log, Jepsen's EDN or text format, or
+/// test.jepsen, and may be compressed with gzip or zstd. Several files, such as the logs of several
+/// hosts, are merged by time.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// A run folder, one or more history or log files, or - for standard input
@@ -49,7 +51,7 @@ pub(crate) struct Args {
     /// JSON
     #[arg(long)]
     initial: Option<String>,
-    /// Stop searching after this time, such as 30s
+    /// Stop reading and searching after this time, such as 30s
     #[arg(long, value_parser = absolute_time)]
     limit: Option<Duration>,
     /// The memory limit for reading and searching, such as 500MB or 4GiB
@@ -58,12 +60,6 @@ pub(crate) struct Args {
     /// The algorithm: auto, fast, search, or both to compare their results
     #[arg(long, default_value = "auto")]
     engine: Engine,
-    /// Skip and count the operations with this name; may be repeated
-    #[arg(long, value_name = "NAME")]
-    ignore: Vec<String>,
-    /// Rename an operation, such as get=read; may be repeated
-    #[arg(long, value_name = "OLD=NEW", value_parser = mapped)]
-    map: Vec<(String, String)>,
     /// Check each key separately; values are [key value] pairs, as with Jepsen's independent keys,
     /// or objects with a key and a value
     #[arg(long)]
@@ -79,23 +75,18 @@ pub(crate) struct Args {
     /// A token value that means "no token", such as Hazelcast's 0
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     no_fence: Option<i128>,
-    /// Read a history that uses other field names
-    ///
-    /// For events, write a mapping such as process=client,time=ts,f=op. If each record is a whole
-    /// operation, write call=start,return=end,output=result. Event types can be renamed too, such
-    /// as ok=success.
-    #[arg(long, value_name = "OURS=THEIRS,…")]
-    fields: Option<Shape>,
+    #[command(flatten)]
+    reading: Mapping,
+    /// Read the logs with the options that --save-mapping wrote to this file
+    #[arg(long, value_name = "FILE")]
+    mapping: Option<PathBuf>,
+    /// Write how the logs were read to this new TOML file
+    #[arg(long, value_name = "FILE")]
+    save_mapping: Option<PathBuf>,
     /// The most by which the clocks of any two hosts differ, such as 100ms; every operation is
     /// made this much longer
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     clock_skew: Option<Duration>,
-    /// The unit of times that are plain numbers: s, ms, us or ns
-    #[arg(long, value_name = "UNIT")]
-    time_unit: Option<Unit>,
-    /// The zone of timestamps that have none, such as UTC or +02:00
-    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
-    time_zone: Option<Zone>,
     /// The lease of grants that do not give their own, such as 30s
     #[arg(long, value_name = "DURATION", value_parser = lease)]
     ttl: Option<Duration>,
@@ -181,7 +172,17 @@ fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
     if let Some(Err(e)) = args.html.as_deref().map(outputs::check_file) {
         return fail(exit::USAGE, e);
     }
-    let settings = args.settings();
+    let mapping = args
+        .mapping
+        .as_deref()
+        .map_or(Ok(args.reading.clone()), |file| {
+            args.reading.over_file(file)
+        });
+    let (settings, mapping) =
+        match mapping.and_then(|mapping| Ok((args.settings(&mapping)?, mapping))) {
+            Ok(both) => both,
+            Err(e) => return fail(exit::USAGE, e),
+        };
     let origin = match Origin::open(paths, settings.reading.clone()) {
         Ok(origin) => origin,
         Err(e) => return fail(exit::USAGE, e),
@@ -198,9 +199,12 @@ fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
     };
     match job.run(&origin) {
         Ok(answer) => {
-            if let Some(to) = &args.html
-                && let Err(e) = answer.page(&origin.name, to)
-            {
+            let page = args.html.iter().map(|to| answer.page(&origin.name, to));
+            let saved = args
+                .save_mapping
+                .iter()
+                .map(|to| mapping.save(&answer.fields, to));
+            if let Some(e) = page.chain(saved).find_map(Result::err) {
                 return fail(exit::USAGE, e);
             }
             answer.tell(args.json)
@@ -211,14 +215,12 @@ fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
 
 impl Args {
     /// How the files are read, as far as that does not depend on the model.
-    fn settings(&self) -> Settings {
-        let mut settings = Settings::default();
-        settings.reading = Reading {
-            longest: (self.memory / 32).clamp(1 << 20, 64 << 20) as usize,
-            shape: self.fields.clone().unwrap_or_default(),
-        };
-        settings.map.clone_from(&self.map);
-        settings.ignore.clone_from(&self.ignore);
+    fn settings(&self, mapping: &Mapping) -> Result<Settings, String> {
+        let mut settings = mapping.settings()?;
+        settings.reading.longest = (self.memory / 32).clamp(1 << 20, 64 << 20) as usize;
+        settings.deadline = self
+            .limit
+            .and_then(|limit| Instant::now().checked_add(limit));
         settings.has_initial = self.initial.is_some();
         settings.independent = self.independent;
         settings.owner = match &self.owner {
@@ -227,11 +229,9 @@ impl Args {
             _ => None,
         };
         settings.fence.clone_from(&self.fence);
-        settings.time_unit = self.time_unit;
-        settings.time_zone = self.time_zone;
         settings.clock_skew = self.clock_skew.unwrap_or_default();
         settings.memory = Some(self.memory);
-        settings
+        Ok(settings)
     }
 
     fn job<'a>(
@@ -255,7 +255,7 @@ impl Args {
         }
         let mut leases = Leases::default();
         (leases.ttl, leases.ttl_unit) = (self.ttl, self.ttl_unit);
-        leases.unit_is_certain = self.time_unit.is_some();
+        leases.unit_is_certain = settings.time_unit.is_some();
         let options = Options {
             engine: self.engine,
             limit: self.limit,
@@ -263,7 +263,7 @@ impl Args {
             bound_process: true,
             intake: Intake {
                 ignore: settings.ignore.clone(),
-                map: self.map.clone(),
+                map: settings.map.clone(),
                 independent: self.independent,
                 owner: self.owner.clone().unwrap_or_default(),
                 fence: self.fence.clone(),
@@ -280,6 +280,7 @@ impl Args {
             options,
             settings,
             leases,
+            must_import: self.save_mapping.is_some() || self.mapping.is_some(),
         })
     }
 }
@@ -343,13 +344,6 @@ fn keep(origin: &Origin, here: &Path) -> Result<PathBuf, Box<dyn std::error::Err
     Ok(kept)
 }
 
-fn mapped(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((from, to)) if !from.is_empty() && !to.is_empty() => Ok((from.into(), to.into())),
-        _ => Err("write it as get=read".into()),
-    }
-}
-
 fn lease(text: &str) -> Result<Duration, String> {
     let lease = units::duration(text).map_err(|e| e.to_string())?;
     if lease < Duration::from_millis(1) {
@@ -369,6 +363,8 @@ fn initial(text: &str) -> Result<Value, String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::Reading;
+
     use super::*;
 
     #[test]

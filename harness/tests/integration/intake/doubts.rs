@@ -31,7 +31,7 @@ fn expect_files(files: &[(&str, &str)], exit: i32, says: &str) {
 fn a_file_without_events_or_keys_is_named() {
     let good = log(&["host=a msg=acquired lock=o"]);
     let other = log(&["host=b msg=\"became leader\""]);
-    for text in [other.as_str(), "{\"log\":\"msg=acquired\"}\n", ""] {
+    for text in [other.as_str(), "{\"log\":\"started\"}\n", ""] {
         expect_files(
             &[("a.log", &good), ("b.log", text)],
             6,
@@ -176,20 +176,22 @@ fn locks_that_only_a_message_names_are_not_merged() {
         "host=b msg=\"acquired lock 2\"",
     ]);
     resolved_by(&text, OWNED, "--fields key=-", 1);
-    let said = expect(
-        text.replace("lock 1", "lock orders"),
+    resolved_by(&text, OWNED, "--fields key=msg.lock", 0);
+    let named = text.replace("lock 1", "lock orders");
+    resolved_by(&named, OWNED, "--fields key=msg.lock", 0);
+    expect(
+        named.replace("lock 2", "lock orders"),
         OWNED,
-        6,
-        "name of a lock",
+        1,
+        "key orders",
     );
-    assert!(!said.contains("--map"), "{said}");
 }
 
 #[test]
 fn errors_suggest_only_what_works() {
     let holds =
         "host,lock,acquired_at,released_at\na,o,2026-03-01T12:00:01Z,2026-03-01T12:00:04Z\n";
-    expect(holds, OWNED, 6, "write two rows");
+    expect(holds, OWNED, 0, "start=acquired_at, end=released_at");
     let random = log(&["host=a msg=acquired lock=o token=ab-12"]);
     expect(&random, LEASED, 6, OWNED);
     expect(&random, OWNED, 0, "1 operation (");

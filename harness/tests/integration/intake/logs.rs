@@ -62,7 +62,7 @@ fn times_that_leave_the_order_open_are_refused() {
     resolved_by(
         &OVERLAP.replace("ts=", "when="),
         FENCED,
-        "--fields 'time=when'",
+        "--fields time=when",
         1,
     );
     let two = OVERLAP.replace("host=", "timestamp=2026-03-01T13:00:00Z host=");
@@ -188,7 +188,7 @@ fn a_message_is_a_grant_only_if_all_its_words_say_so() {
         "--ignore 'lock already acquired'",
         0,
     );
-    resolved_by(&with("won"), FENCED, "--map 'won=acquired'", 1);
+    resolved_by(&with("won"), FENCED, "--map won=acquired", 1);
     let noisy = format!(
         "{OVERLAP}ts=2026-03-01T12:00:01Z msg=\"request served\" status=200\n\tat Main.run\nevent=shutdown\n"
     );
@@ -386,8 +386,6 @@ fn the_example_in_the_manual() {
         .filter(|line| line.starts_with("ts="))
         .flat_map(|line| [line, "\n"])
         .collect();
-    let note = example()
-        .find(|line| line.starts_with("note: read as"))
-        .unwrap();
+    let note = example().find(|line| line.starts_with("read as")).unwrap();
     expect(logs, FENCED, 1, note);
 }

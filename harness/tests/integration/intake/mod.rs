@@ -7,6 +7,7 @@ mod cases;
 mod doubts;
 mod generated;
 mod kinds;
+mod layouts;
 mod leases;
 mod logs;
 

@@ -4,19 +4,33 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use super::fields::{Field, Fields};
-use super::names::{Role, has_word};
-use super::phrase::{self, Phrase, event_type};
+use super::mapping::{Field, Fields, NONE};
+use super::names::{Rank, Role, has_word};
+use super::phrase::{self, Phrase, event_type, has_digit, unquoted};
 use super::settings::Settings;
 use crate::raw::{bare, type_of};
 use crate::{EventType, Value, printable};
 
+/// The most messages whose meaning is remembered.
+const MOST_MESSAGES: usize = 4096;
+
+#[derive(Clone)]
 pub(super) struct Action {
     pub f: Arc<str>,
     /// `None` if the row only names the operation.
     pub kind: Option<EventType>,
     /// A field gave the type, rather than the tense of a message.
     pub typed: bool,
+}
+
+/// Why a row is not an operation.
+pub(super) enum NoAction {
+    Unrelated,
+    /// Its message is not known, and it names a lock or an owner.
+    Unknown(Arc<str>),
+    /// Its message is not known. That is harmless in a log whose events name their lock in a field.
+    Keyless(Arc<str>),
+    Invalid(String),
 }
 
 pub(super) fn is_lock_operation(f: &str) -> bool {
@@ -66,18 +80,22 @@ fn has_result(fields: &Fields<'_>) -> bool {
 pub(super) struct Actions<'s> {
     settings: &'s Settings,
     phrases: HashMap<Arc<str>, Phrase>,
-    /// The error for the last unrelated row, if it is unrelated only in a log whose events have
-    /// keys.
-    pub doubt: Option<String>,
+    values: HashMap<Arc<str>, Vec<(&'static str, String)>>,
+    /// An option says that all events are about one lock.
+    has_one_lock: bool,
 }
+
+/// A field that may name the operation, its text after `--map`, and what that text says.
+type Named<'f, 'r> = (&'f Field<'r>, Arc<str>, Phrase);
 
 impl<'s> Actions<'s> {
     pub(super) fn new(settings: &'s Settings) -> Self {
-        let phrases = HashMap::new();
+        let mut pairs = settings.reading.shape.0.iter();
         Actions {
             settings,
-            phrases,
-            doubt: None,
+            phrases: HashMap::new(),
+            values: HashMap::new(),
+            has_one_lock: pairs.any(|(ours, theirs)| ours == "key" && theirs == NONE),
         }
     }
 
@@ -89,53 +107,113 @@ impl<'s> Actions<'s> {
     }
 
     fn phrase(&mut self, text: &Arc<str>) -> Phrase {
-        if let Some(known) = self.phrases.get(text) {
-            return *known;
-        }
-        if self.phrases.len() > 4096 {
+        if self.phrases.len() > MOST_MESSAGES {
             self.phrases.clear();
         }
-        let parsed = phrase::parse(text);
-        self.phrases.insert(text.clone(), parsed);
-        parsed
+        *self
+            .phrases
+            .entry(text.clone())
+            .or_insert_with(|| phrase::parse(text))
     }
 
-    /// The action of a row, or `None` if the row is about something else.
-    pub(super) fn read(&mut self, fields: &Fields<'_>) -> Result<Option<Action>, String> {
-        let named = match fields.get(Role::F)? {
-            Some(field) => Some(field),
-            None => fields.get_if(Role::Message, |_| self.settings.locks)?,
+    /// The values that only the row's message has, such as the name of its lock.
+    pub(super) fn values_in_message(&mut self, fields: &Fields<'_>) -> Vec<(Arc<str>, Value)> {
+        let texts = fields
+            .candidates(Role::F)
+            .chain(fields.candidates(Role::Message));
+        let Some(text) = texts.map(Field::text).find(|text| text.contains(' ')) else {
+            return Vec::new();
         };
-        let is_about_lock = fields.has(Role::Key) || fields.has(Role::Owner);
-        let text = named.map(|field| self.mapped(field, fields));
-        let parsed = text.as_ref().map(|text| self.phrase(text));
-        let is_message = named.is_some_and(|field| field.role == Role::Message)
-            || text.as_ref().is_some_and(|text| text.contains(' '));
-        if self.settings.locks
-            && !is_about_lock
-            && self.is_unrelated(fields, text.as_ref(), is_message)
-        {
-            return Ok(None);
+        if self.values.len() > MOST_MESSAGES {
+            self.values.clear();
         }
-        let (kind, verb) = self.progress(fields)?;
-        let typed = kind.is_some() || verb.is_some();
-        if let Some((f, tense)) = verb {
-            let (f, kind) = (f.into(), kind.or(tense));
-            return Ok(Some(Action { f, kind, typed }));
+        let values = self
+            .values
+            .entry(text.clone())
+            .or_insert_with(|| phrase::values(&text));
+        let is_new = |value: &str| !names(fields).any(|field| *field.text() == *value);
+        let new = values.iter().filter(|(_, value)| is_new(value));
+        new.map(|(name, value)| ((*name).into(), Value::Str(value.as_str().into())))
+            .collect()
+    }
+
+    /// The field that says most about the operation. Others that contradict it become rivals.
+    fn named<'f, 'r>(&mut self, fields: &'f Fields<'r>) -> Option<Named<'f, 'r>> {
+        let is_plain = fields.own_format || !self.settings.locks;
+        let only = is_plain.then(|| fields.get(Role::F));
+        let mut all: Vec<&Field<'r>> = match only {
+            Some(field) => field.into_iter().collect(),
+            None => fields
+                .candidates(Role::F)
+                .chain(fields.candidates(Role::Message))
+                .collect(),
+        };
+        if all.iter().any(|field| field.rank() == Rank::Chosen) {
+            all.retain(|field| field.rank() == Rank::Chosen);
         }
-        let (Some(text), Some(parsed)) = (text, parsed) else {
-            if typed || is_about_lock {
-                return Err("no field names the operation: name one with --fields f=NAME".into());
+        let read = |field| {
+            let text = self.mapped(field, fields);
+            (field, text.clone(), self.phrase(&text))
+        };
+        let all: Vec<Named<'f, 'r>> = all.into_iter().map(read).collect();
+        let best = all.iter().min_by_key(|(field, text, phrase)| {
+            let is_operation = matches!(phrase, Phrase::Operation(..));
+            (
+                !phrase.has_tense() && !self.settings.ignores(text),
+                !is_operation,
+                field.rank(),
+            )
+        })?;
+        for (field, text, phrase) in &all {
+            if let (Phrase::Operation(f, tense), Phrase::Operation(read, as_read)) =
+                (phrase, &best.2)
+                && (f != read || tense.is_some() && tense != as_read)
+                && field.rank() != Rank::Chosen
+                && phrase::has_verb(text)
+            {
+                field.column.rival.set(Some(Role::F));
             }
-            return Ok(None);
+        }
+        Some(best.clone())
+    }
+
+    pub(super) fn read(&mut self, fields: &Fields<'_>) -> Result<Action, NoAction> {
+        let named = self.named(fields);
+        let is_field = |field: &Field<'_>| !field.path().starts_with("msg.");
+        let is_about_lock = fields
+            .candidates(Role::Key)
+            .chain(fields.candidates(Role::Owner))
+            .any(is_field);
+        if self.settings.locks && !is_about_lock {
+            self.require_operation(fields, named.as_ref())?;
+        }
+        let has_tense = named.as_ref().is_some_and(|named| named.2.has_tense());
+        let (kind, verb) = self
+            .progress(fields, has_tense)
+            .map_err(NoAction::Invalid)?;
+        let typed = kind.is_some() || verb.is_some();
+        let action = |f: Arc<str>, kind| Ok(Action { f, kind, typed });
+        if let Some((f, tense)) = verb {
+            return action(f.into(), kind.or(tense));
+        }
+        let Some((field, text, parsed)) = named else {
+            return Err(match typed || is_about_lock {
+                true => NoAction::Invalid(
+                    "no field names the operation: name one with --fields f=NAME".into(),
+                ),
+                false => NoAction::Unrelated,
+            });
         };
-        let ignored = self.settings.ignore.iter().any(|name| **name == *text);
+        field.mark_used();
+        let is_message = field.role == Role::Message || text.contains(' ');
+        let ignored = self.settings.ignores(&text);
         match parsed {
             Phrase::Operation(f, tense) if self.settings.locks && !ignored => {
-                let tense = tense.or_else(|| self.tense_of_message(fields, f));
-                if is_message && tense.or(kind).is_none() && !has_result(fields) {
-                    return Err(unknown_message(&text, fields));
+                let is_open = tense.or(kind).is_none() && !has_result(fields);
+                if is_message && is_open {
+                    return Err(NoAction::Unknown(text));
                 }
+                let tense = tense.or_else(|| self.tense_of_message(fields, f, is_open));
                 // In a message, "failed" does not promise that a release had no effect.
                 let doubtful = f != "acquire" && tense == Some(EventType::Fail);
                 let tense = if doubtful {
@@ -145,102 +223,146 @@ impl<'s> Actions<'s> {
                 };
                 let negative =
                     tense.filter(|t| kind == Some(EventType::Ok) && *t != EventType::Invoke);
-                let (f, kind) = (f.into(), negative.or(kind).or(tense));
-                Ok(Some(Action { f, kind, typed }))
+                action(f.into(), negative.or(kind).or(tense))
             }
             // The checker refuses or counts operations that its model does not know.
-            _ if typed || !self.settings.locks => Ok(Some(Action {
-                f: text,
-                kind,
-                typed,
-            })),
-            Phrase::Unrelated if ignored && is_message => Ok(None),
-            _ if ignored || &*text == "held" => {
-                let kind = Some(EventType::Ok);
-                Ok(Some(Action {
-                    f: text,
-                    kind,
-                    typed,
-                }))
+            _ if !self.settings.locks || typed && (fields.own_format || !is_message) => {
+                action(text, kind)
             }
-            _ => Err(unknown_message(&text, fields)),
+            _ if ignored && is_message && !parsed.has_tense() => Err(NoAction::Unrelated),
+            _ if ignored || &*text == "held" => action(text, kind.or(Some(EventType::Ok))),
+            _ => Err(NoAction::Unknown(text)),
         }
     }
 
-    /// Whether a row that names no lock and no owner is about something else than a lock.
-    fn is_unrelated(
+    /// Requires that a row which names no lock and no owner is about a lock all the same.
+    fn require_operation(
         &mut self,
         fields: &Fields<'_>,
-        text: Option<&Arc<str>>,
-        is_message: bool,
-    ) -> bool {
+        named: Option<&Named<'_, '_>>,
+    ) -> Result<(), NoAction> {
         let mut words = fields
             .candidates(Role::Type)
             .chain(fields.candidates(Role::Outcome));
         let is_operation = words.any(|field| {
             let word = field.text();
             field.role == Role::Type && self.chosen_type(&word).or(event_type(&word)).is_some()
-                || matches!(self.phrase(&word), Phrase::Operation(..))
+                || matches!(self.phrase(&word), Phrase::Operation(..)) && phrase::has_verb(&word)
         });
-        let Some(text) = text.filter(|_| !is_operation) else {
-            return !is_operation;
+        let Some((field, text, phrase)) = named.filter(|_| !is_operation) else {
+            return is_operation.then_some(()).ok_or(NoAction::Unrelated);
         };
-        let lower = text.to_lowercase();
-        match self.phrase(text) {
-            Phrase::Unrelated if is_message => true,
-            Phrase::Operation(..) => false,
-            _ if lower.contains("lock") || lower.contains("lease") || lower == "held" => false,
-            _ if self.settings.ignore.iter().any(|name| **name == **text) => false,
-            _ => {
-                self.doubt = Some(unknown_message(text, fields));
-                true
-            }
+        let is_message = field.role == Role::Message || text.contains(' ');
+        // Without a verb, "lock service started" would be an attempt on the lock "service".
+        let is_prose = is_message
+            && fields.has(Role::Key)
+            && !phrase::has_verb(text)
+            && *phrase != Phrase::Operation("acquire", Some(EventType::Fail));
+        match phrase {
+            Phrase::Unrelated if is_message => Err(NoAction::Unrelated),
+            _ if self.settings.ignores(text) || &**text == "held" => Ok(()),
+            Phrase::Operation(..) if !is_prose => Ok(()),
+            Phrase::Unclear if phrase::has_verb(text) && !text.contains('(') => Ok(()),
+            _ => Err(NoAction::Keyless(text.clone())),
         }
     }
 
     /// The name of the operation, after `--map`.
     fn mapped(&self, field: &Field<'_>, fields: &Fields<'_>) -> Arc<str> {
         let mut text = field.text();
-        let Settings { map, ignore, .. } = self.settings;
-        let mut given = map.iter().map(|(from, _)| from).chain(ignore);
-        if self.settings.locks && text.contains(' ') && !given.any(|name| **name == *text) {
-            text = without_names(&text, fields);
+        let Settings { map, locks, .. } = self.settings;
+        let target = |text: &str| {
+            map.iter()
+                .find(|(from, _)| from == bare(text))
+                .map(|(_, to)| to)
+        };
+        let is_given = |text: &str| target(text).is_some() || self.settings.ignores(text);
+        if *locks && text.contains(' ') && !is_given(&text) {
+            text = self.without_names(&text, fields);
         }
-        match map.iter().find(|(from, _)| from == bare(&text)) {
-            Some((_, to)) if self.settings.locks && has_word("busy failed refused", to) => {
-                "acquire failed".into()
-            }
+        if *locks && text.contains(' ') && has_digit(&text) && !is_given(&text) {
+            let words = text
+                .split(' ')
+                .map(|word| if has_digit(word) { "*" } else { word });
+            text = words.collect::<Vec<_>>().join(" ").into();
+        }
+        match target(&text) {
+            Some(to) if *locks && has_word("busy failed refused", to) => "acquire failed".into(),
             // A message that stands for an operation reports its completion.
-            Some((_, to))
-                if self.settings.locks && (field.role == Role::Message || text.contains(' ')) =>
-            {
+            Some(to) if *locks && (field.role == Role::Message || text.contains(' ')) => {
                 format!("{to} ok").into()
             }
-            Some((_, to)) => to.as_str().into(),
+            Some(to) => to.as_str().into(),
             None if text.starts_with(':') => bare(&text).into(),
             None => text,
         }
     }
 
-    /// What the message says about an operation that another field names.
-    fn tense_of_message(&mut self, fields: &Fields<'_>, f: &str) -> Option<EventType> {
-        let message = fields.candidates(Role::Message).next()?;
-        match self.phrase(&message.text()) {
-            Phrase::Operation(same, tense) if same == f => tense,
-            _ => None,
+    /// Removes the lock, owner and host that a message repeats, as in "web-0 acquired lock orders".
+    fn without_names(&self, message: &Arc<str>, fields: &Fields<'_>) -> Arc<str> {
+        let mut known: Vec<Arc<str>> = names(fields).map(Field::text).collect();
+        if self.has_one_lock {
+            known.extend(
+                phrase::values(message)
+                    .into_iter()
+                    .map(|(_, value)| value.into()),
+            );
         }
+        let is_name = |word: &str| {
+            let word = unquoted(word);
+            let is_in =
+                |name: &Arc<str>| **name == *word || name.split(' ').any(|part| part == word);
+            known.iter().any(is_in) && !phrase::is_known(word)
+        };
+        if !message.split(' ').any(is_name) {
+            return message.clone();
+        }
+        let words: Vec<&str> = message.split(' ').filter(|word| !is_name(word)).collect();
+        words.join(" ").into()
+    }
+
+    /// What the message says about an operation that another field names. If nothing else gives a
+    /// result, a message such as "failed: held by another host" does.
+    fn tense_of_message(
+        &mut self,
+        fields: &Fields<'_>,
+        f: &str,
+        is_open: bool,
+    ) -> Option<EventType> {
+        let message = fields.candidates(Role::Message).next()?;
+        let tense = match self.phrase(&message.text()) {
+            Phrase::Operation(same, tense) if same == f => tense,
+            _ if is_open => phrase::tense(&message.text()),
+            _ => None,
+        };
+        tense.inspect(|_| message.mark_used())
     }
 
     /// The type from the fields `type` and `status`, and the operation if they name one too, as in
-    /// `status=released`.
+    /// `status=released`. `has_tense` is true if a message already tells both.
     fn progress(
         &mut self,
         fields: &Fields<'_>,
+        has_tense: bool,
     ) -> Result<(Option<EventType>, Option<Verb>), String> {
         let (mut kind, mut verb) = (None, None);
         for role in [Role::Type, Role::Outcome] {
             let settled = kind.is_some_and(|kind| kind != EventType::Ok);
-            let Some(field) = fields.get_if(role, |_| !settled)? else {
+            // Next to "lock acquired", `status=info` is a level and `type=lock` is a category.
+            let is_other = |field: &Field<'_>| {
+                let word = field.text().to_lowercase();
+                let is_type = self
+                    .chosen_type(&field.text())
+                    .or(event_type(&word))
+                    .is_some();
+                has_word("info debug notice warn warning", &word)
+                    || !is_type
+                        && (role == Role::Type
+                            || field.rank() == Rank::Weak
+                            || phrase::has_verb(&word))
+            };
+            let matters = |field: &Field<'_>| !has_tense || fields.own_format || !is_other(field);
+            let Some(field) = fields.get_if(role, |field| !settled && matters(field)) else {
                 continue;
             };
             let word = if *field.value == Value::Null {
@@ -254,12 +376,16 @@ impl<'s> Actions<'s> {
             } else if let (Phrase::Operation(f, tense), true) =
                 (self.phrase(&word), self.settings.locks)
             {
-                verb = Some((f, tense));
+                // `op=release type=lock` is no acquire.
+                let is_category =
+                    !phrase::has_verb(&word) && tense.is_none() && fields.has(Role::F);
+                verb = verb.or((!is_category).then_some((f, tense)));
             } else if role == Role::Type || self.settings.locks && truth(&field.value).is_none() {
-                let (name, word) = (field.path(), printable(&word));
+                let (name, word, option) = (field.shown(), printable(&word), role.option());
                 return Err(format!(
                     "`{word}` in the field `{name}` is not a known result: say what it means with \
-                     --fields ok={word}, or likewise with invoke, fail (no effect) or info (unknown)"
+                     --fields ok={word}, or likewise with invoke, fail (no effect) or info \
+                     (unknown); if the field is no result, use --fields {option}=-"
                 ));
             }
         }
@@ -270,41 +396,13 @@ impl<'s> Actions<'s> {
 /// An operation, and its progress if the word for it tells that.
 type Verb = (&'static str, Option<EventType>);
 
-/// Removes the lock, owner and host that a message repeats, as in "web-0 acquired lock orders".
-fn without_names(message: &str, fields: &Fields<'_>) -> Arc<str> {
-    let roles = [Role::Key, Role::Owner, Role::Source, Role::Client];
-    let names = roles.into_iter().flat_map(|role| fields.candidates(role));
-    let names: Vec<Arc<str>> = names.map(Field::text).collect();
-    let is_name = |word: &str| {
-        let word = word.trim_matches(['"', '\'', '.', ',', ':', '[', ']']);
-        names.iter().any(|name| **name == *word) && !phrase::is_known(word)
-    };
-    let words: Vec<&str> = message.split(' ').filter(|word| !is_name(word)).collect();
-    words.join(" ").into()
-}
-
-fn unknown_message(text: &str, fields: &Fields<'_>) -> String {
-    let keyless = !fields.has(Role::Key) && !fields.is_disabled(Role::Key);
-    let quoted = printable(text).replace('\'', "'\\''");
-    // Mapping "acquired lock orders" and "acquired lock users" would merge two locks.
-    if keyless && phrase::has_tense(text) {
-        let advice = name_in_message(text);
-        return format!("{advice}; if this is not a lock event, use --ignore '{quoted}'");
-    }
-    let text = quoted;
-    format!(
-        "'{text}' is not a known lock event: leave it out with --ignore '{text}', or say what it \
-         means with --map '{text}=acquired', or likewise with acquiring, released or renewed; if \
-         the lock was not granted, use --map '{text}=acquire failed'"
-    )
-}
-
-/// The error for a message that may be the only place where the lock is named.
-pub(super) fn name_in_message(text: &str) -> String {
-    format!(
-        "'{}' may contain the name of a lock, which is only read from a field: add one, such as \
-         lock=NAME, or name it with --fields key=NAME; if all events are about one lock, use \
-         --fields key=-",
-        printable(text)
-    )
+/// The fields whose values a message may repeat. A word next to "lock" only names the lock if no
+/// real field does.
+fn names<'f, 'r>(fields: &'f Fields<'r>) -> impl Iterator<Item = &'f Field<'r>> {
+    use Role::{Client, Host, Key, Owner, Process, Thread};
+    let keys = fields.candidates(Key).count();
+    fields.all.iter().filter(move |field| match field.role {
+        Key => keys == 1 || field.path() != "msg.lock",
+        role => matches!(role, Owner | Host | Thread | Client | Process),
+    })
 }

@@ -4,18 +4,14 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 
-use super::action::is_lock_operation;
-use super::entry::Entry;
+use super::entry::{Entry, Extent};
 use super::settings::{ImportError, Settings};
-use super::timeline::Timed;
 use crate::{EventType, Value, printable};
 
 /// An operation, by the positions of its entries. If one row tells all of it, they are the same.
 pub(super) struct Call {
     pub first: usize,
     pub last: Option<usize>,
-    /// The owner, if it is an operation on a lock.
-    pub owner: Option<Arc<str>>,
 }
 
 #[derive(Default)]
@@ -31,48 +27,44 @@ pub(super) struct Calls {
     pub late: u64,
     /// The number of releases of grants that were already reported as lost.
     pub after_loss: u64,
+    /// The number of attempts to acquire whose outcome was not logged.
+    pub abandoned: u64,
+    /// The number of releases by an owner that had no grant.
+    pub orphans: u64,
+    /// The number of grants to an owner that already had one.
+    pub reentries: u64,
 }
 
 impl Call {
-    pub(super) fn entries<'e>(&self, entries: &'e [Timed]) -> (&'e Entry, Option<&'e Entry>) {
-        (
-            &entries[self.first].entry,
-            self.last.map(|last| &entries[last].entry),
-        )
+    pub(super) fn entries<'e>(&self, entries: &'e [Entry]) -> (&'e Entry, Option<&'e Entry>) {
+        (&entries[self.first], self.last.map(|last| &entries[last]))
     }
 
-    pub(super) fn key<'e>(&self, entries: &'e [Timed]) -> Option<&'e Arc<str>> {
+    pub(super) fn key<'e>(&self, entries: &'e [Entry]) -> Option<&'e Arc<str>> {
         let (first, last) = self.entries(entries);
         first.key.as_ref().or_else(|| last?.key.as_ref())
     }
 
-    /// A lock field of the completion, or else of the invocation.
-    pub(super) fn field<'e>(&self, entries: &'e [Timed], name: &str) -> Option<&'e Value> {
-        let (first, last) = self.entries(entries);
-        last.and_then(|last| last.lock.get(name))
-            .or_else(|| first.lock.get(name))
-    }
-
     /// Whether the completion says that the lock was granted or held, if it says so at all.
-    pub(super) fn held<'e>(&self, entries: &'e [Timed]) -> Option<&'e Value> {
+    pub(super) fn held(&self, entries: &[Entry]) -> Option<Option<bool>> {
         let (first, last) = self.entries(entries);
         let last = last?;
         let single = self.last == Some(self.first);
         let repeats = if single {
             last.lock.key_by_value
         } else {
-            first.value == last.value
+            first.get("value") == last.get("value")
         };
         last.lock
-            .get("held")
+            .held
             .filter(|_| !(last.lock.held_by_value && repeats))
     }
 
     /// Whether it succeeded, or may have because it returned 0.
-    pub(super) fn succeeded(&self, entries: &[Timed]) -> bool {
+    pub(super) fn succeeded(&self, entries: &[Entry]) -> bool {
         let kind = self.entries(entries).1.and_then(|last| last.action.kind);
         let zero = self.entries(entries).1.is_some_and(|last| last.lock.zero);
-        kind == Some(EventType::Ok) && (zero || self.held(entries) != Some(&Value::Bool(false)))
+        kind == Some(EventType::Ok) && (zero || self.held(entries) != Some(Some(false)))
     }
 }
 
@@ -80,9 +72,8 @@ impl Call {
 /// "acquire" is the request. In any other log, it is the grant.
 pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result<(), ImportError> {
     let paired = entries.iter().any(is_typed_invocation);
-    let succeeded = |e: &&Entry| {
-        e.action.kind == Some(EventType::Ok) && e.lock.get("held") != Some(&Value::Bool(false))
-    };
+    let succeeded =
+        |e: &&Entry| e.action.kind == Some(EventType::Ok) && e.lock.held != Some(Some(false));
     let completed: HashSet<Arc<str>> = entries
         .iter()
         .filter(succeeded)
@@ -92,13 +83,13 @@ pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result
         .iter_mut()
         .filter(|entry| entry.action.kind.is_none())
     {
-        let whole = entry.returned.is_some();
+        let whole = entry.extent != Extent::Event;
         if !whole && (paired || !settings.locks) {
             return Err(entry
                 .place
                 .error("type is missing; if it has another name here, --fields type=NAME"));
         }
-        entry.action.kind = Some(match (whole, &entry.error) {
+        entry.action.kind = Some(match (whole, entry.get("error")) {
             (_, Some(_)) => EventType::Info,
             (false, None) if completed.contains(&entry.action.f) => EventType::Invoke,
             _ => EventType::Ok,
@@ -113,17 +104,37 @@ fn is_typed_invocation(entry: &Entry) -> bool {
 
 /// Removes the lines that a log collector delivered twice, and returns their number. Without a
 /// token, two equal lines within a whole second may be two operations.
-pub(super) fn remove_copies(entries: &mut Vec<Timed>, is_coarse: bool) -> u64 {
+pub(super) fn remove_copies(entries: &mut Vec<Entry>, is_coarse: bool) -> u64 {
     let before = entries.len();
-    entries.dedup_by(|Timed { entry: a, .. }, Timed { entry: b, .. }| {
-        (a.time, &a.process, &a.key, &a.action.f, a.action.kind)
-            == (b.time, &b.process, &b.key, &b.action.f, b.action.kind)
-            && (&a.lock.owner, &a.lock.rest) == (&b.lock.owner, &b.lock.rest)
-            && a.time.is_some()
+    entries.dedup_by(|a, b| {
+        a.is_copy_of(b)
+            && a.time != 0
             && !a.action.typed
-            && (!is_coarse || a.lock.get("fence").is_some())
+            && (!is_coarse || a.get("fence").is_some())
     });
     (before - entries.len()) as u64
+}
+
+/// Gives a release or renewal that names no lock the only one that its process holds.
+pub(super) fn inherit_keys(entries: &mut [Entry]) {
+    let mut held: HashMap<Option<Arc<str>>, Vec<Arc<str>>> = HashMap::new();
+    for entry in entries.iter_mut().filter(|entry| entry.lock.is_log_line) {
+        let keys = held.entry(entry.process.clone()).or_default();
+        if let (None, [only], true) = (&entry.key, &keys[..], &*entry.action.f != "acquire") {
+            entry.key = Some(only.clone());
+        }
+        match (&*entry.action.f, entry.action.kind, &entry.key) {
+            ("acquire", Some(EventType::Ok), Some(key))
+                if !keys.contains(key) && keys.len() < 64 =>
+            {
+                keys.push(key.clone())
+            }
+            ("release", kind, Some(key)) if kind != Some(EventType::Invoke) => {
+                keys.retain(|held| held != key)
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Whether two entries of one process may belong to one operation.
@@ -131,38 +142,28 @@ fn matches(first: &Entry, last: &Entry) -> bool {
     let agree = |a: &Option<Arc<str>>, b: &Option<Arc<str>>| a.is_none() || b.is_none() || a == b;
     first.action.f == last.action.f
         && (agree(&first.key, &last.key) || last.lock.key_by_value)
-        && agree(&first.lock.owner, &last.lock.owner)
+        && agree(&first.owner, &last.owner)
 }
 
-pub(super) fn pair(entries: &[Timed], settings: &Settings) -> Result<Calls, ImportError> {
-    let invocations = entries
-        .iter()
-        .filter(|timed| is_typed_invocation(&timed.entry));
+pub(super) fn pair(entries: &[Entry], settings: &Settings) -> Result<Calls, ImportError> {
+    let invocations = entries.iter().filter(|entry| is_typed_invocation(entry));
     let paired: HashSet<(&str, &str)> = invocations
-        .map(|t| (&*t.entry.place.input, &*t.entry.action.f))
+        .map(|entry| (&*entry.place.input, &*entry.action.f))
         .collect();
     let mut calls = Calls::default();
     let mut open: HashMap<&Option<Arc<str>>, Vec<usize>> = HashMap::new();
-    for (
-        at,
-        Timed {
-            entry, returned, ..
-        },
-    ) in entries.iter().enumerate()
-    {
-        let call = |last| Call {
-            first: at,
-            last,
-            owner: None,
-        };
-        if entry.returned.is_some() {
-            calls.all.push(call(returned.map(|_| at)));
+    for (at, entry) in entries.iter().enumerate() {
+        let call = |last| Call { first: at, last };
+        if entry.extent != Extent::Event {
+            calls
+                .all
+                .push(call((entry.extent != Extent::OpenCall).then_some(at)));
             continue;
         }
         let open = open.entry(&entry.process).or_default();
         let same = open
             .iter()
-            .position(|n| matches(&entries[calls.all[*n].first].entry, entry));
+            .position(|n| matches(&entries[calls.all[*n].first], entry));
         let f = printable(&entry.action.f);
         match (entry.action.kind, same) {
             (Some(EventType::Invoke), Some(_)) if entry.action.typed => {
@@ -171,16 +172,21 @@ pub(super) fn pair(entries: &[Timed], settings: &Settings) -> Result<Calls, Impo
                      tells them apart, add it, as in --fields process=host+thread"
                 )));
             }
-            // A client that retries has been waiting since its first attempt.
-            (Some(EventType::Invoke), Some(_)) => {}
-            (Some(EventType::Invoke), None) => {
+            // A lease counts from the request, and the earlier one was evidently not granted.
+            (Some(EventType::Invoke), Some(n)) if &*entry.action.f == "acquire" => {
+                calls.all[open[n]].first = at;
+                calls.abandoned += 1;
+            }
+            // An earlier release or renewal keeps an unknown outcome.
+            (Some(EventType::Invoke), earlier) => {
+                earlier.map(|n| open.swap_remove(n));
                 open.push(calls.all.len());
                 calls.all.push(call(None));
             }
             (_, Some(n)) => calls.all[open.swap_remove(n)].last = Some(at),
             (kind, None) => {
                 let strict = paired.contains(&(&*entry.place.input, &*entry.action.f));
-                let on_lock = settings.locks && is_lock_operation(&entry.action.f);
+                let on_lock = entry.lock.is_lock_operation;
                 if kind == Some(EventType::Info)
                     && entry.action.typed
                     && (strict || !on_lock)
@@ -205,14 +211,14 @@ pub(super) fn pair(entries: &[Timed], settings: &Settings) -> Result<Calls, Impo
 /// Refuses a history in which only some operations name their key.
 pub(super) fn check_keys(
     calls: &Calls,
-    entries: &[Timed],
+    entries: &[Entry],
     settings: &Settings,
     field: &str,
 ) -> Result<(), ImportError> {
     let matters = |call: &&Call| {
         let (first, last) = call.entries(entries);
-        let ignored = settings.ignore.iter().any(|f| **f == *first.action.f);
-        !ignored && last.is_none_or(|last| last.action.kind != Some(EventType::Fail))
+        !settings.ignores(&first.action.f)
+            && last.is_none_or(|last| last.action.kind != Some(EventType::Fail))
     };
     let find = |keyed: bool| {
         calls
@@ -223,7 +229,7 @@ pub(super) fn check_keys(
     };
     match (find(true), find(false)) {
         (Some(with), Some(without)) => {
-            let [with, without] = [with, without].map(|call| &entries[call.first].entry.place);
+            let [with, without] = [with, without].map(|call| &entries[call.first].place);
             let mut other = format!("line {}", with.line);
             if with.input != without.input {
                 other = format!("{other} of {}", with.input);
@@ -238,7 +244,7 @@ pub(super) fn check_keys(
 }
 
 /// A warning that the logs name no key, or two keys that may be one.
-pub(super) fn note_on_keys(calls: &Calls, entries: &[Timed]) -> Option<String> {
+pub(super) fn note_on_keys(calls: &Calls, entries: &[Entry]) -> Option<String> {
     let (mut seen, mut plain) = (HashSet::new(), HashMap::new());
     for key in calls.all.iter().filter_map(|call| call.key(entries)) {
         let letters = || {
@@ -260,81 +266,97 @@ pub(super) fn note_on_keys(calls: &Calls, entries: &[Timed]) -> Option<String> {
 
 /// What is known about the grants of one lock so far.
 #[derive(Default)]
-struct Grants<'e> {
-    by_process: HashMap<&'e str, Arc<str>>,
+struct Grants {
+    by_process: HashMap<Arc<str>, Arc<str>>,
     by_token: HashMap<Arc<str>, Arc<str>>,
-    /// The owners that have asked for the lock, each with its last acquire if that returned 0.
-    owners: HashMap<Arc<str>, Option<&'e Entry>>,
+    /// The owners that have asked for the lock, each with the entry of its last acquire if that
+    /// returned 0, and with the number of its grants that it has not released.
+    owners: HashMap<Arc<str>, (Option<usize>, u64)>,
+}
+
+impl Grants {
+    /// The owner for which a process acts, if its line names none.
+    fn holder(&self, process: Arc<str>, token: Option<Arc<str>>) -> Arc<str> {
+        // If the process is the owner, the token of another owner does not change that.
+        let by_token = token
+            .and_then(|token| self.by_token.get(&token))
+            .filter(|_| !self.owners.contains_key(&process));
+        let known = by_token.or(self.by_process.get(&process));
+        known.cloned().unwrap_or(process)
+    }
 }
 
 /// Gives each lock operation its owner: the one that it names, or that of the grant with its token,
-/// or the one that its process last acquired the lock for, or the process. `doubt` is why a release
-/// by a stranger may be a misreading.
+/// or the one that its process last acquired the lock for, or the process.
 pub(super) fn find_owners(
     calls: &mut Calls,
-    entries: &[Timed],
+    entries: &mut [Entry],
     may_begin_held: bool,
-    doubt: Option<&str>,
+    steps_back: bool,
 ) -> Result<(), ImportError> {
-    let mut locks: HashMap<Option<&Arc<str>>, Grants<'_>> = HashMap::new();
+    let mut locks: HashMap<Option<Arc<str>>, Grants> = HashMap::new();
     let mut kept = Vec::with_capacity(calls.all.len());
-    for mut call in std::mem::take(&mut calls.all) {
+    for call in std::mem::take(&mut calls.all) {
         let (first, last) = call.entries(entries);
-        if !is_lock_operation(&first.action.f) {
+        if !first.lock.is_lock_operation || &*first.action.f == "held" {
+            entries[call.first].owner = None;
             kept.push(call);
             continue;
         }
-        let grants = locks.entry(call.key(entries)).or_default();
+        let grants = locks.entry(call.key(entries).cloned()).or_default();
         let process = first.process.clone().unwrap_or_default();
-        let name = first.process.as_deref().unwrap_or_default();
-        let named = last
-            .and_then(|last| last.lock.owner.clone())
-            .or_else(|| first.lock.owner.clone());
-        let token = call
-            .field(entries, "fence")
-            .map(|token| token.clone().into_name());
-        if &*first.action.f == "acquire" {
-            let owner = named
-                .or_else(|| grants.by_process.get(name).cloned())
-                .unwrap_or(process);
+        let named = last.and_then(|last| last.owner.clone());
+        let named = named.or_else(|| first.owner.clone());
+        let fence = last.and_then(|last| last.get("fence"));
+        let token = fence.or_else(|| first.get("fence")).map(Value::into_name);
+        let succeeded = call.succeeded(entries);
+        let owner = if &*first.action.f == "acquire" {
+            let owner = named.unwrap_or_else(|| grants.holder(process.clone(), None));
             let refused = last.is_some_and(|last| last.action.kind == Some(EventType::Fail));
-            if !refused || !grants.by_process.contains_key(name) {
-                grants.by_process.insert(name, owner.clone());
+            if !refused || !grants.by_process.contains_key(&process) {
+                grants.by_process.insert(process, owner.clone());
             }
             grants.by_token.extend(token.zip(Some(owner.clone())));
-            let zero = last.filter(|last| last.lock.zero && call.held(entries).is_some());
-            if zero.is_none() || !grants.owners.contains_key(&owner) {
-                grants.owners.insert(owner.clone(), zero);
-            }
-            call.owner = Some(owner);
-        } else if &*first.action.f != "held" {
-            let by_token = token.and_then(|token| grants.by_token.get(&token));
-            // If the process is the owner, the token of another owner does not change that.
-            let by_token = by_token.filter(|_| !grants.owners.contains_key(name));
-            let implied = by_token.or(grants.by_process.get(name)).cloned();
-            let owner = named.or(implied).unwrap_or(process);
-            match (grants.owners.get(&owner), doubt) {
-                (Some(Some(zero)), _) if call.succeeded(entries) => {
-                    return Err(zero.place.error(ZERO));
-                }
-                (None, _) if may_begin_held && grants.owners.is_empty() && !first.action.typed => {
+            let zero = call
+                .last
+                .filter(|last| entries[*last].lock.zero && call.held(entries).is_some());
+            let (last_zero, holds) = grants.owners.entry(owner.clone()).or_insert((zero, 0));
+            *last_zero = zero.and(*last_zero);
+            calls.reentries += u64::from(succeeded && *holds > 0);
+            *holds += u64::from(succeeded);
+            owner
+        } else {
+            let owner = named.unwrap_or_else(|| grants.holder(process, token));
+            let is_first = grants.owners.is_empty();
+            let known = grants.owners.get_mut(&owner);
+            let is_release = &*first.action.f == "release";
+            let holds_nothing = known.as_ref().is_none_or(|(_, holds)| *holds == 0);
+            calls.orphans += u64::from(is_release && succeeded && holds_nothing);
+            let ends_hold = is_release && (succeeded || last.is_none());
+            match known {
+                Some((Some(zero), _)) if succeeded => return Err(entries[*zero].place.error(ZERO)),
+                Some((_, holds)) => *holds = holds.saturating_sub(ends_hold.into()),
+                None if may_begin_held && is_first && !first.action.typed => {
                     calls.earlier += 1;
                     continue;
                 }
-                (None, Some(doubt)) if call.succeeded(entries) => {
+                None if steps_back && succeeded => {
                     let (owner, f) = (printable(&owner), &first.action.f);
-                    return Err(first
-                        .place
-                        .error(format!("no acquire by {owner} precedes this {f}: {doubt}")));
+                    return Err(first.place.error(format!(
+                        "no acquire by {owner} precedes this {f}: {STEPS_BACK}"
+                    )));
                 }
-                _ => call.owner = Some(owner),
+                None => {}
             }
-        }
+            owner
+        };
+        entries[call.first].owner = Some(owner);
         kept.push(call);
     }
     calls.all = kept;
     Ok(())
 }
 
+const STEPS_BACK: &str = "the times of a process step back, so its clock may have been set";
 const ZERO: &str = "this acquire returned 0, yet its client goes on to release the lock: use \
                     --fields ok=0 if 0 means success, or --fields fail=0 if it means a refusal";

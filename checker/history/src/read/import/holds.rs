@@ -3,35 +3,28 @@
 use hashbrown::{HashMap, HashSet};
 
 use super::calls::Calls;
-use super::timeline::Timed;
-use crate::{EventType, Value};
+use super::entry::Entry;
+use crate::EventType;
 
 /// The checker counts a lease from its request, so a lease that was computed from an expiry time
 /// must include the wait for the response.
-pub(super) fn count_leases_from_requests(calls: &Calls, entries: &mut [Timed]) {
+pub(super) fn count_leases_from_requests(calls: &Calls, entries: &mut [Entry]) {
     for call in &calls.all {
-        let Some(last) = call
-            .last
-            .filter(|last| entries[*last].entry.lock.ttl_by_expiry)
-        else {
+        let Some(last) = call.last.filter(|last| entries[*last].lock.ttl_by_expiry) else {
             continue;
         };
         let waited = entries[last].time.saturating_sub(entries[call.first].time);
-        for (name, value) in &mut entries[last].entry.lock.rest {
-            if let ("ttl_ms", Value::Float(millis)) = (&**name, value) {
-                *millis += waited as f64 / 1e6;
-            }
-        }
+        entries[last].lock.ttl_ms += waited as f64 / 1e6;
     }
 }
 
 /// Applications log "released" even if the lease has ended, so the line does not prove that the
 /// lock was still held. After a grant to another owner, its outcome becomes unknown. After "lease
 /// lost", which already is a release of unknown outcome, it is left out.
-pub(super) fn weaken_late_releases(calls: &mut Calls, entries: &mut [Timed]) {
+pub(super) fn weaken_late_releases(calls: &mut Calls, entries: &mut [Entry]) {
     let mut steps = Vec::new();
     for (n, call) in calls.all.iter().enumerate() {
-        match (&*entries[call.first].entry.action.f, call.last) {
+        match (&*entries[call.first].action.f, call.last) {
             ("acquire", Some(last)) if call.succeeded(entries) => steps.push((last, n, true)),
             ("release", Some(_)) => steps.push((call.first, n, false)),
             _ => {}
@@ -42,7 +35,7 @@ pub(super) fn weaken_late_releases(calls: &mut Calls, entries: &mut [Timed]) {
     let (mut late, mut redundant) = (Vec::new(), HashSet::new());
     for (_, n, is_grant) in steps {
         let call = &calls.all[n];
-        let (key, owner) = (call.key(entries), call.owner.as_deref());
+        let (key, owner) = (call.key(entries), entries[call.first].owner.as_deref());
         let Some(last) = call.entries(entries).1 else {
             continue;
         };
@@ -66,7 +59,7 @@ pub(super) fn weaken_late_releases(calls: &mut Calls, entries: &mut [Timed]) {
     drop((latest, holding, lost));
     (calls.late, calls.after_loss) = (late.len() as u64, redundant.len() as u64);
     for last in late {
-        entries[last].entry.action.kind = Some(EventType::Info);
+        entries[last].action.kind = Some(EventType::Info);
     }
     let mut positions = 0usize..;
     calls

@@ -1,49 +1,59 @@
 //! Reads application logs as a history: CSV, logfmt, and JSON or EDN with other field names.
 //!
 //! Unlike [`Reader`](crate::Reader), this holds all events in memory, because logs of several hosts
-//! must be sorted. If a guess about a field could change the verdict, the logs are refused.
+//! must be sorted. It has four stages:
 //!
-//! A file is split into rows (`open`), each row becomes an entry (`fields`, `action`, `entry`), the
-//! entries are sorted (`timeline`) and paired (`calls`), and each call gives two events (`events`).
+//! 1. `unwrap` splits a file into rows, and removes the envelopes of collectors.
+//! 2. `mapping` gives each field a role, from the options or else from `names`.
+//! 3. `parser` turns rows into entries, which are sorted (`timeline`) and paired (`calls`).
+//! 4. `doubt` lists the other readings that an inferred mapping allows. If one of them changes the
+//!    verdict, [`Doubts::resolve`] refuses the logs.
 
 mod action;
 mod calls;
+mod date;
+mod doubt;
 mod entry;
 mod events;
-mod fields;
+mod files;
 mod holds;
-mod log_lines;
+mod mapping;
 mod names;
-mod open;
+mod parser;
 mod phrase;
-mod qualifiers;
 mod rotation;
-mod row;
 mod settings;
 mod survey;
-mod table;
 mod time;
 mod timeline;
+mod timestamps;
+mod unwrap;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hashbrown::HashSet;
+
 use self::calls::Calls;
-use self::entry::{Entry, EntryParser, Parsed};
+use self::date::Missing;
+pub use self::doubt::Doubts;
+use self::doubt::Search;
+use self::entry::Entry;
 use self::events::Events;
-use self::fields::Mapping;
-use self::names::Role;
+use self::files::Files;
+use self::mapping::{Column, FILE};
+use self::names::{Rank, Role};
+use self::parser::Parser;
 pub use self::settings::{ImportError, Input, Place, Settings};
 pub use self::survey::{Survey, survey};
+use self::time::SECOND;
 pub use self::time::{NotationError, Unit, Zone};
-use self::timeline::Clock;
+use self::timeline::{Clock, Naming};
+use self::timestamps::Calendar;
 use super::Record;
-use crate::error::Warnings;
 use crate::names::CONTROLLER;
-use crate::{Event, EventType, F, Process, Value};
-
-/// About how many bytes a row takes until the check has its operation.
-const ROW_BYTES: u64 = 700;
+use crate::{Event, EventType, F, Process, Value, printable};
 
 /// What a verdict assumes if the times come from several hosts.
 pub const CLOCKS: &str = "the verdict assumes that the hosts' clocks are synchronised: if they can \
@@ -53,7 +63,11 @@ pub const CLOCKS: &str = "the verdict assumes that the hosts' clocks are synchro
 #[non_exhaustive]
 pub struct Imported {
     events: Events,
-    /// The mapping that was used, and the assumptions that were made.
+    /// The mapping that was used, as pairs for `--fields`.
+    pub fields: Vec<(String, String)>,
+    /// The mapping and what it found, for people.
+    pub summary: Vec<String>,
+    /// The summary, and then the assumptions that were made.
     pub notes: Vec<String>,
     /// What was read and is not part of the history, with counts.
     pub skipped: Vec<(String, u64)>,
@@ -63,6 +77,7 @@ pub struct Imported {
     pub resolution: Option<Duration>,
     /// An event of the controller, if the logs include the history of a Fencepost run.
     controller: Option<Record>,
+    doubts: Doubts,
 }
 
 impl Imported {
@@ -80,95 +95,194 @@ impl Imported {
     pub fn names(&self) -> &[(u64, Arc<str>)] {
         &self.events.names
     }
+
+    /// Frees the events, and returns the other readings of the logs.
+    pub fn into_doubts(self) -> Doubts {
+        self.doubts
+    }
+}
+
+impl Doubts {
+    /// Checks the logs again in each other reading. `verdict` and the result of `check` are true
+    /// for a violation, and `None` if there is no verdict.
+    ///
+    /// # Errors
+    /// If a reading has another verdict. The error gives the options for both.
+    pub fn resolve(
+        self,
+        inputs: &[Input],
+        verdict: Option<bool>,
+        check: impl Fn(&Imported) -> Option<bool>,
+    ) -> Result<(), ImportError> {
+        let word = |verdict| match verdict {
+            Some(true) => "a violation",
+            Some(false) => "no violation",
+            None => "no verdict",
+        };
+        let (mut keep, mut others) = (Vec::new(), String::new());
+        for reading in self
+            .readings
+            .iter()
+            .filter(|r| !r.only_excuses || verdict != Some(false))
+        {
+            let other = match import(inputs, &reading.settings) {
+                Ok(logs) if logs.doubts.orphans <= self.orphans => check(&logs),
+                _ => None,
+            };
+            if reading.settings.is_late() {
+                return Err(self.place.error(files::LATE));
+            }
+            if other.is_some() && other != verdict {
+                others += &format!(
+                    "; {}, and {} gives {}",
+                    reading.why,
+                    reading.select,
+                    word(other)
+                );
+                keep.extend((!keep.contains(&&*reading.keep)).then_some(&*reading.keep));
+            }
+        }
+        let (keep, as_read) = (keep.join(" "), word(verdict));
+        let what =
+            format!("the verdict depends on how the log is read: {keep} gives {as_read}{others}");
+        keep.is_empty()
+            .then_some(())
+            .ok_or_else(|| self.place.error(what))
+    }
 }
 
 /// Whether a field's name is one that [`import`] recognises.
 pub fn recognises(field: &str) -> bool {
+    use Role::{Client, Error, Host, Message, Noise, Thread, Unknown, Zone};
     let role = names::meaning(field).role;
-    role.is_some_and(|role| {
-        !matches!(
-            role,
-            Role::Source | Role::Client | Role::Message | Role::Zone | Role::Error
-        )
-    })
+    !matches!(
+        role,
+        Host | Thread | Client | Message | Zone | Error | Noise | Unknown
+    )
 }
 
-/// The entries of all files so far.
-#[derive(Default)]
-struct Read {
-    entries: Vec<Entry>,
-    formats: Vec<&'static str>,
-    warnings: Vec<String>,
-    unread: Vec<(String, u64)>,
-    notices: u64,
-    unrelated: u64,
-    /// The start of the first file that has no event.
-    eventless: Option<Place>,
-}
-
-/// Reads logs as one history.
+/// Reads logs as one history. Use [`Imported::into_doubts`] before you trust a verdict on it.
 ///
 /// # Errors
 /// If a file cannot be read, or has a line that is malformed or ambiguous.
 pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportError> {
-    let mapping = Mapping::new(settings);
-    let mut parser = EntryParser::new(settings, &mapping);
-    let mut read = Read::default();
-    for input in inputs {
-        read.add(input, &mut parser, settings, inputs.len() > 1)?;
+    let mut parser = Parser::new(settings, Calendar::new(settings));
+    let mut files = Files::read(inputs, &mut parser, settings)?;
+    if let Some(calendar) = parser.timestamps.correction() {
+        parser = Parser::new(settings, calendar);
+        files = Files::read(inputs, &mut parser, settings)?;
     }
-    let start = Place {
-        input: inputs.first().map_or("", |input| &input.name).into(),
-        line: 1,
-    };
-    if let Some(what) = mapping.unmatched() {
-        return Err(start.error(what));
-    }
-    read.require_events(inputs.len() > 1)?;
-    let own_name = mapping.used_for(Role::Time).as_deref() == Some("time");
-    let (mut entries, clock) =
-        timeline::sorted(std::mem::take(&mut read.entries), settings, own_name)?;
+    let mut entries = std::mem::take(&mut parser.entries);
+    let mut fields = parser.mapping.pairs();
+    let clock = sort(&mut entries, &mut parser, &mut fields, settings)?;
+    let key = mapping::path_of(&fields, "key").unwrap_or_default();
+    let mapping = &parser.mapping;
     let copies = settings
         .single_holder
         .then(|| calls::remove_copies(&mut entries, clock.is_coarse));
-    let mut calls = calls::pair(&entries, settings)?;
-    calls::check_keys(
-        &calls,
-        &entries,
+    let calls = operations(&mut entries, &clock, settings, key)?;
+    let search = Search {
         settings,
-        &mapping.used_for(Role::Key).unwrap_or_default(),
-    )?;
-    if settings.locks {
-        let may_begin_held = !clock.steps_back && !settings.has_initial;
-        calls::find_owners(
-            &mut calls,
-            &entries,
-            may_begin_held,
-            doubt(&mapping, &clock).as_deref(),
-        )?;
-    }
-    if settings.single_holder {
-        holds::count_leases_from_requests(&calls, &mut entries);
-        holds::weaken_late_releases(&mut calls, &mut entries);
-    }
-    let mut notes = vec![format!(
-        "read as {} with {}",
-        read.formats.join(" and "),
-        mapping.summary()
-    )];
-    notes.extend(assumptions(&clock, &calls, settings));
+        mapping,
+        pairs: &fields,
+        calls: &calls,
+        readings: Vec::new(),
+    };
+    let readings = search.run(
+        &parser.suspects,
+        parser.timestamps.possible_orders(),
+        inputs.len() > 1,
+    );
+    let place = entries
+        .first()
+        .map_or(&files.start, |entry| &entry.place)
+        .clone();
+    let doubts = Doubts {
+        readings,
+        orphans: calls.orphans,
+        place,
+    };
+    let skipped = skipped(&files, &calls, copies.unwrap_or(0), parser.notices);
+    let summary = summary(&files, &fields, &entries, &skipped);
+    let mut notes = [
+        summary.clone(),
+        assumptions(&clock, &calls, settings, parser.timestamps.missing),
+    ]
+    .concat();
     notes.extend(calls::note_on_keys(&calls, &entries));
-    notes.append(&mut read.warnings);
-    let skipped = read.skipped(&calls, copies.unwrap_or(0));
+    notes.append(&mut files.warnings);
     let skew = i64::try_from(settings.clock_skew.as_nanos()).unwrap_or(i64::MAX);
+    let rounding = clock
+        .widest
+        .filter(|widest| *widest >= SECOND)
+        .unwrap_or(SECOND * i64::from(clock.is_coarse));
     Ok(Imported {
         events: Events::new(entries, calls.all, clock.orders, skew),
+        fields,
+        summary,
         notes,
         skipped,
-        unread: [mapping.unread(), read.unread].concat(),
-        resolution: (!clock.unit_is_unknown).then(|| Duration::from_secs(clock.is_coarse.into())),
+        unread: [mapping.unread(), files.unread].concat(),
+        resolution: (!clock.unit_is_unknown).then(|| Duration::from_nanos(rounding as u64)),
         controller: parser.in_run.then(controller),
+        doubts,
     })
+}
+
+/// Puts the entries in order. If that tells processes apart by their files, `fields` says so.
+fn sort(
+    entries: &mut [Entry],
+    parser: &mut Parser<'_>,
+    fields: &mut [(String, String)],
+    settings: &Settings,
+) -> Result<Clock, ImportError> {
+    let identities = &parser.mapping.identities;
+    let is_local = |part: &Rc<Column>| {
+        part.meaning.role == Role::Thread
+            || part.meaning.rank == Rank::Envelope
+            || part.path.contains("process.")
+    };
+    let naming = Naming {
+        has_own_time: mapping::path_of(fields, "time") == Some("time"),
+        lacks_host: !identities.is_empty() && identities.iter().flatten().all(is_local),
+    };
+    let written = std::mem::take(&mut parser.written);
+    let clock = timeline::sort(entries, written, &parser.timestamps, settings, &naming)?;
+    if clock.steps_back && parser.timestamps.missing == Some(Missing::Date) {
+        return Err(entries[0].place.error(
+            "the times have no date, and step back: if this is one file in its real order, use \
+             --fields time=-",
+        ));
+    }
+    for (ours, path) in fields {
+        if clock.uses_files && ours == "process" && !path.contains(FILE) {
+            *path = format!("{FILE}+{path}");
+        }
+    }
+    Ok(clock)
+}
+
+/// Pairs the entries into operations. `key` is the field that names the locks.
+fn operations(
+    entries: &mut [Entry],
+    clock: &Clock,
+    settings: &Settings,
+    key: &str,
+) -> Result<Calls, ImportError> {
+    if !key.is_empty() && key != "msg.lock" && entries.iter().any(|entry| entry.key.is_none()) {
+        calls::inherit_keys(entries);
+    }
+    let mut calls = calls::pair(entries, settings)?;
+    calls::check_keys(&calls, entries, settings, &printable(key))?;
+    if settings.locks {
+        let may_begin_held = !clock.steps_back && !settings.has_initial;
+        calls::find_owners(&mut calls, entries, may_begin_held, clock.steps_back)?;
+    }
+    if settings.single_holder {
+        holds::count_leases_from_requests(&calls, entries);
+        holds::weaken_late_releases(&mut calls, entries);
+    }
+    Ok(calls)
 }
 
 /// A last event that tells the checker that the history comes from a run.
@@ -190,169 +304,84 @@ fn controller() -> Record {
     }
 }
 
-impl Read {
-    /// Refuses a file without events, because a verdict on the others would seem to cover it.
-    fn require_events(&self, several: bool) -> Result<(), ImportError> {
-        match &self.eventless {
-            Some(start) if several => Err(start.error(
-                "no event here, so the verdict would not cover this file: if it has none, leave it \
-                 out; otherwise name the field that has the operation with --fields f=NAME, or say \
-                 what a message means with --map 'MESSAGE=acquired'",
-            )),
-            Some(start) if self.unrelated > 0 => Err(start.error(
-                "no event here: name the field that has the operation with --fields f=NAME",
-            )),
-            _ => Ok(()),
-        }
-    }
-
-    fn skipped(&self, calls: &Calls, copies: u64) -> Vec<(String, u64)> {
-        let all = [
-            ("lines that are not about an operation", self.unrelated),
-            ("copies of the line before them", copies),
-            (
-                "events of named processes (nemesis, controller, workers)",
-                self.notices + calls.notices,
-            ),
-            (
-                "releases and renewals of grants from before the logs",
-                calls.earlier,
-            ),
-            (
-                "releases of grants that may already have ended",
-                calls.after_loss,
-            ),
-        ];
-        let some = all.into_iter().filter(|(_, count)| *count > 0);
-        some.map(|(what, count)| (what.to_owned(), count)).collect()
-    }
-
-    /// Completes the entries of one file, which begin at `first`. `file` is its name if it is one
-    /// of several.
-    fn settle(
-        &mut self,
-        first: usize,
-        doubt: Option<ImportError>,
-        file: Option<&str>,
-        settings: &Settings,
-    ) -> Result<(), ImportError> {
-        let entries = &mut self.entries[first..];
-        if let Some(error) = doubt.filter(|_| entries.iter().all(|entry| entry.key.is_none())) {
-            return Err(error);
-        }
-        let log: Option<Arc<str>> = file.map(|file| rotation::unrotated(file).into());
-        name_processes(entries, log.as_ref())?;
-        if let Some((file, log)) = file.zip(log)
-            && entries
-                .first()
-                .is_some_and(|entry| entry.process.as_ref() == Some(&log))
-        {
-            self.warnings.push(format!(
-                "{file}: no field names a host, client or owner, so the log {log} is taken as the \
-                 process: if a field does, use --fields process=NAME"
-            ));
-        }
-        calls::settle_types(entries, settings)
-    }
-
-    fn add(
-        &mut self,
-        input: &Input,
-        parser: &mut EntryParser<'_>,
-        settings: &Settings,
-        several: bool,
-    ) -> Result<(), ImportError> {
-        let failed = |error| ImportError {
-            input: input.name.clone(),
-            error,
-        };
-        let mut log = open::any(input, &settings.reading).map_err(failed)?;
-        let name: Arc<str> = input.name.as_str().into();
-        let (mut warnings, first) = (Warnings::default(), self.entries.len());
-        let (mut doubt, notices) = (None, self.notices);
-        while let Some(mut row) = log
-            .rows
-            .next(&mut warnings)
-            .map_err(|stop| failed(stop.at(&name)))?
-        {
-            if settings.independent && settings.locks {
-                row.split_key();
-            }
-            let place = Place {
-                input: name.clone(),
-                line: row.line,
-            };
-            if settings
-                .memory
-                .is_some_and(|most| self.entries.len() as u64 * ROW_BYTES > most)
-            {
-                return Err(
-                    place.error("the events up to here fill the memory limit: raise --memory")
-                );
-            }
-            match parser
-                .parse(&row, place.clone())
-                .map_err(|what| place.error(what))?
-            {
-                Parsed::Entry(entry) => self.entries.push(*entry),
-                Parsed::Notice => self.notices += 1,
-                Parsed::Unrelated(what) => {
-                    self.unrelated += 1;
-                    doubt = doubt.or_else(|| Some(place.error(what?)));
-                }
-            }
-        }
-        if self.entries.len() == first && self.notices == notices {
-            let input = name.clone();
-            self.eventless.get_or_insert(Place { input, line: 1 });
-        }
-        self.settle(first, doubt, several.then_some(&*name), settings)?;
-        if !self.formats.contains(&log.format) {
-            self.formats.push(log.format);
-        }
-        self.unread.extend(log.rows.unread());
-        self.warnings.extend(
-            warnings
-                .0
-                .iter()
-                .map(|warning| format!("{name}: {warning}")),
-        );
-        Ok(())
-    }
+fn skipped(files: &Files, calls: &Calls, copies: u64, notices: u64) -> Vec<(String, u64)> {
+    let all = [
+        ("lines that are not about an operation", files.unrelated),
+        ("copies of the line before them", copies),
+        (
+            "events of named processes (nemesis, controller, workers)",
+            notices + calls.notices,
+        ),
+        (
+            "releases and renewals of grants from before the logs",
+            calls.earlier,
+        ),
+        (
+            "releases of grants that may already have ended",
+            calls.after_loss,
+        ),
+        (
+            "attempts to acquire that were repeated without a result",
+            calls.abandoned,
+        ),
+    ];
+    let some = all.into_iter().filter(|(_, count)| *count > 0);
+    some.map(|(what, count)| (what.to_owned(), count)).collect()
 }
 
-/// Without a field for the process, the owner stands for it, or else the file if it is one of
-/// several.
-fn name_processes(entries: &mut [Entry], file: Option<&Arc<str>>) -> Result<(), ImportError> {
-    let named = entries.iter().any(|entry| entry.process.is_some());
-    let owned = entries.iter().all(|entry| entry.lock.owner.is_some());
-    for entry in entries.iter_mut().filter(|entry| entry.process.is_none()) {
-        entry.process = if owned {
-            entry.lock.owner.clone()
+fn summary(
+    files: &Files,
+    fields: &[(String, String)],
+    entries: &[Entry],
+    skipped: &[(String, u64)],
+) -> Vec<String> {
+    let distinct = |what: &str, name: fn(&Entry) -> Option<&Arc<str>>| {
+        let (mut seen, mut first) = (HashSet::new(), Vec::new());
+        for name in entries.iter().filter_map(name) {
+            first.extend((seen.insert(name) && seen.len() <= 4).then_some(&**name));
+        }
+        first.extend((seen.len() > first.len()).then_some("…"));
+        let count = if seen.is_empty() {
+            String::from("none named")
         } else {
-            file.filter(|_| !named).cloned()
+            format!("{} ({})", seen.len(), first.join(", "))
         };
-        if entry.process.is_none() {
-            return Err(entry.place.error(
-                "process is missing: no field of this event names a host, client or owner; if one has \
-                 another name, use --fields process=NAME",
-            ));
-        }
-    }
-    Ok(())
+        format!("{what}: {count}")
+    };
+    let pairs: Vec<String> = fields
+        .iter()
+        .map(|(ours, path)| format!("{ours}={path}"))
+        .collect();
+    let locks = if entries.iter().any(|entry| entry.lock.is_lock_operation) {
+        "locks"
+    } else {
+        "keys"
+    };
+    vec![
+        format!(
+            "read as {} with {}",
+            files.formats.join(" and "),
+            pairs.join(", ")
+        ),
+        format!(
+            "events: {}; skipped lines: {}; {}; {}",
+            entries.len(),
+            skipped.iter().map(|(_, count)| count).sum::<u64>(),
+            distinct(locks, |entry| entry.key.as_ref()),
+            distinct("owners", |entry| entry.owner.as_ref().or(entry
+                .process
+                .as_ref()
+                .filter(|_| !entry.lock.is_lock_operation))),
+        ),
+    ]
 }
 
-/// Why a release by a client that never asked for the lock may be a misreading of the logs.
-fn doubt(mapping: &Mapping, clock: &Clock) -> Option<String> {
-    if clock.steps_back {
-        return Some("the times of a process step back, so its clock may have been set".into());
-    }
-    let source = mapping.used_for(Role::Source)?;
-    let combined = mapping.summary().matches("process=").count() > 1;
-    combined.then(|| format!("several fields were combined to identify a client; choose one, as in --fields process={source}"))
-}
-
-fn assumptions(clock: &Clock, calls: &Calls, settings: &Settings) -> Vec<String> {
+fn assumptions(
+    clock: &Clock,
+    calls: &Calls,
+    settings: &Settings,
+    missing: Option<Missing>,
+) -> Vec<String> {
     let skew = settings.clock_skew;
     let since = if clock.is_wall_clock && !clock.notations.iter().all(|n| n.starts_with("dates")) {
         " (numbers count from 1970)"
@@ -364,6 +393,8 @@ fn assumptions(clock: &Clock, calls: &Calls, settings: &Settings) -> Vec<String>
         (clock.notations.is_empty(), "no field has a time, so the index or the order of the lines is taken for the real order".into()),
         (clock.orders && skew.is_zero(), CLOCKS.into()),
         (!skew.is_zero(), format!("every operation was made {skew:?} longer, so a shorter overlap is not reported")),
+        (missing.is_some(), "some times have no year or no date, so each is put next to the time before it".into()),
+        (clock.widest.is_some(), "some times are less precise than others, so each stands for an interval".into()),
         (clock.steps_back, "the lines of a process are not in the order of their times, and were sorted".into()),
         (
             calls.instants > 0,

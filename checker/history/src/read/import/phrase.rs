@@ -3,48 +3,75 @@
 //! A message is understood only if every word of it is known. "lock already acquired" is therefore
 //! not taken for a grant.
 
-use super::names::has_word;
+use std::sync::LazyLock;
+
+use hashbrown::HashMap;
+
+use super::names::{Role, has_word, meaning};
+use super::time::duration;
 use crate::EventType::{self, Fail, Info, Invoke, Ok};
+use crate::Value;
 
-/// A lock operation, the words for it, and what those words say about its progress.
-const VERBS: &[(&str, &str, Option<EventType>)] = &[
-    ("acquire", "acquire acquisition obtain trylock", None),
+#[derive(Clone, Copy, PartialEq)]
+enum Word {
+    /// A lock operation, and what the word says about its progress.
+    Verb(&'static str, Option<EventType>),
+    Type(EventType),
+    Noun,
+    Filler,
+}
+
+const WORDS: &[(Word, &str)] = &[
     (
-        "acquire",
+        Word::Verb("acquire", None),
+        "acquire acquisition obtain trylock",
+    ),
+    (
+        Word::Verb("acquire", Some(Ok)),
         "acquired obtained granted grant locked got",
-        Some(Ok),
     ),
     (
-        "acquire",
+        Word::Verb("acquire", Some(Invoke)),
         "acquiring obtaining locking waiting",
-        Some(Invoke),
     ),
-    ("release", "release unlock", None),
-    ("release", "released unlocked freed", Some(Ok)),
-    ("release", "releasing unlocking", Some(Invoke)),
-    ("release", "lost expired", Some(Info)),
-    ("renew", "renew renewal extend refresh keepalive", None),
-    ("renew", "renewed extended refreshed", Some(Ok)),
-    ("renew", "renewing extending refreshing", Some(Invoke)),
-];
-
-/// Words for the type of an event. If a message has several, the first row decides.
-const TYPES: &[(EventType, &str)] = &[
-    (Info, "info unknown timeout timed error"),
+    (Word::Verb("release", None), "release unlock"),
+    (Word::Verb("release", Some(Ok)), "released unlocked freed"),
+    (Word::Verb("release", Some(Invoke)), "releasing unlocking"),
+    (Word::Verb("release", Some(Info)), "lost expired"),
     (
-        Fail,
+        Word::Verb("renew", None),
+        "renew renewal extend refresh keepalive",
+    ),
+    (Word::Verb("renew", Some(Ok)), "renewed extended refreshed"),
+    (
+        Word::Verb("renew", Some(Invoke)),
+        "renewing extending refreshing",
+    ),
+    (Word::Type(Info), "info unknown timeout timed error"),
+    (
+        Word::Type(Fail),
         "fail failed failure busy denied refused rejected not unable cannot",
     ),
     (
-        Invoke,
-        "invoke invoked start started starting begin call request requested requesting attempt \
-         attempting trying",
+        Word::Type(Invoke),
+        "invoke invoked start started starting begin call request requested \
+      requesting attempt attempting trying",
     ),
-    (Ok, "ok success successful successfully succeeded"),
+    (
+        Word::Type(Ok),
+        "ok success successful successfully succeeded",
+    ),
+    (Word::Noun, "lock lease mutex"),
+    (
+        Word::Filler,
+        "a the to for on of by with was has been could out try distributed redis in after \
+      took token fencing fence ttl owner key name resource ms s sec seconds milliseconds",
+    ),
 ];
 
-const NOUNS: &str = "lock lease mutex";
-const FILLERS: &str = "a the to for on of by with was has been could out try distributed token";
+/// Words next to "lock" that qualify the event, and are not the lock's name.
+const QUALIFIERS: &str = "already never still almost nearly again previously maybe twice is held \
+                          stale read write shared exclusive";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phrase {
@@ -55,78 +82,181 @@ pub(super) enum Phrase {
     Unrelated,
 }
 
+impl Phrase {
+    pub(super) fn has_tense(self) -> bool {
+        matches!(self, Phrase::Operation(_, Some(_)))
+    }
+}
+
+fn lookup(word: &str) -> Option<Word> {
+    static KNOWN: LazyLock<HashMap<&str, Word>> = LazyLock::new(|| {
+        let spellings = |(word, texts): &(Word, &'static str)| {
+            texts.split_ascii_whitespace().zip(std::iter::repeat(*word))
+        };
+        WORDS.iter().flat_map(spellings).collect()
+    });
+    match word.bytes().any(|b| b.is_ascii_uppercase()) {
+        true => KNOWN.get(word.to_ascii_lowercase().as_str()).copied(),
+        false => KNOWN.get(word).copied(),
+    }
+}
+
 /// The type that one word stands for.
 pub(super) fn event_type(word: &str) -> Option<EventType> {
-    let word = word.trim_start_matches(':').to_lowercase();
-    let entry = TYPES.iter().find(|(_, words)| has_word(words, &word));
-    entry.map(|(kind, _)| *kind)
+    match lookup(word.trim_start_matches(':'))? {
+        Word::Type(kind) => Some(kind),
+        _ => None,
+    }
 }
 
 /// Whether a word says something about an operation.
 pub(super) fn is_known(word: &str) -> bool {
-    let word = word.to_lowercase();
-    VERBS.iter().any(|verb| has_word(verb.1, &word))
-        || has_word(NOUNS, &word)
-        || event_type(&word).is_some()
+    lookup(word).is_some_and(|word| word != Word::Filler)
 }
 
-/// Whether a message has a verb that tells an operation's progress, such as "acquired".
-pub(super) fn has_tense(text: &str) -> bool {
-    let tensed = || VERBS.iter().filter(|verb| verb.2.is_some());
+/// Whether a text has a verb such as "acquire" or "released".
+pub(super) fn has_verb(text: &str) -> bool {
     words(text)
         .iter()
-        .any(|word| tensed().any(|verb| has_word(verb.1, word)))
+        .any(|word| matches!(lookup(word), Some(Word::Verb(..))))
 }
 
-/// The `42` of "acquired lock 42", which [`parse`] skips.
-pub(super) fn lock_number(text: &str) -> Option<&str> {
-    let is_noun = |word: &str| NOUNS.split(' ').any(|noun| noun.eq_ignore_ascii_case(word));
-    let mut rest = text.split(' ').skip_while(|word| !is_noun(word));
-    let next = rest.nth(1)?.trim_matches(|c: char| !c.is_alphanumeric());
-    next.contains(char::is_numeric).then_some(next)
+/// The progress that a text tells, even if some of its words are not known.
+pub(super) fn tense(text: &str) -> Option<EventType> {
+    let told = |word: &String| match lookup(word)? {
+        Word::Verb(_, tense) => tense,
+        Word::Type(kind) => Some(kind),
+        _ => None,
+    };
+    let words = words(text);
+    let told: Vec<EventType> = words.iter().filter_map(told).collect();
+    // "request granted" is a grant, and "acquiring ok" is not.
+    let is_done = |word: &String| matches!(lookup(word), Some(Word::Verb(_, Some(Ok))));
+    let third = if words.iter().any(is_done) {
+        Ok
+    } else {
+        Invoke
+    };
+    [Info, Fail, third, Ok]
+        .into_iter()
+        .find(|kind| told.contains(kind))
 }
 
 pub(super) fn parse(text: &str) -> Phrase {
-    let (mut verbs, mut types, mut noun, mut unknown) = (Vec::new(), Vec::new(), false, false);
-    for word in words(text) {
-        if let Some((f, _, tense)) = VERBS.iter().find(|verb| has_word(verb.1, &word)) {
-            verbs.push(*f);
-            types.extend(*tense);
-        } else if let Some(kind) = event_type(&word) {
-            types.push(kind);
-        } else if has_word(NOUNS, &word) {
-            noun = true;
-        } else {
-            unknown |= !has_word(FILLERS, &word);
+    let words = words(text);
+    let (mut verbs, mut noun, mut unknown) = (Vec::new(), false, false);
+    for word in &words {
+        match lookup(word) {
+            Some(Word::Verb(f, _)) => verbs.push(f),
+            Some(other) => noun |= other == Word::Noun,
+            None => unknown = true,
         }
     }
     verbs.dedup();
-    let mut by_priority = TYPES.iter().map(|(kind, _)| *kind);
-    let kind = by_priority.find(|kind| types.contains(kind));
     match verbs[..] {
         [] if !noun => Phrase::Unrelated,
         _ if unknown => Phrase::Unclear,
-        [f] => Phrase::Operation(f, kind),
+        // "acquired with timeout" may be a grant.
+        ["acquire"]
+            if tense(text) == Some(Info)
+                && words.iter().any(|w| w.ends_with("ed") && has_verb(w)) =>
+        {
+            Phrase::Unclear
+        }
+        [f] => Phrase::Operation(f, tense(text)),
         // "lock failed" is about an acquire, but "lease ok" could be about anything.
-        [] if words(text).iter().any(|word| word == "lock") => Phrase::Operation("acquire", kind),
+        [] if words.iter().any(|word| word == "lock") => Phrase::Operation("acquire", tense(text)),
         _ => Phrase::Unclear,
     }
 }
 
 /// The words of `lock_acquired`, `LockAcquired` or `Lock 7 acquired.` in lower case, without those
-/// that have digits.
+/// that have digits. A word of a sentence that has a digit, such as `web-0`, is left out whole.
 fn words(text: &str) -> Vec<String> {
     let mut spaced = String::new();
-    let mut after_lower = false;
-    for c in text.chars() {
-        if c.is_uppercase() && after_lower {
-            spaced.push(' ');
+    let is_sentence = text.contains(' ');
+    for word in text
+        .split(' ')
+        .filter(|word| !(is_sentence && has_digit(word)))
+    {
+        let mut after_lower = true;
+        for c in word.chars() {
+            if c.is_uppercase() && after_lower {
+                spaced.push(' ');
+            }
+            after_lower = c.is_lowercase();
+            spaced.extend(c.to_lowercase());
         }
-        after_lower = c.is_lowercase();
-        spaced.extend(c.to_lowercase());
+        spaced.push(' ');
     }
     let all = spaced.split(|c: char| !c.is_alphanumeric());
-    all.filter(|word| !word.is_empty() && !word.contains(char::is_numeric))
+    all.filter(|word| !word.is_empty() && !has_digit(word))
         .map(String::from)
         .collect()
+}
+
+pub(super) fn has_digit(word: &str) -> bool {
+    word.contains(char::is_numeric)
+}
+
+/// A word of a message without the punctuation around it.
+pub(super) fn unquoted(word: &str) -> &str {
+    word.trim_matches(|c| "\"'`.,:;!()[]{}<>".contains(c))
+}
+
+/// The values in a message, as fields. "web-0 acquired lock orders with token 7" has `msg.host`,
+/// `msg.lock` and `msg.token`. A number that nothing explains is `msg.other`.
+pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
+    let mut found: Vec<(&str, String)> = Vec::new();
+    if !text.contains(' ') || parse(text) == Phrase::Unrelated {
+        return found;
+    }
+    let all: Vec<&str> = text
+        .split(' ')
+        .filter(|word| !unquoted(word).is_empty())
+        .collect();
+    for (n, written) in all.iter().enumerate() {
+        let word = unquoted(written);
+        let at = |n: Option<usize>| n.and_then(|n| all.get(n)).map_or("", |word| unquoted(word));
+        let (before, after) = (at(n.checked_sub(1)).to_lowercase(), at(Some(n + 1)));
+        let is_vocabulary = || words(word).iter().all(|word| lookup(word).is_some());
+        if !has_digit(word) && is_vocabulary() || has_word(QUALIFIERS, word) {
+            continue;
+        }
+        let with_unit = |text: String| {
+            Some(text).filter(|text| {
+                has_digit(word)
+                    && duration(&Value::Str((**text).into()))
+                        .is_some_and(|(_, unit)| unit.is_some())
+            })
+        };
+        let time = with_unit(format!("{word}{after}")).or_else(|| with_unit(word.into()));
+        let follows_name = found.last().is_some_and(|(name, value)| {
+            *name == "msg.lock" && value.eq_ignore_ascii_case(&before)
+        });
+        let name = match (&*before, meaning(&before).role) {
+            ("for" | "of" | "ttl" | "lease", _) if time.is_some() => "msg.ttl",
+            _ if time.is_some() => continue,
+            // As in "lock for order 17".
+            _ if follows_name && has_digit(word) && !has_digit(&before) => "msg.lock",
+            (_, Role::Fence) => "msg.token",
+            (_, Role::Owner) => "msg.owner",
+            ("by", _) if has_digit(word) => "msg.owner",
+            ("", _) if has_digit(word) && !written.starts_with(['[', '\'', '"']) => "msg.host",
+            ("for" | "on" | "name", _) | (_, Role::Key) => "msg.lock",
+            _ if matches!(lookup(&before), Some(Word::Verb(..) | Word::Noun)) => "msg.lock",
+            _ if written.starts_with(['[', '\'', '"']) => "msg.lock",
+            ("", _) if lookup(after) == Some(Word::Noun) => "msg.lock",
+            _ if has_digit(word) => "msg.other",
+            _ => continue,
+        };
+        let value = time.unwrap_or_else(|| word.to_owned());
+        match found.iter_mut().find(|(other, _)| *other == name) {
+            // Two plain words are more likely prose than a name.
+            Some((_, first)) if has_digit(word) => *first = format!("{first} {value}"),
+            Some(_) => {}
+            None => found.push((name, value)),
+        }
+    }
+    found
 }

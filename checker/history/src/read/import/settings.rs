@@ -3,10 +3,12 @@
 use std::fs::File;
 use std::io::{self, Seek};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::date::ORDERS;
 use super::time::{Unit, Zone};
 use crate::error::ReadError;
+use crate::printable;
 use crate::read::format::Reading;
 
 /// How application logs are interpreted. Whatever is not set is recognised from the logs.
@@ -42,6 +44,43 @@ pub struct Settings {
     pub clock_skew: Duration,
     /// The most bytes that the events may take.
     pub memory: Option<u64>,
+    /// Reading ends with an error at this time.
+    pub deadline: Option<Instant>,
+    /// Regular expressions whose named groups are fields of the lines that they match.
+    pub patterns: Vec<String>,
+    /// A `strftime` format, or the order of a numeric date: `dmy`, `mdy` or `ymd`.
+    pub time_format: Option<String>,
+    /// The offsets of zones that the logs give by name.
+    pub zone_names: Vec<(String, Zone)>,
+}
+
+impl Settings {
+    /// Whether the deadline has passed.
+    pub fn is_late(&self) -> bool {
+        self.deadline
+            .is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    pub(super) fn date_format(&self) -> Option<&str> {
+        self.time_format
+            .as_deref()
+            .filter(|format| !ORDERS.contains(format))
+    }
+
+    pub(super) fn ignores(&self, name: &str) -> bool {
+        self.ignore.iter().any(|ignored| ignored == name)
+    }
+}
+
+/// A text from a log as one argument of a shell command.
+pub(super) fn quoted(text: &str) -> String {
+    match text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "_=+.,:@/-".contains(c))
+    {
+        true => text.to_owned(),
+        false => format!("'{}'", printable(text).replace('\'', "'\\''")),
+    }
 }
 
 /// A file that can be read more than once.

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use super::action::truth;
-use super::entry::unnamed_time;
-use super::fields::{Field, Fields, Mapping};
-use super::names::{Role, has_word};
-use super::open;
+use super::mapping::{Field, Fields, Mapping};
+use super::names::{Rank, Role, has_word};
+use super::parser::unnamed_time;
 use super::phrase::event_type;
-use super::row::Row;
 use super::settings::{Input, Settings};
-use super::time::Time;
+use super::time::instant;
+use super::unwrap::{self, Row};
 use crate::error::Warnings;
 use crate::names::{CONTROLLER, NEMESIS};
 use crate::raw::{bare, type_of};
@@ -29,33 +28,34 @@ pub struct Survey {
 /// Looks at up to `rows` rows of a file. It stops at a damaged one, which the reader will report.
 pub fn survey(input: &Input, settings: &Settings, rows: usize) -> Survey {
     let mut survey = Survey::default();
-    let log = match open::records(input, &settings.reading) {
+    let log = match unwrap::records(input, settings) {
         // The other formats must be read whole, which is too slow for a first look.
-        Ok(None) if rows == usize::MAX => open::any(input, &settings.reading).ok(),
+        Ok(None) if rows == usize::MAX => unwrap::any(input, settings).ok(),
         other => other.ok().flatten(),
     };
     let Some(mut log) = log else {
         return survey;
     };
-    let mapping = Mapping::new(settings);
+    let mut mapping = Mapping::new(settings);
     let (mut dates, mut leases, mut indexed, mut count) = (true, false, false, 0);
     survey.needs_import = !log.streamable;
-    while count < rows && !survey.needs_import {
+    while count < rows && !survey.needs_import && (count % 1024 > 0 || !settings.is_late()) {
         let Ok(Some(mut row)) = log.rows.next(&mut Warnings::default()) else {
             break;
         };
         if settings.independent && settings.locks {
             row.split_key();
         }
-        let fields = mapping.fields(&row);
+        let fields = mapping.fields(&row, 0);
         let time = fields.candidates(Role::Time).next();
         dates &= time
-            .and_then(|time| Time::parse(&time.value, time.unit)?.since_epoch())
+            .and_then(|time| instant(&time.value, time.unit()))
             .is_some();
         leases |= settings.leases && (fields.has(Role::Ttl) || fields.has(Role::Expiry));
         indexed |= fields.has(Role::Index);
         count += 1;
-        survey.needs_import = is_foreign(&row, &fields, settings);
+        survey.needs_import =
+            row.untyped && !row.fields.is_empty() || is_foreign(&row, &fields, settings);
     }
     // A lease cannot be compared with times of another unit than nanoseconds.
     survey.needs_import |= dates && leases;
@@ -71,8 +71,8 @@ fn is_foreign(row: &Row, fields: &Fields<'_>, settings: &Settings) -> bool {
         return false;
     }
     let f = text(fields, Role::F);
-    let on_lock = settings.locks && !settings.ignore.iter().any(|ignored| **ignored == *f);
-    is_foreign_event(row, fields, settings)
+    let on_lock = settings.locks && !settings.ignores(&f);
+    is_foreign_event(fields, settings)
         || settings.tokens
             && (is_missed(fields, Role::Fence) || is_beside(row, fields, Role::Fence))
         || on_lock
@@ -91,7 +91,7 @@ fn text(fields: &Fields<'_>, role: Role) -> Arc<str> {
 fn is_read(fields: &Fields<'_>, role: Role) -> bool {
     fields
         .candidates(role)
-        .any(|field| field.is_own() || field.chosen)
+        .any(|field| field.is_own() || field.rank() == Rank::Chosen)
 }
 
 fn is_missed(fields: &Fields<'_>, role: Role) -> bool {
@@ -101,22 +101,20 @@ fn is_missed(fields: &Fields<'_>, role: Role) -> bool {
 /// Whether a field with this role is next to the value rather than inside it.
 fn is_beside(row: &Row, fields: &Fields<'_>, role: Role) -> bool {
     let at_top = |name: &str| name != "value" && row.fields.iter().any(|(top, _)| **top == *name);
-    fields
-        .candidates(role)
-        .any(|field| field.parent.is_none() && at_top(field.name))
+    fields.candidates(role).any(|field| at_top(field.path()))
 }
 
-fn is_foreign_event(row: &Row, fields: &Fields<'_>, settings: &Settings) -> bool {
-    use Role::{Client, F, Index, Key, Message, Outcome, Owner, Process, Source, Type};
+fn is_foreign_event(fields: &Fields<'_>, settings: &Settings) -> bool {
+    use Role::{Client, F, Host, Index, Key, Message, Outcome, Owner, Process, Type};
     let any = |roles: &[Role]| roles.iter().any(|role| fields.has(*role));
     let instead = |own, others: &[Role]| !is_read(fields, own) && (fields.has(own) || any(others));
     let kind = text(fields, Type);
     let shape = &settings.reading.shape.0;
-    let is_nanos = |time: &Field<'_>| time.unit.is_none() && time.value.counted().is_some();
+    let is_nanos = |time: &Field<'_>| time.unit().is_none() && time.value.counted().is_some();
     [Index, Role::Time, F, Key, Role::Value]
         .into_iter()
         .any(|role| is_missed(fields, role))
-        || instead(Process, &[Source, Client, Owner])
+        || instead(Process, &[Host, Role::Thread, Client, Owner])
         || instead(Type, &[F, Message, Outcome])
         || settings.locks && instead(F, &[Key])
         || !matches!(&*kind, "" | "null")
@@ -124,21 +122,23 @@ fn is_foreign_event(row: &Row, fields: &Fields<'_>, settings: &Settings) -> bool
             && !shape.iter().any(|(_, word)| **word == *kind)
         || shape.iter().any(|(_, theirs)| theirs.contains('+'))
         || fields.has(Role::Time) && !fields.candidates(Role::Time).any(is_nanos)
-        || !any(&[Role::Time, Index]) && unnamed_time(row).is_some()
+        || !any(&[Role::Time, Index]) && unnamed_time(fields).is_some()
 }
 
 fn has_foreign_lock_fields(row: &Row, fields: &Fields<'_>, settings: &Settings) -> bool {
     let named = |role, usual: &[&str]| {
-        fields
-            .candidates(role)
-            .any(|f| !f.chosen && !usual.contains(&f.name))
+        fields.candidates(role).any(|f| {
+            f.rank() != Rank::Chosen && !usual.contains(&f.path().trim_start_matches("value."))
+        })
     };
     let plain_value = fields
         .candidates(Role::Value)
         .any(|f| !matches!(*f.value, Value::Map(_)));
     let is_new = |(ours, theirs): &(String, String)| {
-        has_word("owner fence ttl outcome held", ours)
-            || ours == "key" && theirs == "value"
+        has_word(
+            "owner fence ttl outcome held start end mode weight zone",
+            ours,
+        ) || ours == "key" && theirs == "value"
             || ours == "time" && settings.leases && fields.has(Role::Ttl)
     };
     settings.reading.shape.0.iter().any(is_new)
@@ -164,9 +164,9 @@ fn has_foreign_refusal(fields: &Fields<'_>) -> bool {
     let is_known = |field: &Field<'_>| {
         let name = has_word(
             "held ok acquired granted locked released renewed",
-            field.name,
+            field.path().trim_start_matches("value."),
         );
-        name && field.parent.is_some() && (is_plain(field) || !acquires)
+        name && field.path().starts_with("value.") && (is_plain(field) || !acquires)
     };
     type_of(&text(fields, Role::Type)) == Some(EventType::Ok)
         && (denials(Role::Outcome).next().is_some()

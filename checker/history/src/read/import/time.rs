@@ -1,7 +1,6 @@
 //! Timestamps and durations as logs write them.
 
-use chrono::{DateTime, NaiveDateTime};
-
+use super::date::{self, ANY_ORDER};
 use crate::Value;
 
 pub(super) const SECOND: i64 = 1_000_000_000;
@@ -89,8 +88,8 @@ impl Zone {
         local.saturating_sub(self.nanos)
     }
 
-    fn parse(text: &str) -> Option<Zone> {
-        let named = ["UTC", "GMT", "Z", "z"].into_iter();
+    pub(super) fn parse(text: &str) -> Option<Zone> {
+        let named = ["UTC", "GMT", "UT", "Z", "z"].into_iter();
         let offset = named.filter_map(|n| text.strip_prefix(n)).next();
         if offset == Some("") {
             return Some(Zone { nanos: 0 });
@@ -132,23 +131,29 @@ pub(super) enum Time {
 }
 
 impl Time {
-    pub(super) fn parse(value: &Value, unit: Option<Unit>) -> Option<Time> {
-        let number = |billionths| Time::Number(billionths, unit);
-        match value {
-            Value::Int(n) => n.checked_mul(BILLION).map(number),
+    /// A time that is a number, and whether it has a fraction.
+    pub(super) fn number(value: &Value, unit: Option<Unit>) -> Option<(Time, bool)> {
+        let (billionths, has_fraction) = match value {
+            Value::Int(n) => (n.checked_mul(BILLION)?, false),
             // The shortest text that gives this float is the one that the log had.
-            Value::Float(x) => billionths(&x.to_string()).map(number),
+            Value::Float(x) => (billionths(&x.to_string())?, true),
             Value::Str(text) => {
                 let text = text.trim();
                 // Go writes 1.772366400123e+09. A spreadsheet's 1.77E+12 has lost its digits.
-                let float = || billionths(&text.replace('E', "?").parse::<f64>().ok()?.to_string());
-                billionths(text)
-                    .map(number)
-                    .or_else(|| date(text))
-                    .or_else(|| float().map(number))
+                let float = || text.parse::<f64>().ok().filter(|_| !text.contains('E'));
+                let number = billionths(text).or_else(|| billionths(&float()?.to_string()));
+                (number?, text.contains(['.', ',']))
             }
-            _ => None,
-        }
+            // Log4j and Protocol Buffers write the seconds and the nanoseconds apart.
+            Value::Map(_) => {
+                let part = |names: [&str; 2]| names.iter().find_map(|n| value.get(n)?.counted());
+                let seconds = part(["epochSecond", "seconds"])?.checked_mul(BILLION)?;
+                let time = seconds.checked_add(part(["nanoOfSecond", "nanos"]).unwrap_or(0))?;
+                return Some((Time::Number(time, Some(Unit::Seconds)), true));
+            }
+            _ => return None,
+        };
+        Some((Time::Number(billionths, unit), has_fraction))
     }
 
     /// Nanoseconds since 1970, if this is a date or a number of the size of one.
@@ -158,6 +163,16 @@ impl Time {
             Time::Number(n, unit) => in_nanos(n, unit.or_else(|| epoch_unit(n))?).filter(is_date),
         }
     }
+}
+
+/// Nanoseconds since 1970, if a value is a timestamp by itself. A zone's name counts as UTC.
+pub(super) fn instant(value: &Value, unit: Option<Unit>) -> Option<i64> {
+    if let Some((number, _)) = Time::number(value, unit) {
+        return number.since_epoch();
+    }
+    let (date, _) = date::leading(value.as_str()?, None, ANY_ORDER)?;
+    let local = date.local.and_utc().timestamp_nanos_opt()?;
+    Some(Zone::parse(date.zone).map_or(local, |zone| zone.to_utc(local)))
 }
 
 fn is_date(nanos: &i64) -> bool {
@@ -190,24 +205,6 @@ fn billionths(text: &str) -> Option<i128> {
     let sign = if whole.starts_with('-') { -1 } else { 1 };
     let whole = whole.parse::<i128>().ok()?.checked_mul(BILLION)?;
     whole.checked_add(sign * fraction)
-}
-
-/// An RFC 3339, RFC 2822 or SQL timestamp.
-pub(super) fn date(text: &str) -> Option<Time> {
-    let standard = DateTime::parse_from_rfc3339(text);
-    if let Ok(date) = standard.or_else(|_| DateTime::parse_from_rfc2822(text)) {
-        return date.timestamp_nanos_opt().map(Time::Zoned);
-    }
-    let (day, clock) = text.split_once(['T', ' '])?;
-    let plain = format!("{} {}", day.replace('/', "-"), clock.replace(',', "."));
-    let (local, rest) = NaiveDateTime::parse_and_remainder(&plain, "%Y-%m-%d %H:%M:%S%.f").ok()?;
-    let local = local.and_utc().timestamp_nanos_opt()?;
-    // Go writes `-0500 EST`, and Java `+01:00[Europe/Paris]`.
-    let mut words = rest.split([' ', '[']).filter(|word| !word.is_empty());
-    match words.next() {
-        None => Some(Time::Local(local)),
-        Some(zone) => Some(Time::Zoned(Zone::parse(zone)?.to_utc(local))),
-    }
 }
 
 /// A duration: its number, and its unit if the text has one, as in `30s`, `1m30s` or `PT30S`.

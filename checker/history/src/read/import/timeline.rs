@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use super::entry::Entry;
+use super::entry::{Entry, Extent, Written};
 use super::rotation::unrotated;
 use super::settings::{ImportError, Settings};
 use super::time::{SECOND, Time, Unit, epoch_unit, in_nanos};
+use super::timestamps::{Timestamp, Timestamps};
+use crate::intern::Interner;
 
 /// Numbers that span more than this are not taken for dates, whatever their size.
 const LONGEST_SPAN: i64 = 2 * 366 * 86_400 * SECOND;
@@ -23,6 +25,10 @@ pub(super) struct Clock {
     pub is_wall_clock: bool,
     /// The times are all whole seconds of a wall clock.
     pub is_coarse: bool,
+    /// The precision of the least precise process, if other processes are more precise.
+    pub widest: Option<i64>,
+    /// Processes of one name in several files were told apart.
+    pub uses_files: bool,
     /// The times decide the order, rather than an index or the order of the lines.
     pub orders: bool,
     /// How the times are written.
@@ -33,11 +39,18 @@ pub(super) struct Clock {
 impl Clock {
     /// `own_name` is true if the times are in a field called `time`, which has nanoseconds in
     /// Fencepost's and Jepsen's histories.
-    fn new(entries: &[Entry], settings: &Settings, own_name: bool) -> Result<Clock, ImportError> {
+    fn new(
+        entries: &[Entry],
+        written: &[Written],
+        timestamps: &Timestamps<'_>,
+        settings: &Settings,
+        own_name: bool,
+    ) -> Result<Clock, ImportError> {
         let times = || {
             entries
                 .iter()
-                .filter_map(|entry| Some((entry, entry.time?)))
+                .zip(written)
+                .filter_map(|(entry, written)| Some((entry, written.time?.time)))
         };
         let dates = || times().filter_map(|(_, time)| time.since_epoch());
         let span = dates()
@@ -45,25 +58,22 @@ impl Clock {
             .unwrap_or(0)
             .saturating_sub(dates().min().unwrap_or(0));
         let undated = times().find(|(_, time)| time.since_epoch().is_none());
-        let written = times().any(|(_, time)| !matches!(time, Time::Number(..)));
-        if let (Some((entry, _)), true) = (undated, written) {
+        let has_text = times().any(|(_, time)| !matches!(time, Time::Number(..)));
+        if let (Some((entry, _)), true) = (undated, has_text) {
             return Err(entry
                 .place
                 .error("this time is not a date, but other events have dates"));
         }
         let local = times().find(|(_, time)| matches!(time, Time::Local(_)));
         let absolute = times().any(|(_, time)| !matches!(time, Time::Local(_)));
-        if let (Some((entry, _)), true, None) = (local, absolute, settings.time_zone) {
-            return Err(entry.place.error(
-                "this time has no zone, but others have one: give its zone, such as --time-zone UTC \
-                 or --time-zone +02:00",
-            ));
+        if let Some(((entry, _), what)) = local.zip(timestamps.zone_error(absolute)) {
+            return Err(entry.place.error(what));
         }
         let mut clock = Clock {
             unit: settings.time_unit,
             is_wall_clock: times().next().is_some()
                 && undated.is_none()
-                && (written || span < LONGEST_SPAN),
+                && (has_text || span < LONGEST_SPAN),
             ..Clock::default()
         };
         let numbers = || {
@@ -85,12 +95,12 @@ impl Clock {
         Ok(clock)
     }
 
-    fn nanos(&mut self, time: Time, settings: &Settings) -> Option<i64> {
-        let (nanos, notation) = match (time, settings.time_zone) {
-            (Time::Zoned(nanos), _) => (nanos, "dates with a zone"),
-            (Time::Local(nanos), Some(zone)) => (zone.to_utc(nanos), "dates in the given zone"),
-            (Time::Local(nanos), None) => (nanos, "dates that are assumed to be in one zone"),
-            (Time::Number(n, unit), _) => {
+    /// A time and its precision in nanoseconds.
+    fn nanos(&mut self, stamp: Timestamp, settings: &Settings) -> Option<(i64, i64)> {
+        let (nanos, unit, notation) = match stamp.time {
+            Time::Zoned(nanos) => (nanos, SECOND, "dates with a zone"),
+            Time::Local(nanos) => (nanos, SECOND, "dates that are assumed to be in one zone"),
+            Time::Number(n, unit) => {
                 let unit = settings
                     .time_unit
                     .or(unit)
@@ -101,77 +111,99 @@ impl Clock {
                 } else {
                     unit.name()
                 };
-                (in_nanos(n, unit)?, name)
+                (in_nanos(n, unit)?, unit.nanos(), name)
             }
         };
         if !self.notations.iter().any(|known| known == notation) {
             self.notations.push(notation.to_owned());
         }
         self.is_coarse &= nanos % SECOND == 0;
-        Some(nanos)
+        // Loggers drop trailing zeros, so `.1` has milliseconds.
+        let precision = |digits: u8| (unit / 1000_i64.pow(digits.div_ceil(3).into())).max(1);
+        Some((nanos, stamp.decimals.map_or(60 * SECOND, precision)))
+    }
+
+    /// A time in whole seconds stands for any moment of that second. If processes differ in their
+    /// precision, this extends the entries of the less precise ones.
+    fn widen(&mut self, entries: &mut [Entry], precisions: &[i64]) {
+        let finest = precisions.iter().min().copied().unwrap_or(0);
+        if !self.is_wall_clock || precisions.iter().all(|precision| *precision == finest) {
+            self.widest = (finest > SECOND).then_some(finest);
+            return;
+        }
+        let mut best: HashMap<_, i64> = HashMap::new();
+        let source = |entry: &Entry| (entry.place.input.clone(), entry.process.clone());
+        for (entry, precision) in entries.iter().zip(precisions) {
+            let best = best.entry(source(entry)).or_insert(*precision);
+            *best = (*best).min(*precision);
+        }
+        for entry in entries {
+            entry.end = entry.end.saturating_add(best[&source(entry)] - finest);
+        }
+        self.widest = best.into_values().max().filter(|widest| *widest > finest);
     }
 }
 
-/// An entry with its times in nanoseconds.
-pub(super) struct Timed {
-    pub entry: Entry,
-    pub time: i64,
-    pub returned: Option<i64>,
+/// How the logs identify times and processes.
+pub(super) struct Naming {
+    /// The times are in a field called `time`.
+    pub has_own_time: bool,
+    /// The identity of a process was inferred, and has no host.
+    pub lacks_host: bool,
 }
 
 /// Sorts the entries by their index if that is the order of the history, and otherwise by time.
-pub(super) fn sorted(
-    entries: Vec<Entry>,
+pub(super) fn sort(
+    all: &mut [Entry],
+    written: Vec<Written>,
+    timestamps: &Timestamps<'_>,
     settings: &Settings,
-    own_name: bool,
-) -> Result<(Vec<Timed>, Clock), ImportError> {
-    let mut clock = Clock::new(&entries, settings, own_name)?;
+    naming: &Naming,
+) -> Result<Clock, ImportError> {
+    let mut clock = Clock::new(all, &written, timestamps, settings, naming.has_own_time)?;
     clock.is_coarse = clock.is_wall_clock;
-    let has_times = entries.iter().any(|entry| entry.time.is_some());
-    let mut all = Vec::with_capacity(entries.len());
-    for entry in entries {
+    let has_times = written.iter().any(|written| written.time.is_some());
+    let mut precisions = Vec::with_capacity(all.len());
+    for (entry, written) in all.iter_mut().zip(written).filter(|_| has_times) {
         let mut nanos = |time| {
             let what = "this time is out of range: check --time-unit";
             clock
                 .nanos(time, settings)
                 .ok_or_else(|| entry.place.error(what))
         };
-        let time = match entry.time {
-            Some(time) => nanos(time)?,
-            None if has_times => {
-                return Err(entry
-                    .place
-                    .error("this event has no time, but others have one"));
-            }
-            None => 0,
+        let missing = || {
+            entry.place.error("this event has no time, but others have one: if it is in another field, name both, as in --fields time=NAME,time=OTHER")
         };
-        let returned = entry.returned.as_ref().and_then(Option::as_deref);
-        let returned = returned.map(|time| nanos(*time)).transpose()?;
-        if returned.is_some_and(|returned| returned < time) {
+        let (time, precision) = nanos(written.time.ok_or_else(missing)?)?;
+        let (end, _) = written.returned.map_or(Ok((time, 0)), |end| nanos(*end))?;
+        if end < time {
             return Err(entry.place.error("an operation returns before its call"));
         }
-        all.push(Timed {
-            entry,
-            time,
-            returned,
-        });
+        (entry.time, entry.end) = (time, end);
+        precisions.push(precision);
     }
+    let is_reversed =
+        |pair: &&[Entry]| pair[1].extent == Extent::HoldEnd && pair[1].time < pair[0].time;
+    if let Some(pair) = all.windows(2).find(is_reversed) {
+        return Err(pair[1].place.error("this hold ends before it starts"));
+    }
+    clock.widen(all, &precisions);
     let skewed = !settings.clock_skew.is_zero();
-    let by_time = has_times && (skewed || all.iter().any(|t| t.entry.returned.is_some()));
-    if by_time || !sort_by_index(&mut all, has_times, &clock)? {
-        require_times(&all, has_times, skewed, &clock)?;
+    let by_time = has_times && (skewed || all.iter().any(|entry| entry.extent != Extent::Event));
+    if by_time || !sort_by_index(all, has_times, &clock)? {
+        require_times(all, has_times, skewed, &clock)?;
         if has_times {
-            separate_processes(&mut all);
-            clock.steps_back = sort_by_time(&mut all);
+            clock.uses_files = separate_processes(all, naming.lacks_host);
+            clock.steps_back = sort_by_time(all);
             clock.orders = true;
         }
     }
-    Ok((all, clock))
+    Ok(clock)
 }
 
 /// Refuses logs whose order needs times that they do not have.
 fn require_times(
-    all: &[Timed],
+    all: &[Entry],
     has_times: bool,
     skewed: bool,
     clock: &Clock,
@@ -179,8 +211,8 @@ fn require_times(
     let (Some(first), Some(last)) = (all.first(), all.last()) else {
         return Ok(());
     };
-    let place = &first.entry.place;
-    if !has_times && (skewed || place.input != last.entry.place.input) {
+    let place = &first.place;
+    if !has_times && (skewed || place.input != last.place.input) {
         return Err(place.error(
             "several files and --clock-skew need times, and no field has one: name it with --fields time=NAME",
         ));
@@ -193,8 +225,9 @@ fn require_times(
 }
 
 /// Sorts by index and returns true, unless there is no index that covers all entries.
-fn sort_by_index(all: &mut [Timed], has_times: bool, clock: &Clock) -> Result<bool, ImportError> {
-    let mut indexes: Vec<u64> = all.iter().filter_map(|t| t.entry.index).collect();
+fn sort_by_index(all: &mut [Entry], has_times: bool, clock: &Clock) -> Result<bool, ImportError> {
+    let mut indexes: Vec<u64> = all.iter().map(|entry| entry.index).collect();
+    indexes.retain(|index| *index != Entry::NO_INDEX);
     if indexes.is_empty() {
         return Ok(false);
     }
@@ -205,16 +238,16 @@ fn sort_by_index(all: &mut [Timed], has_times: bool, clock: &Clock) -> Result<bo
             return Ok(false);
         }
         let what = "the field `index` is repeated or missing in some events: --fields index=- uses the order of the lines";
-        return Err(all[0].entry.place.error(what));
+        return Err(all[0].place.error(what));
     }
-    all.sort_by_key(|t| t.entry.index);
+    all.sort_unstable_by_key(|entry| entry.index);
     // Jepsen's own times step back a little, and its index is right.
     let foreign = clock.is_wall_clock || clock.unit_is_unknown;
     match all
         .windows(2)
         .find(|pair| foreign && pair[1].time < pair[0].time)
     {
-        Some(pair) => Err(pair[1].entry.place.error(
+        Some(pair) => Err(pair[1].place.error(
             "the field `index` and the times disagree about the order: if the index only numbers \
              the rows, use --fields index=-",
         )),
@@ -223,19 +256,26 @@ fn sort_by_index(all: &mut [Timed], has_times: bool, clock: &Clock) -> Result<bo
 }
 
 /// Sorts by time. Returns whether that changed the order of one process's events on one key.
-fn sort_by_time(all: &mut [Timed]) -> bool {
+fn sort_by_time(all: &mut [Entry]) -> bool {
     let mut stepped_back = false;
-    for log in all.chunk_by_mut(|a, b| a.entry.place.input == b.entry.place.input) {
-        if log.is_sorted_by(|a, b| a.time >= b.time) && log[0].time > log[log.len() - 1].time {
+    for log in all.chunk_by_mut(|a, b| a.place.input == b.place.input) {
+        if log[0].extent != Extent::HoldStart
+            && log.is_sorted_by(|a, b| a.time >= b.time)
+            && log[0].time > log[log.len() - 1].time
+        {
             log.reverse();
         }
         let mut last = HashMap::new();
-        for timed in &*log {
-            let before = last.insert((&timed.entry.process, &timed.entry.key), timed.time);
+        for timed in log
+            .iter()
+            .filter(|entry| !matches!(entry.extent, Extent::HoldStart | Extent::HoldEnd))
+        {
+            let before = last.insert((&timed.process, &timed.key), timed.time);
             stepped_back |= before > Some(timed.time);
         }
     }
-    all.sort_by_cached_key(|timed| timed.time);
+    // A client may end one hold and start the next at the same time.
+    all.sort_by_cached_key(|entry| (entry.time, entry.extent != Extent::HoldEnd));
     stepped_back
 }
 
@@ -243,10 +283,10 @@ fn sort_by_time(all: &mut [Timed]) -> bool {
 type Span = (Arc<str>, i64, i64);
 
 /// Adds the file to the name of a process that is active in two files at once, such as process 0
-/// of two hosts. A process that continues in a rotated log keeps its name.
-fn separate_processes(all: &mut [Timed]) {
+/// or the thread `main` of two hosts. A process that continues in a rotated log keeps its name.
+fn separate_processes(all: &mut [Entry], lacks_host: bool) -> bool {
     let mut spans: HashMap<Arc<str>, Vec<Span>> = HashMap::new();
-    for Timed { entry, time, .. } in &*all {
+    for entry @ Entry { time, .. } in &*all {
         let Some(process) = &entry.process else {
             continue;
         };
@@ -260,16 +300,42 @@ fn separate_processes(all: &mut [Timed]) {
         spans.sort_by_key(|span| span.1);
         // `worker.1` and `worker.2` are not rotations of one log if their times overlap.
         let is_file = spans.iter().all(|span| unrotated(&span.0) == **process);
-        (is_file || process.parse::<u64>().is_ok())
+        (is_file || lacks_host || process.parse::<u64>().is_ok())
             && spans.windows(2).any(|pair| pair[1].1 < pair[0].2)
     });
-    for Timed { entry, .. } in all {
+    // Files that were written at the same time are not rotations of one log.
+    let overlaps = |spans: &Vec<Span>| {
+        let same_log = |a: &Span, b: &Span| unrotated(&a.0) == unrotated(&b.0) && a.0 != b.0;
+        spans.iter().any(|a| {
+            spans
+                .iter()
+                .any(|b| same_log(a, b) && a.1 < b.2 && b.1 < a.2)
+        })
+    };
+    let (rotates, mut names) = (!spans.values().any(overlaps), Interner::default());
+    let logs: HashMap<Arc<str>, String> = spans
+        .values()
+        .flatten()
+        .map(|(file, ..)| {
+            (
+                file.clone(),
+                if rotates {
+                    unrotated(file)
+                } else {
+                    file.to_string()
+                },
+            )
+        })
+        .collect();
+    for entry in all {
         if let Some(process) = entry
             .process
             .as_mut()
             .filter(|name| spans.contains_key(&**name))
         {
-            *process = format!("{}/{process}", entry.place.input).into();
+            let source = &logs[&entry.place.input];
+            *process = names.get(&format!("{source}/{process}"));
         }
     }
+    !spans.is_empty()
 }

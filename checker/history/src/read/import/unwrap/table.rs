@@ -1,20 +1,19 @@
 //! CSV and TSV: a header row, and then one event or operation per row.
 
+use std::io::{Read, Take};
 use std::sync::Arc;
 
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 
-use super::names::meaning;
 use super::row::{Row, Rows, decoded};
 use crate::Value;
 use crate::edn::parse_form;
 use crate::error::{ReadError, Warnings};
 use crate::intern::Interner;
+use crate::read::format::Reading;
+use crate::read::import::names::{Role, meaning};
 use crate::read::shape::Shape;
 use crate::read::source::{Source, Stop};
-
-/// The most lines that may precede the header.
-const TITLE_LINES: usize = 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct Dialect {
@@ -26,7 +25,7 @@ impl Dialect {
     /// The dialect of a text that has a header row near its start.
     pub(super) fn detect(head: &[u8], shape: &Shape) -> Option<Dialect> {
         let terminator = if head.contains(&b'\n') { b'\n' } else { b'\r' };
-        let mut lines = head.split(|b| *b == terminator).take(TITLE_LINES);
+        let mut lines = head.split(|b| *b == terminator);
         let delimiter = lines.find_map(|line| {
             let splits = |delimiter: &u8| is_header(line.split(|b| b == delimiter), shape);
             b",;\t|".iter().copied().find(splits)
@@ -50,22 +49,27 @@ fn column_name(cell: &[u8]) -> String {
     decoded(cell).trim_matches('"').to_owned()
 }
 
-/// A header has no punctuation of JSON or EDN, and at least two names that are recognised or that
-/// `--fields` gives.
+/// A header has no number, no punctuation of JSON or EDN, and at least two names that are
+/// recognised or that `--fields` gives.
 fn is_header<'a>(cells: impl Iterator<Item = &'a [u8]>, shape: &Shape) -> bool {
     let names: Vec<String> = cells.map(column_name).collect();
     let known = |name: &&String| {
-        meaning(name).role.is_some() || shape.0.iter().any(|(_, theirs)| theirs == *name)
+        meaning(name).role < Role::Noise || shape.0.iter().any(|(_, theirs)| theirs == *name)
     };
-    !names.iter().any(|name| name.contains(['{', '}', '"', '=']))
-        && names.iter().filter(known).count() >= 2
+    let is_data = |name: &String| {
+        name.contains(['{', '}', '"', '='])
+            || name.starts_with(|c: char| c.is_ascii_digit())
+                && !name.ends_with(char::is_alphabetic)
+            || name.split(':').count() > 2
+    };
+    !names.iter().any(is_data) && names.iter().filter(known).count() >= 2
 }
 
 pub(super) struct Table {
-    reader: csv::Reader<Source>,
+    reader: csv::Reader<Take<Source>>,
     record: ByteRecord,
     dialect: Dialect,
-    shape: Shape,
+    reading: Reading,
     header: Vec<Arc<str>>,
     interner: Interner,
     /// The number of records so far, which stands for the line if lines end in a carriage return.
@@ -73,18 +77,18 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(source: Source, dialect: Dialect, shape: Shape) -> Table {
+    pub(super) fn new(source: Source, dialect: Dialect, reading: Reading) -> Table {
         let reader = ReaderBuilder::new()
             .has_headers(false)
             .flexible(true)
             .delimiter(dialect.delimiter)
             .terminator(Terminator::Any(dialect.terminator))
-            .from_reader(source);
+            .from_reader(source.take(0));
         Table {
             reader,
             record: ByteRecord::new(),
             dialect,
-            shape,
+            reading,
             header: Vec::new(),
             interner: Interner::default(),
             records: 0,
@@ -94,7 +98,14 @@ impl Table {
     /// Reads a record, and returns the line on which it ends.
     fn read(&mut self) -> Result<Option<u64>, Stop> {
         let before = self.reader.position().line();
+        // A quote that is not closed would otherwise make one record of the whole file.
+        self.reader.get_mut().set_limit(self.reading.longest as u64);
         let more = self.reader.read_byte_record(&mut self.record);
+        if self.reader.get_ref().limit() == 0 {
+            let longest = self.reading.longest;
+            let what = format!("this row is longer than {longest} bytes: check its quotes");
+            return Err(Stop::Read(ReadError::malformed(before, what)));
+        }
         let more = more.map_err(|e| match e.into_kind() {
             csv::ErrorKind::Io(e) => Stop::of(e, before),
             other => Stop::Read(ReadError::malformed(before, format!("{other:?}"))),
@@ -109,7 +120,7 @@ impl Table {
         let known = |cell: &[u8]| self.header.iter().any(|name| **name == *decoded(cell));
         let named = self.record.iter().filter(|cell| !cell.is_empty());
         let likely = self.header.is_empty() || named.take(2).all(known);
-        likely && is_header(self.record.iter(), &self.shape)
+        likely && is_header(self.record.iter(), &self.reading.shape)
     }
 
     /// Whether a cell has swallowed the rows after it, because its quote was not closed.

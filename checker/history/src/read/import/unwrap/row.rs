@@ -5,7 +5,7 @@ use crate::error::Warnings;
 use crate::raw::Members;
 use crate::read::source::Stop;
 
-pub(super) struct Row {
+pub(crate) struct Row {
     /// Empty for a line that is no record, such as a line of a stack trace.
     pub fields: Members,
     pub line: u64,
@@ -16,7 +16,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn new(fields: Members, line: u64, untyped: bool) -> Row {
+    pub(crate) fn new(fields: Members, line: u64, untyped: bool) -> Row {
         Row {
             fields,
             line,
@@ -26,7 +26,7 @@ impl Row {
     }
 
     /// Turns a value `[key, value]` into the fields `key` and `value`.
-    pub(super) fn split_key(&mut self) {
+    pub(crate) fn split_key(&mut self) {
         let value = self.fields.iter_mut().find(|(name, _)| &**name == "value");
         if let Some((_, value)) = value
             && let Some([key, inner]) = value.items()
@@ -39,7 +39,7 @@ impl Row {
 }
 
 /// The records of one file, in its order.
-pub(super) trait Rows {
+pub(crate) trait Rows {
     fn next(&mut self, warnings: &mut Warnings) -> Result<Option<Row>, Stop>;
 
     /// The fields that were dropped before the rows were made, with their counts.
@@ -49,7 +49,7 @@ pub(super) trait Rows {
 }
 
 /// Whether a value says nothing: it is null, or text that a program prints for null.
-pub(super) fn is_empty(value: &Value) -> bool {
+pub(crate) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Str(text) => matches!(
             &**text,
@@ -60,7 +60,7 @@ pub(super) fn is_empty(value: &Value) -> bool {
 }
 
 /// Text that is UTF-8, or else Latin-1, which older spreadsheets write.
-pub(super) fn decoded(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
+pub(crate) fn decoded(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.trim_start_matches('\u{feff}').trim().into(),
         Err(_) => bytes.trim_ascii().iter().map(|b| char::from(*b)).collect(),

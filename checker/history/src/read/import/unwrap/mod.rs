@@ -1,16 +1,23 @@
-//! Chooses the reader for a file by its first bytes.
+//! The first stage: splits a file into rows, and removes the envelopes of log collectors.
+
+mod envelope;
+mod layout;
+mod log_lines;
+mod row;
+mod table;
 
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use super::log_lines::{self, LogLines};
-use super::row::{Row, Rows};
-use super::settings::Input;
-use super::table::{Dialect, Table};
+use self::envelope::Unwrapped;
+pub(super) use self::envelope::group_names;
+use self::log_lines::LogLines;
+pub(super) use self::row::{Row, Rows, is_empty};
+use self::table::{Dialect, Table};
+use super::settings::{Input, Settings};
 use crate::error::{ReadError, TORN, Warnings};
 use crate::read::edn::{EdnEvents, NextMap};
-use crate::read::format::Reading;
 use crate::read::lines::Lines;
 use crate::read::source::{self, Opened, Stop, Syntax, syntax_of};
 use crate::read::{History, operations, read_file};
@@ -28,31 +35,33 @@ pub(super) struct Log {
 
 /// Opens a file of records with named fields. It returns `None` for the other formats, which are
 /// Jepsen's text and store files and lists of operations.
-pub(super) fn records(input: &Input, reading: &Reading) -> Result<Option<Log>, ReadError> {
+pub(super) fn records(input: &Input, settings: &Settings) -> Result<Option<Log>, ReadError> {
+    let reading = &settings.reading;
     let failed = |e| Stop::of(e, 1).at(&input.name);
     let opened = source::of_file(input.rewound()?, reading.longest).map_err(failed)?;
     let Opened::Text(source) = opened else {
         return Ok(None);
     };
     let (head, source) = source::text(source, HEAD).map_err(failed)?;
-    let log = |rows, format, streamable| {
+    let log = |rows: Box<dyn Rows>, format, streamable| {
         Ok(Some(Log {
-            rows,
+            rows: Box::new(Unwrapped::new(rows, settings)?),
             format,
             streamable,
         }))
     };
-    let lines = |source| Box::new(LogLines::new(Lines::new(source, reading.longest)));
-    // A timestamp in brackets is not the start of a vector.
-    let bracketed = matches!(head[..], [b'[', b'0'..=b'9', ..]);
+    let lines = |source| Box::new(LogLines::new(Lines::new(source, reading.longest), settings));
+    // A timestamp, a level or a pod in brackets is not the start of a vector.
+    let bracketed = matches!(head[..], [b'[', next, ..] if next.is_ascii_alphanumeric());
+    let is_patterned = !settings.patterns.is_empty() && !head.iter().take(64).any(|b| *b == b'{');
     let syntax = syntax_of(&head);
     if syntax != Syntax::Jsonl
         && let Some(dialect) = Dialect::detect(&head, &reading.shape)
     {
-        let table = Table::new(source, dialect, reading.shape.clone());
+        let table = Table::new(source, dialect, reading.clone());
         return log(Box::new(table), dialect.name(), false);
     }
-    if (syntax == Syntax::Text || bracketed) && log_lines::detect(&head) {
+    if (syntax == Syntax::Text || bracketed || is_patterned) && log_lines::detect(&head, settings) {
         return log(lines(source), "logfmt", false);
     }
     if syntax == Syntax::Text || (operations::FORMAT.begins)(&head, &reading.shape) {
@@ -67,11 +76,11 @@ pub(super) fn records(input: &Input, reading: &Reading) -> Result<Option<Log>, R
 }
 
 /// Opens a file of any format.
-pub(super) fn any(input: &Input, reading: &Reading) -> Result<Log, ReadError> {
-    if let Some(log) = records(input, reading)? {
+pub(super) fn any(input: &Input, settings: &Settings) -> Result<Log, ReadError> {
+    if let Some(log) = records(input, settings)? {
         return Ok(log);
     }
-    let history = read_file(input.rewound()?, &input.name, reading)?;
+    let history = read_file(input.rewound()?, &input.name, &settings.reading)?;
     let events = Events {
         timed: history.events.iter().any(|event| event.time != 0),
         names: history.names.iter().cloned().collect(),

@@ -1,0 +1,372 @@
+//! The last stage: finds other readings of the logs, which must not change the verdict.
+//!
+//! A mapping that was inferred from names is a guess. Whatever it leaves unexplained in the lines
+//! about locks may be the lock's name, a result, a lease or a part of the client's identity.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+
+use super::action::truth;
+use super::calls::Calls;
+use super::date::ORDERS;
+use super::entry::Entry;
+use super::mapping::{Column, FILE, Fields, Mapping, NONE, path_of};
+use super::names::{self, Rank, Role};
+use super::phrase::event_type;
+use super::settings::{Place, Settings, quoted};
+use super::time::{duration, instant};
+use crate::{EventType, printable};
+
+/// The most values of one field whose clients are remembered.
+const MOST_VALUES: usize = 1024;
+
+/// The file of a client, and its name.
+type Client = (Arc<str>, Option<Arc<str>>);
+
+/// What the lines about locks show of one field.
+struct Suspect {
+    column: Rc<Column>,
+    /// The first client that had each value.
+    values: HashMap<Arc<str>, Client>,
+    /// Two clients had the same value, as they would with the name of a lock.
+    is_shared: bool,
+    /// The number of grants that had the field.
+    grants: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Suspects {
+    all: Vec<Suspect>,
+    grants: u64,
+}
+
+impl Suspects {
+    pub(super) fn observe(&mut self, fields: &Fields<'_>, entry: &Entry) {
+        use Role::{Host, Key, MaybeKey, Scope, Thread, Time, Unknown};
+        let is_grant = &*entry.action.f == "acquire"
+            && matches!(entry.action.kind, None | Some(EventType::Ok));
+        self.grants += u64::from(is_grant);
+        let client = (
+            entry.place.input.clone(),
+            entry.owner.clone().or(entry.process.clone()),
+        );
+        for field in &fields.all {
+            let is_unused = field.column.used.get().is_none();
+            let is_watched = match field.role {
+                Key => is_unused || field.rank() == Rank::Weak || !field.path().contains("lock"),
+                Time => is_unused,
+                Role::Noise | Role::Value => entry.key.is_none() && !fields.own_format,
+                MaybeKey | Scope => true,
+                Host | Thread | Unknown => is_unused && !fields.own_format,
+                _ => false,
+            };
+            let known = is_watched.then(|| {
+                self.all
+                    .iter()
+                    .position(|s| Rc::ptr_eq(&s.column, &field.column))
+            });
+            let suspect = match known {
+                Some(Some(n)) => &mut self.all[n],
+                Some(None) if self.all.len() < MOST_VALUES => {
+                    let (column, values) = (field.column.clone(), HashMap::new());
+                    self.all.push_mut(Suspect {
+                        column,
+                        values,
+                        is_shared: false,
+                        grants: 0,
+                    })
+                }
+                _ => continue,
+            };
+            suspect.grants += u64::from(is_grant);
+            let (text, has_room) = (field.text(), suspect.values.len() < MOST_VALUES);
+            match suspect.values.get(&text) {
+                Some(first) => suspect.is_shared |= *first != client,
+                None if has_room => drop(suspect.values.insert(text, client.clone())),
+                None => {}
+            }
+        }
+    }
+}
+
+impl Suspect {
+    fn all_values(&self, test: impl Fn(&crate::Value) -> bool) -> bool {
+        self.values
+            .keys()
+            .all(|text| test(&crate::Value::Str(text.clone())))
+    }
+}
+
+/// Another way to read the logs.
+pub(super) struct Reading {
+    /// What was left unexplained.
+    pub why: String,
+    /// The option that keeps the inferred mapping, and the one that selects this reading.
+    pub keep: String,
+    pub select: String,
+    pub settings: Settings,
+    /// It only separates events, so it cannot turn a pass into a violation.
+    pub only_excuses: bool,
+}
+
+/// The other readings of some logs. See [`Doubts::resolve`].
+pub struct Doubts {
+    pub(super) readings: Vec<Reading>,
+    /// The number of releases that had no grant. A reading with more of them is wrong.
+    pub(super) orphans: u64,
+    pub(super) place: Place,
+}
+
+/// Collects the readings that the inferred mapping did not rule out.
+pub(super) struct Search<'a> {
+    pub settings: &'a Settings,
+    pub mapping: &'a Mapping,
+    /// The mapping that was used.
+    pub pairs: &'a [(String, String)],
+    pub calls: &'a Calls,
+    pub readings: Vec<Reading>,
+}
+
+impl Search<'_> {
+    /// `orders` are those in which the dates are valid.
+    pub(super) fn run(
+        mut self,
+        suspects: &Suspects,
+        orders: u8,
+        has_several_files: bool,
+    ) -> Vec<Reading> {
+        self.rivals();
+        self.date_orders(orders);
+        self.unexplained(suspects);
+        self.identities(suspects, has_several_files);
+        self.readings
+    }
+
+    fn used(&self, name: &str) -> Option<&str> {
+        path_of(self.pairs, name)
+    }
+
+    /// Adds a reading with other `--fields`, unless an option has settled their role.
+    fn add(&mut self, why: String, fields: &[(&str, &str)], only_excuses: bool) {
+        let name = fields[0].0;
+        let is_chosen =
+            Role::of_option(name).is_some_and(|role| self.mapping.chosen(role).is_some());
+        if is_chosen || self.used(name) == Some(fields[0].1) {
+            return;
+        }
+        let option = |pairs: &[(&str, &str)]| {
+            let pairs: Vec<String> = pairs
+                .iter()
+                .map(|(ours, path)| format!("{ours}={path}"))
+                .collect();
+            format!("--fields {}", quoted(&pairs.join(",")))
+        };
+        let used = self.pairs.iter().filter(|(ours, _)| ours == name);
+        let used: Vec<(&str, &str)> = used.map(|(ours, path)| (&**ours, &**path)).collect();
+        let mut settings = self.settings.clone();
+        let owned = |(ours, path): &(&str, &str)| (ours.to_string(), path.to_string());
+        settings.reading.shape.0.extend(fields.iter().map(owned));
+        self.readings.push(Reading {
+            why,
+            keep: if used.is_empty() {
+                option(&[(name, NONE)])
+            } else {
+                option(&used)
+            },
+            select: option(fields),
+            settings,
+            only_excuses,
+        });
+    }
+
+    /// A second field that may have a role, with another value.
+    fn rivals(&mut self) {
+        for column in &self.mapping.columns {
+            if let Some(name) = column.rival.get().map(Role::option) {
+                let why = format!(
+                    "the field `{}` could also be the {name}",
+                    printable(&column.path)
+                );
+                // The rows that lack it keep their field.
+                let is_fallback = |other: &&Rc<Column>| {
+                    other.used.get() == column.rival.get() && other.rows.get() > column.rows.get()
+                };
+                let fallbacks = self.mapping.columns.iter().filter(is_fallback);
+                let fields: Vec<_> = [column]
+                    .into_iter()
+                    .chain(fallbacks)
+                    .map(|c| (name, &*c.path))
+                    .collect();
+                self.add(why, &fields, false);
+            }
+        }
+    }
+
+    /// Dates such as 02/03/2026, which are valid in each of `orders`.
+    fn date_orders(&mut self, orders: u8) {
+        let mut possible = (0..3).filter(|n| orders & (1 << n) != 0).map(|n| ORDERS[n]);
+        let used = possible.next().unwrap_or_default();
+        self.readings.extend(possible.map(|order| Reading {
+            why: format!("the dates could have the order {order} or {used}"),
+            keep: format!("--time-format {used}"),
+            select: format!("--time-format {order}"),
+            settings: Settings {
+                time_format: Some(order.into()),
+                ..self.settings.clone()
+            },
+            only_excuses: false,
+        }));
+    }
+
+    /// Fields that may name the lock, or give a result, a lease or the end of a hold.
+    fn unexplained(&mut self, suspects: &Suspects) {
+        let key = self.used("key").map(String::from);
+        for suspect in &suspects.all {
+            let Column {
+                path,
+                leaf,
+                meaning,
+                ..
+            } = &*suspect.column;
+            let why = |what: &str| format!("the field `{}` could {what}", printable(path));
+            let (varies, on_all_grants) =
+                (suspect.values.len() > 1, suspect.grants == suspects.grants);
+            if suspect.column.used.get() == Some(Role::Key) {
+                if varies && (!suspect.is_shared || self.calls.orphans > 0) {
+                    self.other_keys(suspect, suspects);
+                }
+            } else if suspect
+                .column
+                .used
+                .get()
+                .is_some_and(|role| role != Role::Value)
+            {
+                continue;
+            } else if suspect.all_values(|value| instant(value, None).is_some()) {
+                let time = self.used("time").unwrap_or(NONE).to_owned();
+                if self.calls.orphans > 0 {
+                    self.add(
+                        why("be the end of a hold"),
+                        &[("start", &time), ("end", path)],
+                        false,
+                    );
+                }
+                if names::meaning(&time).rank == Rank::Weak {
+                    self.add(why("be the time"), &[("time", path)], false);
+                }
+            } else if suspect.all_values(|value| truth(value).is_some())
+                && suspect.grants > 0
+                && meaning.role == Role::Unknown
+            {
+                self.add(
+                    why("say whether the lock was granted"),
+                    &[("held", path)],
+                    true,
+                );
+                self.may_name_lock(suspect, key.as_deref(), varies && on_all_grants);
+            } else if suspect.all_values(|value| value.as_str().and_then(event_type).is_some()) {
+                self.add(why("be the result"), &[("outcome", path)], true);
+            } else if ["expir", "timeout", "ttl", "lease"]
+                .iter()
+                .any(|word| leaf.contains(word))
+            {
+                if self.settings.leases
+                    && self.used("ttl").is_none()
+                    && suspect.all_values(|value| duration(value).is_some())
+                {
+                    self.add(why("be the lease"), &[("ttl", path)], true);
+                }
+            } else {
+                self.may_name_lock(suspect, key.as_deref(), varies && on_all_grants);
+            }
+        }
+    }
+
+    /// A key that no two clients share may be the ID of a request or of a grant.
+    fn other_keys(&mut self, key: &Suspect, suspects: &Suspects) {
+        let why = format!(
+            "the field `{}` may not be the lock's name",
+            printable(&key.column.path)
+        );
+        let is_better = |other: &&Suspect| {
+            other.is_shared
+                && other.values.len() > 1
+                && other.column.used.get().is_none()
+                && other.column.meaning.role > Role::Client
+        };
+        let others = suspects
+            .all
+            .iter()
+            .filter(is_better)
+            .map(|other| &*other.column.path);
+        for path in others.chain((key.column.meaning.rank == Rank::Weak).then_some(NONE)) {
+            self.add(why.clone(), &[("key", path)], false);
+        }
+    }
+
+    /// If another field names the lock, this one is only suspect if its name suggests a scope, or
+    /// if clients share its values. An ID of a job or a request does neither.
+    fn may_name_lock(&mut self, suspect: &Suspect, key: Option<&str>, tells_grants_apart: bool) {
+        let Column { path, meaning, .. } = &*suspect.column;
+        let is_identity =
+            matches!(meaning.role, Role::Host | Role::Thread) && !path.starts_with("msg.");
+        let is_likely = suspect.is_shared
+            || meaning.role == Role::Scope
+            || key.is_none() && meaning.role != Role::Noise;
+        if tells_grants_apart && is_likely && !is_identity {
+            let why = format!("the field `{}` could tell locks apart", printable(path));
+            let fields = key.map_or(path.clone(), |key| format!("{path}+{key}"));
+            self.add(why, &[("key", &fields)], true);
+        }
+    }
+
+    /// A client that acquires a lock twice may be two clients, and one that releases the lock of
+    /// another may be that other.
+    fn identities(&mut self, suspects: &Suspects, has_several_files: bool) {
+        let Some(process) = self.used("process").map(String::from) else {
+            return;
+        };
+        if self.calls.reentries > 0 {
+            let varying = suspects
+                .all
+                .iter()
+                .filter(|s| s.values.len() > 1 && s.column.used.get().is_none());
+            let parts = varying
+                .filter(|s| s.column.meaning.role != Role::Time)
+                .map(|s| s.column.path.as_str());
+            for part in parts.chain((has_several_files && !process.contains(FILE)).then_some(FILE))
+            {
+                let why = format!(
+                    "a client acquires a lock twice, and `{}` could tell clients apart",
+                    printable(part)
+                );
+                let used = self.pairs.iter().filter(|(ours, _)| ours == "process");
+                let longer: Vec<String> = used.map(|(_, path)| format!("{part}+{path}")).collect();
+                self.add(
+                    why,
+                    &longer
+                        .iter()
+                        .map(|path| ("process", &**path))
+                        .collect::<Vec<_>>(),
+                    false,
+                );
+            }
+            if self.used("owner").is_some() {
+                self.add(
+                    "an owner acquires a lock twice, and may be two clients".into(),
+                    &[("owner", NONE)],
+                    false,
+                );
+            }
+        }
+        if let Some((first, rest)) = process.split_once('+').filter(|_| self.calls.orphans > 0) {
+            let why =
+                "a release has no grant, and several fields were combined to identify a client";
+            for part in [first].into_iter().chain((first == FILE).then_some(rest)) {
+                self.add(why.into(), &[("process", part)], true);
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Feeds the rows of each file to the parser, and refuses files that it did not understand.
+
+use std::sync::Arc;
+
+use super::action::NoAction;
+use super::entry::Entry;
+use super::mapping::{FILE, Mapping};
+use super::names::Role;
+use super::parser::Parser;
+use super::rotation::unrotated;
+use super::settings::{ImportError, Input, Place, Settings, quoted};
+use super::{calls, unwrap};
+use crate::error::Warnings;
+
+/// About how many bytes a row takes until the check has its operation.
+const ROW_BYTES: u64 = 350;
+/// The most unknown messages that an error lists.
+const MOST_MESSAGES: usize = 20;
+pub(super) const LATE: &str = "the time limit was reached here: raise --limit";
+
+/// What the files had besides entries.
+pub(super) struct Files {
+    /// The first line of the first file.
+    pub start: Place,
+    pub formats: Vec<&'static str>,
+    pub warnings: Vec<String>,
+    pub unread: Vec<(String, u64)>,
+    pub unrelated: u64,
+    /// The messages that were not understood, each with its first line.
+    unknown: Vec<(Arc<str>, Place)>,
+    /// The start of the first file that has no event.
+    eventless: Option<Place>,
+}
+
+fn remember(all: &mut Vec<(Arc<str>, Place)>, message: Arc<str>, place: Place) {
+    if all.len() < MOST_MESSAGES && all.iter().all(|(known, _)| *known != message) {
+        all.push((message, place));
+    }
+}
+
+impl Files {
+    pub(super) fn read(
+        inputs: &[Input],
+        parser: &mut Parser<'_>,
+        settings: &Settings,
+    ) -> Result<Files, ImportError> {
+        let input = inputs.first().map_or("", |input| &input.name).into();
+        let mut files = Files {
+            start: Place { input, line: 1 },
+            formats: Vec::new(),
+            warnings: Vec::new(),
+            unread: Vec::new(),
+            unrelated: 0,
+            unknown: Vec::new(),
+            eventless: None,
+        };
+        let several = inputs.len() > 1;
+        for input in inputs {
+            files.add(input, parser, settings, several)?;
+        }
+        files.require_understood(&parser.mapping, several)?;
+        Ok(files)
+    }
+
+    fn add(
+        &mut self,
+        input: &Input,
+        parser: &mut Parser<'_>,
+        settings: &Settings,
+        several: bool,
+    ) -> Result<(), ImportError> {
+        let failed = |error| ImportError {
+            input: input.name.clone(),
+            error,
+        };
+        let mut log = unwrap::any(input, settings).map_err(failed)?;
+        let name: Arc<str> = input.name.as_str().into();
+        parser.mapping.file = unrotated(&name).into();
+        let (mut warnings, mut keyless) = (Warnings::default(), Vec::new());
+        let (first, notices) = (parser.entries.len(), parser.notices);
+        for count in 1.. {
+            let Some(mut row) = log
+                .rows
+                .next(&mut warnings)
+                .map_err(|stop| failed(stop.at(&name)))?
+            else {
+                break;
+            };
+            if settings.independent && settings.locks {
+                row.split_key();
+            }
+            let place = Place {
+                input: name.clone(),
+                line: row.line,
+            };
+            let rows = parser.entries.len() as u64;
+            if settings.memory.is_some_and(|most| rows * ROW_BYTES > most)
+                || rows >= u32::MAX.into()
+            {
+                return Err(
+                    place.error("the events up to here fill the memory limit: raise --memory")
+                );
+            }
+            if count % 256_u64 == 0 && settings.is_late() {
+                return Err(place.error(LATE));
+            }
+            match parser.add(&mut row, place.clone()) {
+                Ok(()) => continue,
+                Err(NoAction::Invalid(what)) => return Err(place.error(what)),
+                Err(NoAction::Unknown(message)) => remember(&mut self.unknown, message, place),
+                Err(NoAction::Keyless(message)) => remember(&mut keyless, message, place),
+                Err(NoAction::Unrelated) => {}
+            }
+            self.unrelated += 1;
+        }
+        if parser.entries.len() == first && parser.notices == notices {
+            let input = name.clone();
+            self.eventless.get_or_insert(Place { input, line: 1 });
+        }
+        self.settle(parser, first, keyless, several)?;
+        calls::settle_types(&mut parser.entries[first..], settings)?;
+        self.formats
+            .extend((!self.formats.contains(&log.format)).then_some(log.format));
+        self.unread.extend(log.rows.unread());
+        self.warnings.extend(
+            warnings
+                .0
+                .iter()
+                .map(|warning| format!("{name}: {warning}")),
+        );
+        Ok(())
+    }
+
+    /// Completes the entries of one file, which begin at `first`.
+    fn settle(
+        &mut self,
+        parser: &mut Parser<'_>,
+        first: usize,
+        keyless: Vec<(Arc<str>, Place)>,
+        several: bool,
+    ) -> Result<(), ImportError> {
+        let entries = &mut parser.entries[first..];
+        let in_message = parser.mapping.is_used("msg.lock");
+        if in_message || entries.iter().all(|entry| entry.key.is_none()) {
+            keyless
+                .into_iter()
+                .for_each(|(message, place)| remember(&mut self.unknown, message, place));
+        }
+        let file = parser.mapping.file.clone();
+        if self.unknown.is_empty() && name_processes(entries, several.then_some(&file))? {
+            parser.mapping.identify_by(FILE);
+            self.warnings.push(format!(
+                "no field names a host, client or owner, so the log {file} is taken as the \
+                 process: if a field does, use --fields process=NAME"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses unknown messages, and a file without events, which a verdict would seem to cover.
+    fn require_understood(&self, mapping: &Mapping, several: bool) -> Result<(), ImportError> {
+        if let Some(what) = mapping.unmatched() {
+            return Err(self.start.error(what));
+        }
+        if let Some((message, place)) = self.unknown.first() {
+            let all = self
+                .unknown
+                .iter()
+                .map(|(message, _)| format!("--ignore {}", quoted(message)));
+            let mapped = |to: &str| quoted(&format!("{message}={to}"));
+            return Err(place.error(format!(
+                "{} is not a known lock event: say what it means with --map {}, or likewise with \
+                 acquiring, released or renewed; if the lock was not granted, use --map {}; if it \
+                 contains the name of a lock, read that with --pattern; to leave out all unknown \
+                 messages, use {}",
+                quoted(message),
+                mapped("acquired"),
+                mapped("acquire failed"),
+                all.collect::<Vec<_>>().join(" ")
+            )));
+        }
+        let has = |role| {
+            mapping
+                .pairs()
+                .iter()
+                .any(|(ours, _)| ours == Role::option(role))
+        };
+        if has(Role::Start)
+            && !has(Role::End)
+            && !has(Role::Ttl)
+            && mapping.chosen(Role::End).is_none()
+        {
+            return Err(self.start.error(
+                "each row is a hold, but none has an end: name its field with --fields end=NAME, or \
+                 use --fields end=- if no hold has ended",
+            ));
+        }
+        match &self.eventless {
+            Some(start) if several || self.unrelated > 0 => Err(start.error(
+                "no event here, so a verdict would not cover this file: if it has none, leave it \
+                 out; otherwise name the field that has the operation with --fields f=NAME, say \
+                 what a message means with --map 'MESSAGE=acquired', or use --pattern",
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Without a field for the process, the owner stands for it, or else the file if it is one of
+/// several. Returns whether the file does.
+fn name_processes(entries: &mut [Entry], file: Option<&Arc<str>>) -> Result<bool, ImportError> {
+    let named = entries.iter().any(|entry| entry.process.is_some());
+    let owned = entries.iter().all(|entry| entry.owner.is_some());
+    for entry in entries.iter_mut().filter(|entry| entry.process.is_none()) {
+        entry.process = if owned {
+            entry.owner.clone()
+        } else {
+            file.filter(|_| !named).cloned()
+        };
+        if entry.process.is_none() {
+            return Err(entry.place.error(
+                "process is missing: no field of this event names a host, client or owner; if one has \
+                 another name, use --fields process=NAME; if the file has only one client, use \
+                 --fields process=@file",
+            ));
+        }
+    }
+    Ok(!named && !owned)
+}

@@ -1,0 +1,307 @@
+//! The third stage: turns the mapped fields of a row into entries.
+
+mod values;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::action::{Action, Actions, NoAction};
+use super::doubt::Suspects;
+use super::entry::{Entry, Extent, LockFields, Written};
+use super::mapping::{Field, Fields, Mapping};
+use super::names::{Rank, Role};
+use super::phrase::{self, Phrase};
+use super::settings::{Place, Settings, quoted};
+use super::time::{duration, instant};
+use super::timestamps::{Calendar, Timestamp, Timestamps};
+use super::unwrap::Row;
+use crate::body::worker_named;
+use crate::intern::Interner;
+use crate::names::{CONTROLLER, NEMESIS};
+use crate::raw::{INDEX, bare};
+use crate::{EventType, Value, printable};
+
+pub(super) struct Parser<'s> {
+    settings: &'s Settings,
+    actions: Actions<'s>,
+    interner: Interner,
+    pub mapping: Mapping,
+    pub timestamps: Timestamps<'s>,
+    pub suspects: Suspects,
+    pub entries: Vec<Entry>,
+    /// The times of each entry.
+    pub written: Vec<Written>,
+    /// The number of events of the nemesis, or of a run's controller or workers.
+    pub notices: u64,
+    /// An event came from the controller of a run.
+    pub in_run: bool,
+}
+
+impl From<String> for NoAction {
+    fn from(what: String) -> NoAction {
+        NoAction::Invalid(what)
+    }
+}
+
+impl<'s> Parser<'s> {
+    pub(super) fn new(settings: &'s Settings, calendar: Calendar) -> Self {
+        Parser {
+            settings,
+            actions: Actions::new(settings),
+            interner: Interner::default(),
+            mapping: Mapping::new(settings),
+            timestamps: Timestamps::new(settings, calendar),
+            suspects: Suspects::default(),
+            entries: Vec::new(),
+            written: Vec::new(),
+            notices: 0,
+            in_run: false,
+        }
+    }
+
+    pub(super) fn add(&mut self, row: &mut Row, place: Place) -> Result<(), NoAction> {
+        let fields = self.mapping.fields(row, 0);
+        let values = match self.settings.locks && !fields.own_format {
+            true => self.actions.values_in_message(&fields),
+            false => Vec::new(),
+        };
+        if values.is_empty() {
+            return self.add_fields(&fields, row.untyped, place);
+        }
+        drop(fields);
+        let counted = row.fields.len();
+        row.fields.extend(values);
+        let fields = self.mapping.fields(row, counted);
+        self.add_fields(&fields, row.untyped, place)
+    }
+
+    fn add_fields(
+        &mut self,
+        fields: &Fields<'_>,
+        untyped: bool,
+        place: Place,
+    ) -> Result<(), NoAction> {
+        let named = fields.candidates(Role::Process).next().map(Field::text);
+        let name = named.as_deref().map_or("", bare);
+        self.in_run |= name == CONTROLLER;
+        if matches!(name, NEMESIS | CONTROLLER) || self.in_run && worker_named(name).is_some() {
+            self.notices += 1;
+            return Ok(());
+        }
+        let is_hold = self.settings.locks && is_hold(fields);
+        let action = match is_hold {
+            true => Action {
+                f: "acquire".into(),
+                kind: Some(EventType::Ok),
+                typed: false,
+            },
+            false => self.actions.read(fields)?,
+        };
+        // Elasticsearch has the name of its index in every record.
+        let index = fields.get_if(Role::Index, |index| index.path() != "_index");
+        let index = match index.map(|index| self.typed(&index.value, untyped)) {
+            // Jepsen writes -1 if it assigned no index.
+            None | Some(Value::Null | Value::Int(-1)) => Entry::NO_INDEX,
+            Some(index) => index
+                .counted()
+                .and_then(|n| n.try_into().ok())
+                .ok_or(INDEX.to_owned())?,
+        };
+        let (extent, written) = self.times(fields, is_hold)?;
+        let mut entry = Entry {
+            place,
+            index: if is_hold { Entry::NO_INDEX } else { index },
+            time: 0,
+            end: 0,
+            extent,
+            process: self.process(fields),
+            action: Action {
+                f: self.interner.get(&action.f),
+                ..action
+            },
+            key: fields
+                .get(Role::Key)
+                .map(|key| self.interner.get(&key.text())),
+            owner: None,
+            lock: LockFields::default(),
+        };
+        self.add_values(fields, untyped, written.time, &mut entry)?;
+        if let Some(column) = fields.repeated.take() {
+            return Err(format!("the field `{}` is there twice", printable(&column.path)).into());
+        }
+        let release = if is_hold {
+            self.end_of_hold(fields, &written, &mut entry)?
+        } else {
+            None
+        };
+        if entry.lock.is_lock_operation {
+            self.suspects.observe(fields, &entry);
+        }
+        for (entry, written) in [(entry, written)].into_iter().chain(release) {
+            self.entries.push(entry);
+            self.written.push(written);
+        }
+        Ok(())
+    }
+
+    fn timestamp(&mut self, fields: &Fields<'_>, role: Role) -> Result<Option<Timestamp>, String> {
+        // Next to a timestamp, `time=12ms` is a duration.
+        let is_date = |field: &Field<'_>| instant(&field.value, field.unit()).is_some();
+        let all = fields.candidates(role);
+        let has_date =
+            !fields.own_format && all.clone().nth(1).is_some() && all.clone().any(is_date);
+        let is_time =
+            |field: &Field<'_>| !has_date || is_date(field) || duration(&field.value).is_none();
+        let field = fields.get_if(role, is_time);
+        field
+            .map(|field| self.timestamps.read(field, fields))
+            .transpose()
+    }
+
+    fn times(&mut self, fields: &Fields<'_>, is_hold: bool) -> Result<(Extent, Written), String> {
+        let (extent, time, returned) = if is_hold {
+            (
+                Extent::HoldStart,
+                self.timestamp(fields, Role::Start)?,
+                None,
+            )
+        } else if let Some(call) = self.timestamp(fields, Role::Call)? {
+            let returned = self.timestamp(fields, Role::Return)?.map(Box::new);
+            (
+                returned.as_ref().map_or(Extent::OpenCall, |_| Extent::Call),
+                Some(call),
+                returned,
+            )
+        } else {
+            (Extent::Event, self.timestamp(fields, Role::Time)?, None)
+        };
+        let is_ordered =
+            time.is_some() || fields.has(Role::Index) || self.mapping.chosen(Role::Time).is_some();
+        match (!is_ordered).then(|| unnamed_time(fields)).flatten() {
+            Some(field) => Err(format!(
+                "the field `{}` looks like a time, and the order of the lines may not be the real \
+                 order: use it with --fields {}",
+                field.shown(),
+                quoted(&format!("time={}", field.path()))
+            )),
+            None => Ok((extent, Written { time, returned })),
+        }
+    }
+
+    /// The release of a row that is a whole hold. Its status may say that there was none.
+    fn end_of_hold(
+        &mut self,
+        fields: &Fields<'_>,
+        start: &Written,
+        grant: &mut Entry,
+    ) -> Result<Option<(Entry, Written)>, String> {
+        let status = fields
+            .get(Role::Outcome)
+            .map_or(Arc::default(), Field::text);
+        let kind = match (phrase::parse(&status), phrase::tense(&status)) {
+            (Phrase::Operation("release", kind), _) => kind.unwrap_or(EventType::Ok),
+            (Phrase::Operation(_, Some(EventType::Ok)), _)
+                if fields
+                    .candidates(Role::End)
+                    .all(|end| end.leaf() == "updatedat") =>
+            {
+                return Ok(None);
+            }
+            (Phrase::Operation(_, Some(kind)), _) | (_, Some(kind))
+                if kind != EventType::Ok && has_refusal(&status) =>
+            {
+                grant.action.kind = Some(EventType::Fail);
+                return Ok(None);
+            }
+            _ => EventType::Ok,
+        };
+        let Some(time) = self
+            .timestamp(fields, Role::End)?
+            .filter(|_| grant.lock.held != Some(Some(false)))
+        else {
+            return Ok(None);
+        };
+        let mut release = Entry {
+            lock: LockFields::default(),
+            ..grant.clone()
+        };
+        (release.lock.is_lock_operation, release.lock.is_log_line) = (true, true);
+        (release.action.f, release.action.kind) = (self.interner.get("release"), Some(kind));
+        if start.time != Some(time) {
+            release.extent = Extent::HoldEnd;
+        }
+        Ok(Some((
+            release,
+            Written {
+                time: Some(time),
+                returned: None,
+            },
+        )))
+    }
+
+    /// The process, which is the combination of host, process ID, thread and client.
+    fn process(&mut self, fields: &Fields<'_>) -> Option<Arc<str>> {
+        let best = |role| fields.candidates(role).map(Field::rank).min();
+        let is_whole = |field: &&Field<'_>| {
+            fields.own_format && field.is_own() || field.rank() == Rank::Chosen
+        };
+        let whole = fields.candidates(Role::Process).find(is_whole);
+        // The thread in a line's prefix is not always the one that releases the lock.
+        let is_named = [Role::Host, Role::Process, Role::Client]
+            .map(best)
+            .contains(&Some(Rank::Usual));
+        let is_part = |field: &&Field<'_>| {
+            matches!(
+                field.role,
+                Role::Host | Role::Thread | Role::Process | Role::Client
+            ) && Some(field.rank()) == best(field.role)
+                && (field.role == Role::Host || field.rank() == Rank::Usual || !is_named)
+        };
+        let mut parts: Vec<&Field<'_>> = match whole {
+            Some(field) => vec![field],
+            None => fields.all.iter().filter(is_part).collect(),
+        };
+        parts.sort_by_key(|field| (field.role, field.path()));
+        let columns = || parts.iter().map(|field| &field.column);
+        let is_same = |known: &Vec<_>| known.iter().map(Rc::as_ptr).eq(columns().map(Rc::as_ptr));
+        let known = &mut self.mapping.identities;
+        if !parts.is_empty() && known.len() < 16 && !known.iter().any(is_same) {
+            known.push(columns().cloned().collect());
+            parts.iter().for_each(|field| field.mark_used());
+        }
+        let mut texts: Vec<Arc<str>> = parts.iter().map(|field| field.text()).collect();
+        texts.dedup();
+        (!texts.is_empty()).then(|| self.interner.get(bare(&texts.join("/"))))
+    }
+}
+
+/// Whether a row is a whole hold, with fields such as `acquired_at` and `released_at`.
+fn is_hold(fields: &Fields<'_>) -> bool {
+    let names_operation = fields.has(Role::F)
+        || fields.has(Role::Message)
+        || fields.has(Role::Time) && fields.has(Role::Type);
+    fields
+        .candidates(Role::Start)
+        .any(|start| start.rank() == Rank::Chosen || !names_operation)
+}
+
+/// Whether the status of a hold says that the lock was not granted. "failed" may be about the job.
+fn has_refusal(status: &str) -> bool {
+    let status = status.to_lowercase();
+    phrase::has_verb(&status) || ["busy", "denied", "refused", "rejected"].contains(&&*status)
+}
+
+/// A field that holds a time although its name is not a usual one.
+pub(super) fn unnamed_time<'f, 'r>(fields: &'f Fields<'r>) -> Option<&'f Field<'r>> {
+    fields.all.iter().find(|field| {
+        let text = field.value.as_str().unwrap_or_default();
+        let has_clock = text.starts_with(|c: char| c.is_ascii_digit())
+            && text
+                .split(':')
+                .skip(1)
+                .any(|part| part.len() == 2 && part.parse::<u8>().is_ok());
+        matches!(field.role, Role::Unknown | Role::Start | Role::End)
+            && !field.path().starts_with("value.")
+            && (has_clock || instant(&field.value, None).is_some())
+    })
+}

@@ -1,0 +1,95 @@
+//! Logs with one record per line: a JSON object, or text (see `layout`).
+
+use super::envelope::WHOLE_LINE;
+use super::layout::Layout;
+use super::row::{Row, Rows, decoded};
+use crate::error::{ReadError, TORN, UNENDED, Warnings};
+use crate::read::import::names::{Role, meaning};
+use crate::read::import::settings::Settings;
+use crate::read::lines::Lines;
+use crate::read::source::Stop;
+use crate::{Value, without_colours};
+
+/// Whether a text that begins with neither JSON nor EDN is a log rather than Jepsen's text.
+pub(super) fn detect(head: &[u8], settings: &Settings) -> bool {
+    let text = without_colours(String::from_utf8_lossy(head));
+    let has = |marks: &[&str]| marks.iter().any(|mark| text.contains(mark));
+    let known = |(name, _): (&str, &str)| meaning(name).role < Role::Noise;
+    let is_record = |word: &str| word.starts_with("{\"") || word.split_once('=').is_some_and(known);
+    let mut layout = Layout::new(settings);
+    let has_fields = |line| layout.fields(line).is_ok_and(|fields| !fields.is_empty());
+    !settings.patterns.is_empty()
+        || !has(&["jepsen", " :invoke", "\t:invoke"])
+            && (text.split_whitespace().any(is_record)
+                || !has(&[" invoke ", "\tinvoke\t"]) && text.lines().any(has_fields))
+}
+
+pub(super) struct LogLines {
+    lines: Lines,
+    layout: Layout,
+    has_patterns: bool,
+    /// The first of the two lines that `java.util.logging` writes for a record.
+    heading: Option<String>,
+}
+
+impl LogLines {
+    pub(super) fn new(lines: Lines, settings: &Settings) -> LogLines {
+        LogLines {
+            lines,
+            layout: Layout::new(settings),
+            has_patterns: !settings.patterns.is_empty(),
+            heading: None,
+        }
+    }
+}
+
+/// The time of a line such as `Mar 02, 2026 12:00:01 PM com.example.Orders run`.
+fn heading(line: &str) -> Option<&str> {
+    let [_, class, time] = line.rsplitn(3, ' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let is_heading = time.ends_with(" AM") || time.ends_with(" PM");
+    (is_heading && time.contains(',') && !class.contains(['=', ':', '{'])).then_some(time)
+}
+
+impl Rows for LogLines {
+    fn next(&mut self, warnings: &mut Warnings) -> Result<Option<Row>, Stop> {
+        loop {
+            let number = self.lines.number + 1;
+            let Some(line) = self.lines.next().map_err(|e| Stop::of(e, number))? else {
+                return Ok(None);
+            };
+            let mut text = without_colours(decoded(line.bytes));
+            if let Some(time) = self.heading.take() {
+                text = format!("{time} {text}").into();
+            } else if text.is_empty() {
+                continue;
+            } else if let Some(time) = text
+                .starts_with(char::is_uppercase)
+                .then(|| heading(&text))
+                .flatten()
+            {
+                self.heading = Some(time.to_owned());
+                continue;
+            }
+            let is_text = !text.starts_with('{');
+            let mut fields = match is_text {
+                true => self.layout.fields(&text),
+                false => self.layout.object(&text),
+            };
+            if self.has_patterns && is_text {
+                let mut all = fields.unwrap_or_default();
+                all.push((WHOLE_LINE.into(), Value::Str((*text).into())));
+                fields = Ok(all);
+            }
+            if !line.terminated && (is_text || fields.is_err()) {
+                warnings.add(number, if fields.is_ok() { UNENDED } else { TORN });
+            }
+            return match fields {
+                Ok(fields) => Ok(Some(Row::new(fields, number, is_text))),
+                Err(_) if !line.terminated => Ok(None),
+                Err(what) => Err(Stop::Read(ReadError::malformed(number, what))),
+            };
+        }
+    }
+}
