@@ -13,7 +13,7 @@ from http.client import HTTPConnection, HTTPException
 from typing import Any
 from urllib.parse import quote
 
-from fencepost_worker import Acquire, Held, Lock, NoEffect, Setup, run
+from fencepost_worker import Acquire, Held, Lock, NoEffect, Setup, choose, run
 
 
 class Consul(Lock):
@@ -149,10 +149,7 @@ class Selected(Lock):
     name = "Consul"
 
     def __new__(cls, setup: Setup) -> Any:
-        bug = setup.params.get("bug", "")
-        if bug not in CLIENTS:
-            raise ValueError(f"unknown bug {bug!r}; the bugs are {', '.join(filter(None, CLIENTS))}")
-        return CLIENTS[bug](setup)
+        return choose(setup.params, "bug", CLIENTS, Consul)(setup)
 
 
 if __name__ == "__main__":

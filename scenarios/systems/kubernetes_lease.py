@@ -7,7 +7,7 @@ import secrets
 import time
 from datetime import datetime, timezone
 
-from fencepost_worker import Acquire, Held, Lock, Setup, run
+from fencepost_worker import Acquire, Held, Lock, Setup, choose, run
 from kubernetes_api import Lease, Leases, lease_name
 
 
@@ -58,10 +58,7 @@ BUGS: dict[str, type[Leases]] = {
 class LeaseLock(Lock):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        bug = setup.params.get("bug")
-        if bug and bug not in BUGS:
-            raise ValueError(f"unknown bug {bug!r}; use one of {', '.join(BUGS)}")
-        self.leases = (BUGS[bug] if bug else Leases)(setup.params["kubeconfig"], setup.timeout)
+        self.leases = choose(setup.params, "bug", BUGS, Leases)(setup.params["kubeconfig"], setup.timeout)
 
     def acquire(self, ask: Acquire) -> Held | None:
         identity, seconds = secrets.token_hex(4), math.ceil(ask.ttl or 1)

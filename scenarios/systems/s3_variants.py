@@ -7,7 +7,7 @@ from email.utils import parsedate_to_datetime
 from time import time
 from typing import Any, ClassVar
 
-from fencepost_worker import Acquire, Held, Lock, Setup
+from fencepost_worker import Acquire, Held, Lock, Setup, choose
 from s3_lock import S3Lock, State, Version
 
 
@@ -85,16 +85,10 @@ RELEASES: dict[str, type[S3Lock]] = {"put": S3Lock, "delete": ConditionalDelete}
 
 
 def select(params: Mapping[str, Any]) -> type[S3Lock]:
-    bug, release_with = params.get("bug"), params.get("release_with", "put")
-    if release_with not in RELEASES:
-        raise ValueError(f"`release_with` must be one of: {', '.join(RELEASES)}")
-    if not bug:
-        return RELEASES[release_with]
-    if bug not in BUGS:
-        raise ValueError(f"`bug` must be one of: {', '.join(BUGS)}")
-    if release_with != "put":
+    correct = choose(params, "release_with", RELEASES, S3Lock)
+    if params.get("bug") and correct is not S3Lock:
         raise ValueError("`bug` cannot be combined with `release_with`")
-    return BUGS[bug]
+    return choose(params, "bug", BUGS, correct)
 
 
 class Selected(Lock):

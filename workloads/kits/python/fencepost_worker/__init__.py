@@ -3,7 +3,7 @@
 Watchdog, own deadline, stamps, points and the fenced store come with the kit; `fencepost explain worker-protocol` says what they are.
 """
 
-from .lock import Acquire, AsyncLock, Held, Lock, NoEffect, Setup
+from .lock import Acquire, AsyncLock, Held, Lock, NoEffect, Setup, choose
 from .worker import run
 
-__all__ = ["Acquire", "AsyncLock", "Held", "Lock", "NoEffect", "Setup", "run"]
+__all__ = ["Acquire", "AsyncLock", "Held", "Lock", "NoEffect", "Setup", "choose", "run"]

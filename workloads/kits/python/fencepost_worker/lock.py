@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from threading import Event
-from typing import Any, Callable, ClassVar, Optional
+from typing import Any, Callable, ClassVar, Optional, TypeVar
+
+Choice = TypeVar("Choice")
 
 
 class NoEffect(Exception):
@@ -143,3 +145,13 @@ class AsyncLock:
 
     async def close(self) -> None:
         pass
+
+
+def choose(params: Mapping[str, Any], name: str, choices: Mapping[str, Choice], default: Choice) -> Choice:
+    """Returns the choice that the parameter `name` selects, or the default if it is absent or empty."""
+    value = params.get(name)
+    if not value:
+        return default
+    if not isinstance(value, str) or value not in choices:
+        raise ValueError(f"unknown {name} {value!r}; use one of {', '.join(filter(None, choices))}")
+    return choices[value]
