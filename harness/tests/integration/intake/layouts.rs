@@ -84,6 +84,53 @@ fn default_layouts_are_read_without_options() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// Checks both histories with one more line of the second host, at a time when it holds no lock.
+fn check_with(message: &str) -> [(i32, String); 2] {
+    [false, true].map(|broken| {
+        let lines = history(broken).into_iter();
+        let text: String = lines
+            .map(|line| filled("ISO HOST INFO VERB lock NAME\n", line))
+            .collect();
+        let text = format!("{text}2026-03-02T12:00:10.125Z web-1 INFO {message}\n");
+        through_pipe(text.as_bytes(), &["--model", "owner-mutex"])
+    })
+}
+
+#[test]
+fn refusals_and_lines_about_other_things_change_no_verdict() {
+    for message in [
+        "Lock 'orders' is already held",
+        "Lock held by another instance",
+        "Lock orders is held by web-0, skipping",
+        "Couldn't get lock orders",
+        "Could not acquire lock orders within 5 seconds",
+        "lock \"orders\" busy, retrying in 5s",
+        "Distributed lock on orders not available",
+        "Failed to acquire the lock. Someone else already acquired the lock.",
+        "Cache refreshed",
+        "Account locked for user bob",
+        "Acquired connection from pool",
+    ] {
+        let [clean, broken] = check_with(message);
+        assert_eq!((clean.0, broken.0), (0, 1), "{message}: {}", clean.1);
+    }
+}
+
+#[test]
+fn a_line_that_may_be_a_grant_is_never_skipped() {
+    for message in [
+        "Lock orders taken over from another host",
+        "Took over stale lock orders",
+        "Claimed orders",
+        "Acquired orders somehow",
+        "Acquired connection",
+        "Lock orders acquired, but it expired",
+    ] {
+        let [(code, said), _] = check_with(message);
+        assert!(code == 6 && said.contains("line 7"), "{message}: {said}");
+    }
+}
+
 /// The options that an error prints, each with its value.
 fn printed_options(said: &str) -> Vec<[String; 2]> {
     let option = |(at, _): (usize, &str)| {

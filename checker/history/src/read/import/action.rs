@@ -1,5 +1,6 @@
 //! Which operation a row is about, and whether it starts or completes that operation.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
@@ -7,7 +8,7 @@ use hashbrown::HashMap;
 use super::mapping::{Field, Fields, NONE};
 use super::names::{Rank, Role, has_word};
 use super::phrase::{self, Phrase, event_type, has_digit, unquoted};
-use super::settings::Settings;
+use super::settings::{Place, Settings};
 use crate::raw::{bare, type_of};
 use crate::{EventType, Value, printable};
 
@@ -30,6 +31,9 @@ pub(super) enum NoAction {
     Unknown(Arc<str>),
     /// Its message is not known. That is harmless in a log whose events name their lock in a field.
     Keyless(Arc<str>),
+    /// Its message is not known, and does not say "lock". That is harmless unless the message as
+    /// it was written, which is the second text, has the name of a lock.
+    Prose(Arc<str>, Arc<str>),
     Invalid(String),
 }
 
@@ -42,14 +46,14 @@ pub(super) fn is_lock_operation(f: &str) -> bool {
 
 /// True or false, however a log writes it.
 pub(super) fn truth(value: &Value) -> Option<bool> {
-    let is = |words: [&str; 4]| {
+    let is = |words: [&str; 6]| {
         let text = value.as_str().unwrap_or_default();
         words.iter().any(|word| word.eq_ignore_ascii_case(text))
     };
     match value.as_whole() {
         Some(n @ (0 | 1)) => Some(n == 1),
-        _ if is(["true", "t", "yes", "1"]) => Some(true),
-        _ if is(["false", "f", "no", "0"]) => Some(false),
+        _ if is(["true", "t", "yes", "1", "wahr", "vrai"]) => Some(true),
+        _ if is(["false", "f", "no", "0", "falsch", "faux"]) => Some(false),
         _ => value.as_bool(),
     }
 }
@@ -81,6 +85,8 @@ pub(super) struct Actions<'s> {
     settings: &'s Settings,
     phrases: HashMap<Arc<str>, Phrase>,
     values: HashMap<Arc<str>, Vec<(&'static str, String)>>,
+    /// The operations that do not say "lock", each with its object and its first line.
+    pub objects: BTreeMap<Arc<str>, (Arc<str>, Place)>,
     /// An option says that all events are about one lock.
     has_one_lock: bool,
 }
@@ -95,6 +101,7 @@ impl<'s> Actions<'s> {
             settings,
             phrases: HashMap::new(),
             values: HashMap::new(),
+            objects: BTreeMap::new(),
             has_one_lock: pairs.any(|(ours, theirs)| ours == "key" && theirs == NONE),
         }
     }
@@ -114,6 +121,31 @@ impl<'s> Actions<'s> {
             .phrases
             .entry(text.clone())
             .or_insert_with(|| phrase::parse(text))
+    }
+
+    /// Remembers the message of an operation on `object` if it does not say "lock", and returns
+    /// whether it is such a message.
+    pub(super) fn note_object(
+        &mut self,
+        fields: &Fields<'_>,
+        object: &Arc<str>,
+        place: &Place,
+    ) -> bool {
+        let texts = fields
+            .candidates(Role::F)
+            .chain(fields.candidates(Role::Message));
+        let says_lock =
+            |text: &Arc<str>| text.to_lowercase().contains("lock") || phrase::has_noun(text);
+        let mut texts: Vec<Arc<str>> = texts.map(Field::text).collect();
+        if !self.settings.map.is_empty() || texts.iter().any(says_lock) {
+            return false;
+        }
+        if let Some(text) = texts.pop().filter(|_| self.objects.len() < MOST_MESSAGES) {
+            self.objects
+                .entry(text)
+                .or_insert_with(|| (object.clone(), place.clone()));
+        }
+        true
     }
 
     /// The values that only the row's message has, such as the name of its lock.
@@ -151,9 +183,15 @@ impl<'s> Actions<'s> {
         if all.iter().any(|field| field.rank() == Rank::Chosen) {
             all.retain(|field| field.rank() == Rank::Chosen);
         }
-        let read = |field| {
-            let text = self.mapped(field, fields);
-            (field, text.clone(), self.phrase(&text))
+        let read = |field: &'f Field<'r>| {
+            let mut text = self.mapped(field, fields);
+            let mut parsed = self.phrase(&text);
+            if parsed == Phrase::Unclear && !self.settings.ignores(&text) {
+                let plain = |clause: &str| self.without_names(&clause.into(), fields);
+                text = phrase::main_clause(&field.text(), plain).unwrap_or(text);
+                parsed = self.phrase(&text);
+            }
+            (field, text, parsed)
         };
         let all: Vec<Named<'f, 'r>> = all.into_iter().map(read).collect();
         let best = all.iter().min_by_key(|(field, text, phrase)| {
@@ -197,6 +235,10 @@ impl<'s> Actions<'s> {
             return action(f.into(), kind.or(tense));
         }
         let Some((field, text, parsed)) = named else {
+            // As in `event=rejected`. Whichever operation failed, it had no effect.
+            if kind == Some(EventType::Fail) && self.settings.locks && !fields.has(Role::Type) {
+                return action("acquire".into(), kind);
+            }
             return Err(match typed || is_about_lock {
                 true => NoAction::Invalid(
                     "no field names the operation: name one with --fields f=NAME".into(),
@@ -262,6 +304,9 @@ impl<'s> Actions<'s> {
             Phrase::Unrelated if is_message => Err(NoAction::Unrelated),
             _ if self.settings.ignores(text) || &**text == "held" => Ok(()),
             Phrase::Operation(..) if !is_prose => Ok(()),
+            Phrase::Unclear if !phrase::has_noun(text) => {
+                Err(NoAction::Prose(text.clone(), field.text()))
+            }
             Phrase::Unclear if phrase::has_verb(text) && !text.contains('(') => Ok(()),
             _ => Err(NoAction::Keyless(text.clone())),
         }

@@ -234,8 +234,14 @@ pub(super) fn check_keys(
             if with.input != without.input {
                 other = format!("{other} of {}", with.input);
             }
+            let inherit = match field {
+                "msg.lock" => {
+                    "use --fields key=msg.lock if it is about the only lock that its client holds"
+                }
+                _ => "add it to every event",
+            };
             Err(without.error(format!(
-                "this event has no key, but {other} has the field `{field}`: add it to every event, \
+                "this event has no key, but {other} has the field `{field}`: {inherit}, \
                  or use --fields key=- if all events are about one object"
             )))
         }

@@ -89,6 +89,14 @@ impl Suspects {
             }
         }
     }
+
+    /// An unexplained field that all grants have, with several values.
+    pub(super) fn possible_process(&self) -> Option<&str> {
+        let fits = |s: &&Suspect| {
+            s.column.meaning.role == Role::Unknown && s.values.len() > 1 && s.grants == self.grants
+        };
+        self.all.iter().find(fits).map(|s| s.column.path.as_str())
+    }
 }
 
 impl Suspect {
@@ -260,11 +268,14 @@ impl Search<'_> {
                 && suspect.grants > 0
                 && meaning.role == Role::Unknown
             {
-                self.add(
-                    why("say whether the lock was granted"),
-                    &[("held", path)],
-                    true,
-                );
+                // A flag that is false on every grant is about something else.
+                if !on_all_grants || !suspect.all_values(|value| truth(value) == Some(false)) {
+                    self.add(
+                        why("say whether the lock was granted"),
+                        &[("held", path)],
+                        true,
+                    );
+                }
                 self.may_name_lock(suspect, key.as_deref(), varies && on_all_grants);
             } else if suspect.all_values(|value| value.as_str().and_then(event_type).is_some()) {
                 self.add(why("be the result"), &[("outcome", path)], true);

@@ -58,6 +58,8 @@ pub(super) struct LockFields {
     pub key_by_value: bool,
     /// The row is a line of a log, where "released" does not say that the lock was still held.
     pub is_log_line: bool,
+    /// The key is a word of a message that does not say "lock", such as "acquired connection".
+    pub may_be_no_lock: bool,
     /// The lease comes from an expiry time, so it counts from this row rather than the request.
     pub ttl_by_expiry: bool,
     /// These are 0 if the row has no such value, or if it is among the others.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use hashbrown::{HashMap, HashSet};
+
 use super::action::NoAction;
 use super::entry::Entry;
 use super::mapping::{FILE, Mapping};
@@ -9,13 +11,16 @@ use super::names::Role;
 use super::parser::Parser;
 use super::rotation::unrotated;
 use super::settings::{ImportError, Input, Place, Settings, quoted};
-use super::{calls, unwrap};
+use super::{calls, phrase, unwrap};
+use crate::EventType;
 use crate::error::Warnings;
 
 /// About how many bytes a row takes until the check has its operation.
 const ROW_BYTES: u64 = 350;
 /// The most unknown messages that an error lists.
 const MOST_MESSAGES: usize = 20;
+/// The most words of unknown messages that are compared with the names of the locks.
+const MOST_WORDS: usize = 1 << 16;
 pub(super) const LATE: &str = "the time limit was reached here: raise --limit";
 
 /// What the files had besides entries.
@@ -28,6 +33,9 @@ pub(super) struct Files {
     pub unrelated: u64,
     /// The messages that were not understood, each with its first line.
     unknown: Vec<(Arc<str>, Place)>,
+    /// The words of the unknown messages that do not say "lock", each with its first message. The
+    /// empty word stands for a lock without a name.
+    prose: HashMap<Box<str>, (Arc<str>, Place)>,
     /// The start of the first file that has no event.
     eventless: Option<Place>,
 }
@@ -52,12 +60,14 @@ impl Files {
             unread: Vec::new(),
             unrelated: 0,
             unknown: Vec::new(),
+            prose: HashMap::new(),
             eventless: None,
         };
         let several = inputs.len() > 1;
         for input in inputs {
             files.add(input, parser, settings, several)?;
         }
+        files.review_prose(parser);
         files.require_understood(&parser.mapping, several)?;
         Ok(files)
     }
@@ -109,6 +119,7 @@ impl Files {
                 Err(NoAction::Invalid(what)) => return Err(place.error(what)),
                 Err(NoAction::Unknown(message)) => remember(&mut self.unknown, message, place),
                 Err(NoAction::Keyless(message)) => remember(&mut keyless, message, place),
+                Err(NoAction::Prose(message, written)) => self.add_prose(message, &written, place),
                 Err(NoAction::Unrelated) => {}
             }
             self.unrelated += 1;
@@ -131,6 +142,55 @@ impl Files {
         Ok(())
     }
 
+    fn add_prose(&mut self, message: Arc<str>, written: &str, place: Place) {
+        let unnamed = phrase::starts_with_verb(written).then_some("");
+        for word in written
+            .split(' ')
+            .map(phrase::unquoted)
+            .filter(|word| !word.is_empty())
+            .chain(unnamed)
+        {
+            if self.prose.len() < MOST_WORDS && !self.prose.contains_key(word) {
+                self.prose
+                    .insert(word.into(), (message.clone(), place.clone()));
+            }
+        }
+    }
+
+    /// Finds the unknown messages among those that do not say "lock", now that the locks are known:
+    /// those that name a lock, and operations on something else, such as "acquired connection".
+    fn review_prose(&mut self, parser: &Parser<'_>) {
+        fn name(entry: &Entry) -> &str {
+            entry.key.as_deref().unwrap_or_default()
+        }
+        let effective = || {
+            parser
+                .entries
+                .iter()
+                .filter(|entry| entry.action.kind != Some(EventType::Fail))
+        };
+        let mut unknown: Vec<_> = effective()
+            .filter_map(|entry| self.prose.remove(name(entry)))
+            .collect();
+        if parser.entries.is_empty() {
+            unknown.extend(self.prose.drain().map(|(_, first)| first));
+        }
+        if !parser.actions.objects.is_empty() {
+            let certain = effective().filter(|entry| !entry.lock.may_be_no_lock);
+            let locks: HashSet<&str> = certain.map(name).collect();
+            let others = parser
+                .actions
+                .objects
+                .iter()
+                .filter(|(_, (object, _))| !locks.is_empty() && !locks.contains(&**object));
+            unknown.extend(others.map(|(message, (_, place))| (message.clone(), place.clone())));
+        }
+        unknown.sort_by_key(|(_, place)| (place.input.clone(), place.line));
+        for (message, place) in unknown {
+            remember(&mut self.unknown, message, place);
+        }
+    }
+
     /// Completes the entries of one file, which begin at `first`.
     fn settle(
         &mut self,
@@ -147,7 +207,9 @@ impl Files {
                 .for_each(|(message, place)| remember(&mut self.unknown, message, place));
         }
         let file = parser.mapping.file.clone();
-        if self.unknown.is_empty() && name_processes(entries, several.then_some(&file))? {
+        let candidate = parser.suspects.possible_process().unwrap_or("NAME");
+        if self.unknown.is_empty() && name_processes(entries, several.then_some(&file), candidate)?
+        {
             parser.mapping.identify_by(FILE);
             self.warnings.push(format!(
                 "no field names a host, client or owner, so the log {file} is taken as the \
@@ -192,7 +254,7 @@ impl Files {
         {
             return Err(self.start.error(
                 "each row is a hold, but none has an end: name its field with --fields end=NAME, or \
-                 use --fields end=- if no hold has ended",
+                 the hold's duration with --fields ttl=NAME, or use --fields end=- if no hold has ended",
             ));
         }
         match &self.eventless {
@@ -207,22 +269,39 @@ impl Files {
 }
 
 /// Without a field for the process, the owner stands for it, or else the file if it is one of
-/// several. Returns whether the file does.
-fn name_processes(entries: &mut [Entry], file: Option<&Arc<str>>) -> Result<bool, ImportError> {
+/// several. Returns whether the file does. An error suggests the field `candidate`.
+fn name_processes(
+    entries: &mut [Entry],
+    file: Option<&Arc<str>>,
+    candidate: &str,
+) -> Result<bool, ImportError> {
     let named = entries.iter().any(|entry| entry.process.is_some());
-    let owned = entries.iter().all(|entry| entry.owner.is_some());
+    // A refusal that takes one line has no effect, so it needs no client.
+    let is_refusal =
+        |entry: &Entry| entry.action.kind == Some(EventType::Fail) && !entry.action.typed;
+    let owned = entries
+        .iter()
+        .all(|entry| entry.owner.is_some() || is_refusal(entry))
+        && entries
+            .iter()
+            .any(|entry| entry.owner.is_some() && !is_refusal(entry))
+        || entries.is_empty();
     for entry in entries.iter_mut().filter(|entry| entry.process.is_none()) {
         entry.process = if owned {
-            entry.owner.clone()
+            entry
+                .owner
+                .clone()
+                .or_else(|| Some("another client".into()))
         } else {
             file.filter(|_| !named).cloned()
         };
         if entry.process.is_none() {
-            return Err(entry.place.error(
+            return Err(entry.place.error(format!(
                 "process is missing: no field of this event names a host, client or owner; if one has \
-                 another name, use --fields process=NAME; if the file has only one client, use \
+                 another name, use --fields {}; if the file has only one client, use \
                  --fields process=@file",
-            ));
+                quoted(&format!("process={candidate}"))
+            )));
         }
     }
     Ok(!named && !owned)

@@ -269,7 +269,17 @@ fn operations(
     settings: &Settings,
     key: &str,
 ) -> Result<Calls, ImportError> {
-    if !key.is_empty() && key != "msg.lock" && entries.iter().any(|entry| entry.key.is_none()) {
+    // A word of some messages is too weak a guess to name the lock of the others.
+    let is_chosen = settings
+        .reading
+        .shape
+        .0
+        .iter()
+        .any(|(ours, _)| ours == "key");
+    if !key.is_empty()
+        && (key != "msg.lock" || is_chosen)
+        && entries.iter().any(|entry| entry.key.is_none())
+    {
         calls::inherit_keys(entries);
     }
     let mut calls = calls::pair(entries, settings)?;

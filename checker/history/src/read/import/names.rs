@@ -118,7 +118,7 @@ const NAMES: &[(Role, &str, &str)] = &[
         Role::Host,
         "process",
         "host hostname node nodeid nodename pod podname instance instanceid \
-      machine machinename | container containername logstream logstreamname",
+      machine machinename | server servername computer container containername logstream logstreamname",
     ),
     (
         Role::Thread,
@@ -190,7 +190,7 @@ const NAMES: &[(Role, &str, &str)] = &[
         Role::Noise,
         "",
         "l v i lvl file filename line lineno func funcname function method module class \
-      req res http log ecs agent term revision seq sequence ingestiontime eventid ptr cursor",
+      req res http log ecs agent term revision seq sequence ingestiontime eventid ptr cursor endofbatch",
     ),
 ];
 

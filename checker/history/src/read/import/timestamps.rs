@@ -183,7 +183,7 @@ impl<'s> Timestamps<'s> {
     pub(super) fn zone_error(&self, has_absolute_times: bool) -> Option<String> {
         let names = &self.unknown_zones;
         let option = |name: &String| match (name.as_str(), usual_offset(name)) {
-            ("", _) => "--time-zone UTC".to_owned(),
+            ("", _) => "--time-zone +02:00 or --time-zone UTC".to_owned(),
             (_, offset) => {
                 let zone = format!("{name}={}", offset.unwrap_or("+00:00"));
                 format!("--time-zone {}", quoted(&zone))

@@ -23,7 +23,7 @@ use crate::{EventType, Value, printable};
 
 pub(super) struct Parser<'s> {
     settings: &'s Settings,
-    actions: Actions<'s>,
+    pub actions: Actions<'s>,
     interner: Interner,
     pub mapping: Mapping,
     pub timestamps: Timestamps<'s>,
@@ -97,16 +97,7 @@ impl<'s> Parser<'s> {
             },
             false => self.actions.read(fields)?,
         };
-        // Elasticsearch has the name of its index in every record.
-        let index = fields.get_if(Role::Index, |index| index.path() != "_index");
-        let index = match index.map(|index| self.typed(&index.value, untyped)) {
-            // Jepsen writes -1 if it assigned no index.
-            None | Some(Value::Null | Value::Int(-1)) => Entry::NO_INDEX,
-            Some(index) => index
-                .counted()
-                .and_then(|n| n.try_into().ok())
-                .ok_or(INDEX.to_owned())?,
-        };
+        let index = self.index(fields, untyped)?;
         let (extent, written) = self.times(fields, is_hold)?;
         let mut entry = Entry {
             place,
@@ -142,6 +133,23 @@ impl<'s> Parser<'s> {
             self.written.push(written);
         }
         Ok(())
+    }
+
+    /// The event's position in its history, or [`Entry::NO_INDEX`].
+    fn index(&mut self, fields: &Fields<'_>, untyped: bool) -> Result<u64, String> {
+        // Elasticsearch and Splunk have the name of an index in every record.
+        let is_name = |index: &Field<'_>| index.text().starts_with(char::is_alphabetic);
+        let index = fields.get_if(Role::Index, |index| {
+            fields.own_format || index.path() != "_index" && !is_name(index)
+        });
+        match index.map(|index| self.typed(&index.value, untyped)) {
+            // Jepsen writes -1 if it assigned no index.
+            None | Some(Value::Null | Value::Int(-1)) => Ok(Entry::NO_INDEX),
+            Some(index) => index
+                .counted()
+                .and_then(|n| n.try_into().ok())
+                .ok_or_else(|| INDEX.to_owned()),
+        }
     }
 
     fn timestamp(&mut self, fields: &Fields<'_>, role: Role) -> Result<Option<Timestamp>, String> {

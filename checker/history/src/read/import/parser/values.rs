@@ -116,6 +116,14 @@ impl Parser<'_> {
         entry.lock.key_by_value = fields
             .candidates(Role::Key)
             .any(|key| key.path() == "value");
+        let is_guess = |key: &Field<'_>| key.path() == "msg.lock" && key.rank() != Rank::Chosen;
+        if let Some(key) = entry
+            .key
+            .as_ref()
+            .filter(|_| fields.candidates(Role::Key).all(is_guess))
+        {
+            entry.lock.may_be_no_lock = self.actions.note_object(fields, key, &entry.place);
+        }
         let has_type = fields.has(Role::Type) && entry.action.typed;
         entry.lock.is_log_line = !fields.own_format && !has_type;
         if self.settings.leases {

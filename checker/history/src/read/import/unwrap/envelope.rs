@@ -105,7 +105,9 @@ impl Unwrapped {
             Err(what) if is_line => return Err(what),
             inner => inner.unwrap_or_default(),
         };
-        if inner.is_empty() || !is_line && matches!(&inner[..], [(only, _)] if &**only == "msg") {
+        // "[INFO] lock acquired" has a level, and "error acquiring lock" has none.
+        let is_prose = !is_line && !line.starts_with('[');
+        if inner.is_empty() || is_prose && matches!(&inner[..], [(only, _)] if &**only == "msg") {
             return Ok(is_line.then_some(text));
         }
         remove(&mut row.fields, &text);
@@ -243,6 +245,10 @@ fn records(fields: &mut Members) -> Option<Vec<Members>> {
         return None;
     }
     let items = match &mut fields[at].1 {
+        // Splunk has one record in each document.
+        Value::Map(inner) if inner.iter().any(|(name, _)| &**name == "_raw") => {
+            return Some(vec![std::mem::take(inner)]);
+        }
         Value::Map(inner) => return records(inner),
         Value::List(items) => std::mem::take(items),
         _ => return None,

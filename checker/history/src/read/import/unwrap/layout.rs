@@ -35,6 +35,7 @@ const LEVELS: &[&str] = &[
     "WRN",
     "ERR",
     "TRC",
+    "LOG",
 ];
 /// The most words that may precede the time or the level.
 const PREFIX_WORDS: usize = 8;
@@ -181,6 +182,14 @@ impl Layout {
         let is_first = before.iter().all(|token| *token == Token::Level);
         if let Some(time) = is_first.then(|| other_time(inner)).flatten() {
             return Some((Token::Time(time), closed(&inner[time.len()..])));
+        }
+        // Monolog writes `channel.INFO:`.
+        let (word, after) = inner.split_once(": ").unwrap_or_default();
+        if word
+            .split_once('.')
+            .is_some_and(|(channel, level)| is_name(channel) && LEVELS.contains(&level))
+        {
+            return Some((Token::Level, after));
         }
         let (level, rest) = inner.split_at(
             inner
@@ -372,7 +381,10 @@ fn prefix_fields(prefix: &[Token<'_>]) -> Vec<(&'static str, String)> {
             Token::Time(time) => ("prefix.time", time),
             Token::Word(word) if word.contains(char::is_alphanumeric) => {
                 let inner = word.rsplit(['[', '(', '#']).next().unwrap_or(word);
-                let inner = inner.trim_matches([']', ')', ':', ' ']);
+                let inner = inner.trim_matches([']', ')', ':', ' ', '/']);
+                // Celery writes `INFO/Worker-1]`, and Heroku `app[worker.1]:`.
+                let is_group =
+                    word.starts_with(['[', '(']) || word.ends_with(']') || word.ends_with("]:");
                 let is_thread =
                     has_digit(inner) || inner == "main" || inner.to_lowercase().contains("thread");
                 let is_host = is_name(word)
@@ -384,9 +396,7 @@ fn prefix_fields(prefix: &[Token<'_>]) -> Vec<(&'static str, String)> {
                     _ if is_host && (is_time(n.checked_sub(1)) || n == 0 && is_time(Some(1))) => {
                         ("prefix.host", word)
                     }
-                    _ if word.starts_with(['[', '(']) && is_thread && !inner.contains(':') => {
-                        ("prefix.thread", inner)
-                    }
+                    _ if is_group && is_thread && !inner.contains(':') => ("prefix.thread", inner),
                     _ => ("prefix.label", word),
                 }
             }

@@ -28,7 +28,7 @@ pub(super) struct LogLines {
     lines: Lines,
     layout: Layout,
     has_patterns: bool,
-    /// The first of the two lines that `java.util.logging` writes for a record.
+    /// The first of the two lines that `java.util.logging` or .NET writes for a record.
     heading: Option<String>,
 }
 
@@ -43,8 +43,19 @@ impl LogLines {
     }
 }
 
-/// The time of a line such as `Mar 02, 2026 12:00:01 PM com.example.Orders run`.
+/// The time of a line such as `Mar 02, 2026 12:00:01 PM com.example.Orders run`, or of
+/// `12:00:01 info: Shop.Orders[0]`.
 fn heading(line: &str) -> Option<&str> {
+    if line.ends_with(']')
+        && let Some((start, category)) = line.rsplit_once(": ")
+        && !category.contains(' ')
+    {
+        let levels = ["trce", "dbug", "info", "warn", "fail", "crit"];
+        return levels.iter().find_map(|level| start.strip_suffix(level));
+    }
+    if !line.starts_with(char::is_uppercase) {
+        return None;
+    }
     let [_, class, time] = line.rsplitn(3, ' ').collect::<Vec<_>>()[..] else {
         return None;
     };
@@ -64,11 +75,7 @@ impl Rows for LogLines {
                 text = format!("{time} {text}").into();
             } else if text.is_empty() {
                 continue;
-            } else if let Some(time) = text
-                .starts_with(char::is_uppercase)
-                .then(|| heading(&text))
-                .flatten()
-            {
+            } else if let Some(time) = heading(&text) {
                 self.heading = Some(time.to_owned());
                 continue;
             }
