@@ -449,6 +449,24 @@ fn tables_with_one_row_per_hold() {
 }
 
 #[test]
+fn a_flag_that_may_be_the_state_of_the_lock_is_not_taken_for_a_refusal() {
+    for (yes, no) in [("true", "false"), ("yes", "no")] {
+        let log = |states: [(&str, &str); 4]| {
+            let line = |(second, (host, held))| {
+                format!("time=2026-03-02T12:00:0{second}Z host={host} op=lock held={held} lock=o\n")
+            };
+            states.into_iter().enumerate().map(line).collect::<String>()
+        };
+        let clean = log([("a", yes), ("a", no), ("b", yes), ("b", no)]);
+        let options = format!("--fields held=-,f=held --map {no}=released --map {yes}=acquired");
+        resolved_by(&clean, OWNED, &options, 0);
+        resolved_by(&clean, OWNED, "--fields held=held", 1);
+        let overlap = log([("a", yes), ("b", yes), ("a", no), ("b", no)]);
+        expect(overlap, OWNED, 1, "");
+    }
+}
+
+#[test]
 fn limits_hold_while_a_log_is_read() {
     let rows = "2,a,l,released\n".repeat(100_000);
     let open_quote = format!("time,host,lock,action\n1,a,\"l,acquired\n{rows}");

@@ -33,6 +33,9 @@ pub(super) struct Calls {
     pub orphans: u64,
     /// The number of grants to an owner that already had one.
     pub reentries: u64,
+    /// The number of acquires that were refused to an owner that had a grant.
+    pub refused_holders: u64,
+    pub has_release: bool,
 }
 
 impl Call {
@@ -329,6 +332,7 @@ pub(super) fn find_owners(
             let (last_zero, holds) = grants.owners.entry(owner.clone()).or_insert((zero, 0));
             *last_zero = zero.and(*last_zero);
             calls.reentries += u64::from(succeeded && *holds > 0);
+            calls.refused_holders += u64::from(!succeeded && *holds > 0);
             *holds += u64::from(succeeded);
             owner
         } else {
@@ -336,6 +340,7 @@ pub(super) fn find_owners(
             let is_first = grants.owners.is_empty();
             let known = grants.owners.get_mut(&owner);
             let is_release = &*first.action.f == "release";
+            calls.has_release |= is_release;
             let holds_nothing = known.as_ref().is_none_or(|(_, holds)| *holds == 0);
             calls.orphans += u64::from(is_release && succeeded && holds_nothing);
             let ends_hold = is_release && (succeeded || last.is_none());

@@ -3,6 +3,7 @@
 //! A mapping that was inferred from names is a guess. Whatever it leaves unexplained in the lines
 //! about locks may be the lock's name, a result, a lease or a part of the client's identity.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ impl Suspects {
             let is_watched = match field.role {
                 Key => is_unused || field.rank() == Rank::Weak || !field.path().contains("lock"),
                 Time => is_unused,
+                Role::Held => !is_unused && !fields.own_format,
                 Role::Noise | Role::Value => entry.key.is_none() && !fields.own_format,
                 MaybeKey | Scope => true,
                 Host | Thread | Unknown => is_unused && !fields.own_format,
@@ -148,6 +150,7 @@ impl Search<'_> {
         self.rivals();
         self.date_orders(orders);
         self.unexplained(suspects);
+        self.states(suspects);
         self.identities(suspects, has_several_files);
         self.readings
     }
@@ -292,6 +295,27 @@ impl Search<'_> {
             } else {
                 self.may_name_lock(suspect, key.as_deref(), varies && on_all_grants);
             }
+        }
+    }
+
+    /// In a log without releases, a holder's `held=false` may be its release, and not a refusal.
+    fn states(&mut self, suspects: &Suspects) {
+        let is_result = |s: &&Suspect| s.column.used.get() == Some(Role::Held);
+        let may_be_state = self.calls.refused_holders > 0 && !self.calls.has_release;
+        let Some(flag) = suspects.all.iter().find(is_result).filter(|_| may_be_state) else {
+            return;
+        };
+        let (path, before) = (&flag.column.path, self.readings.len());
+        let why = format!("the field `{}` could be the lock's state", printable(path));
+        self.add(why, &[("held", NONE), ("f", path)], false);
+        let Some(reading) = self.readings.get_mut(before) else {
+            return;
+        };
+        for word in flag.values.keys().collect::<BTreeSet<_>>() {
+            let is_held = truth(&crate::Value::Str(word.clone())) == Some(true);
+            let f = if is_held { "acquired" } else { "released" };
+            reading.select += &format!(" --map {}", quoted(&format!("{word}={f}")));
+            reading.settings.map.push((word.to_string(), f.into()));
         }
     }
 
