@@ -46,12 +46,12 @@ async fn a_cycle_goes_through_and_the_watchdog_keeps_the_lease() {
 
 #[tokio::test]
 async fn without_a_watchdog_the_lease_is_lost_at_the_deadline_and_writes_stop() {
-    let mut b = Bench::new(noop(json!({"watchdog":false})), true).await;
+    let mut b = Bench::new(noop(json!({"watchdog":false,"margin_ms":9800})), true).await;
     let began = Instant::now();
-    let g = b.grant(2, 200).await;
+    let g = b.grant(2, 10_000).await;
     let lost = b.event("lost").await;
     assert!(
-        began.elapsed() < Duration::from_millis(200),
+        began.elapsed() < Duration::from_secs(10),
         "before the service ends it"
     );
     assert_eq!(

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use raftlock_client::Mode;
+use raftlock_client::{Client, ClientOptions, Mode};
 use serde_json::json;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use self::common::{Answer, Fake, granted, refused};
@@ -162,8 +163,8 @@ async fn a_lock_that_was_lost_does_not_come_back() {
             ),
         })
     });
-    let options = raftlock_client::ClientOptions::default();
-    let client = raftlock_client::Client::new(std::slice::from_ref(&node.addr), options).unwrap();
+    let options = ClientOptions::default();
+    let client = Client::new(std::slice::from_ref(&node.addr), options).unwrap();
     let guard = client.lock("a", Mode::Exclusive, LONG).await.unwrap();
     guard.lost().await;
     assert!(!guard.is_valid());
@@ -174,38 +175,47 @@ async fn a_lock_that_was_lost_does_not_come_back() {
     );
 }
 
-#[tokio::test]
+fn node_with_a_silent_group() -> Fake {
+    Fake::start(15_000, |ask| {
+        (ask.body["lock"] == "slow/a").then_some(Answer::Silence)
+    })
+}
+
+fn ask_the_silent_group(client: &Client) -> Vec<JoinHandle<bool>> {
+    let is_granted = |client: Client| async move {
+        let tried = client.lock("slow/a", Mode::Exclusive, Duration::ZERO);
+        tried.await.is_ok()
+    };
+    (0..20)
+        .map(|_| tokio::spawn(is_granted(client.clone())))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_group_that_does_not_answer_keeps_nobody_from_the_others() {
-    let node = Fake::start(15_000, |ask| {
-        let slow = ask.body["lock"] == "slow/a";
-        slow.then_some(Answer::Silence)
-    });
-    let client = node.client();
-    let waiting: Vec<_> = (0..20)
-        .map(|_| {
-            let client = client.clone();
-            tokio::spawn(
-                async move { client.lock("slow/a", Mode::Exclusive, Duration::ZERO).await },
-            )
-        })
-        .collect();
-    sleep(Duration::from_millis(100)).await;
+    let node = node_with_a_silent_group();
+    // No request times out, so a caller that waits behind a silent one never returns.
+    let options = ClientOptions {
+        timeout: Duration::from_secs(3600),
+        ..ClientOptions::default()
+    };
+    let client = Client::new(std::slice::from_ref(&node.addr), options).unwrap();
+    let waiting = ask_the_silent_group(&client);
+    assert!(node.sees("", |ask| ask.body["lock"] == "slow/a"));
+    let granted = timeout(LONG, client.lock("fast/a", Mode::Exclusive, LONG)).await;
+    granted.expect("it waited for the silent group").unwrap();
+    assert!(!waiting.iter().any(JoinHandle::is_finished));
+}
+
+#[tokio::test]
+async fn callers_of_a_silent_group_do_not_time_out_one_after_the_other() {
+    let node = node_with_a_silent_group();
     let begun = Instant::now();
-    let guard = client.lock("fast/a", Mode::Exclusive, LONG).await.unwrap();
-    assert!(
-        begun.elapsed() < Duration::from_millis(300),
-        "{:?}",
-        begun.elapsed()
-    );
-    drop(guard);
-    for each in waiting {
-        each.await.unwrap().unwrap_err();
+    for is_granted in ask_the_silent_group(&node.client()) {
+        assert!(!is_granted.await.unwrap());
     }
-    assert!(
-        begun.elapsed() < Duration::from_secs(3),
-        "one after the other: {:?}",
-        begun.elapsed()
-    );
+    let took = begun.elapsed();
+    assert!(took < Duration::from_secs(3), "{took:?}");
 }
 
 #[tokio::test]
