@@ -429,6 +429,8 @@ impl Stage {
             && self.history.state().failure.is_none()
         {}
         self.draining = false;
+        // A worker's failure ends every wait, so the calls of the others have not had their time.
+        let was_cut_short = self.history.state().failure.is_some();
         for actor in Actor::ALL {
             self.await_ping(actor).await;
             let Some(call) = self.client(actor).call else {
@@ -437,7 +439,10 @@ impl Stage {
             if let Some(seat) = &mut self.seats[actor as usize] {
                 seat.stuck = true;
                 let ms = call.invoked.elapsed().as_millis();
-                let why = format!("{}no response within {ms} ms", names::OVERDUE);
+                let why = match was_cut_short {
+                    true => "the case ended because a worker failed".into(),
+                    false => format!("{}no response within {ms} ms", names::OVERDUE),
+                };
                 seat.worker.abandon(&self.history, actor, why);
             }
         }

@@ -135,6 +135,21 @@ fn a_frozen_worker_ends_the_test() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_crash_does_not_make_the_calls_of_other_workers_hang() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = test_command(
+        dir.path(),
+        "--system redis --case acquire",
+        "holder-crashes",
+    );
+    let out = test.output().unwrap();
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    assert!(unwrapped(&out).contains("exited"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn no_password_reaches_the_results() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

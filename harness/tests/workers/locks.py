@@ -72,9 +72,20 @@ class Redis(Lock):
             if BUG == "cleanup-after-error":
                 self.call("DEL", ask.key)
             raise
+        if BUG == "holder-crashes":
+            self.crash_holder(ask.key, taken)
         if taken and BUG == "separate-token":
             return Held(owner, int(self.call("INCR", f"{ask.key}:token")), ask.ttl)
         return Held(owner, ttl=ask.ttl) if taken else None
+
+    def crash_holder(self, key, taken):
+        """The holder's process ends while a rival is in a slow call."""
+        if taken:
+            self.call("SET", f"{key}:pid", os.getpid())
+        elif pid := self.call("GET", f"{key}:pid"):
+            threading.Event().wait(0.3)
+            os.kill(int(pid), signal.SIGKILL)
+            threading.Event().wait(0.5)
 
     def renew(self, held):
         ms = self.lease_ms(held.ttl)
@@ -154,6 +165,7 @@ REDIS = [
     "separate-token",
     "oversleeps",
     "freezes",
+    "holder-crashes",
     "tells-its-password",
     "whole-seconds",
     "cleanup-after-error",
