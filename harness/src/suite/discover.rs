@@ -108,6 +108,12 @@ async fn first_grant(stage: &mut Stage, lock: &Lock, options: &Options) -> Resul
                         "the command did not run {{hold}} for a free lock ({why}). It must run {{hold}} while it holds the lock, and wait for it"
                     ));
                 }
+                None if launch::is_command_lock(&options.worker) => {
+                    return Err(format!(
+                        "the command sent nothing to {}. Pass it the server's address with {{addr}}, or use --system none if it needs no server",
+                        lock.facts.name
+                    ));
+                }
                 None => unusable(lock, why, has_connected),
             };
             Err(stage.victim.explain(&text))

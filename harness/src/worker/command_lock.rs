@@ -124,10 +124,13 @@ impl Lock for CommandLock {
         let printed = String::from_utf8_lossy(&printed);
         eprint!("{printed}");
         // A command that refuses without waiting, such as `flock -n`, prints nothing.
-        match printed.trim().lines().last() {
-            None if status.code().is_some() => Ok(None),
-            last => Err(format!("{status}: {}", last.unwrap_or_default()).into()),
+        let lines: Vec<&str> = printed.trim().lines().collect();
+        if lines.is_empty() && status.code().is_some() {
+            return Ok(None);
         }
+        // The last line is often only a pointer to `--help`.
+        let last = &lines[lines.len().saturating_sub(3)..];
+        Err(format!("{status}: {}", last.join(" ")).into())
     }
 
     fn release(&self, held: &Held<Running>) -> Result<Option<bool>> {

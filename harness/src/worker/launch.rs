@@ -70,6 +70,11 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
     known.extend(OF_COMMAND.iter().filter(|_| is_lock));
     for word in if is_lock { words } else { assignments } {
         if let Some(name) = placeholders(word).find(|name| !known.contains(name)) {
+            if SERVERS.contains(&name) {
+                return Err(format!(
+                    "{word:?} needs a server for {{{name}}}, but there is none; name the service with --system"
+                ));
+            }
             let known = Some(known.join(", ")).filter(|_| !known.is_empty());
             return Err(format!(
                 "{word:?} has the unknown placeholder {{{name}}}; the known ones are: {}; write {{{{{name}}}}} for the text itself",
@@ -86,7 +91,7 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
             if is_lock && !Path::new(program).is_file() && find_program(program).is_none() =>
         {
             Err(format!(
-                "the program {program:?} is not on PATH; install it, or give its path"
+                "the program {program:?} is not on PATH; install it, or give its path (no shell is involved, unless you write `sh -c '…'`)"
             ))
         }
         Some(_) => Ok(()),

@@ -205,11 +205,29 @@ fn a_command_is_tested_as_a_lock() {
 }
 
 #[test]
+fn a_command_that_ignores_the_server_is_told_how_to_reach_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = command(dir.path(), "test --system raftlock --command");
+    let out = test.arg("env L={lock} T={ttl} {hold}").output().unwrap();
+    assert!(
+        code(&out) == 3 && stderr(&out).contains("address with {addr}"),
+        "{}",
+        told(&out)
+    );
+}
+
+#[test]
 fn a_command_that_cannot_be_a_lock_gets_a_clear_error() {
     for (line, exit, wanted) in [
         ("true {lock} {hold}", 3, "did not run {hold}"),
         ("true {lok} {hold}", 2, "unknown placeholder {lok}"),
         ("no-such-program {lock} {hold}", 2, "not on PATH"),
+        ("true {addr} {lock} {hold}", 2, "needs a server for {addr}"),
+        (
+            "sh -c 'echo the cause >&2; echo see help >&2' {lock} {hold}",
+            3,
+            "the cause see help",
+        ),
         ("true {lock}", 2, "must run {hold}"),
     ] {
         let dir = tempfile::tempdir().unwrap();
