@@ -90,7 +90,21 @@ pub(super) fn argument(bytes: &[u8]) -> String {
         let (start, end) = (&bytes[..6], &bytes[bytes.len() - 4..]);
         return format!("{}…{}", escape(start), escape(end));
     }
+    if let [a, b, c, .., y, z] = bytes
+        && is_binary_token(bytes)
+    {
+        return format!("{a:02x}{b:02x}{c:02x}…{y:02x}{z:02x}");
+    }
     shorten(&redacted(bytes), ARGUMENT_WIDTH)
+}
+
+/// Whether the bytes look random, as opposed to a serialised value with text or padding in it.
+fn is_binary_token(bytes: &[u8]) -> bool {
+    let has_text = |run: &[u8]| run.iter().all(u8::is_ascii_graphic);
+    (16..=32).contains(&bytes.len())
+        && str::from_utf8(bytes).is_err()
+        && !bytes.windows(12).any(has_text)
+        && !bytes.windows(3).any(|run| run == [0; 3])
 }
 
 /// Adds an item to a list of at most a few kilobytes. A full list still accepts its first lock
@@ -115,5 +129,18 @@ pub(super) fn hidden(bytes: &[u8]) -> String {
     match find_lock_name(bytes) {
         Some(name) => format!("{HIDDEN} {}", escape(&bytes[name])),
         None => HIDDEN.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::argument;
+
+    #[test]
+    fn a_binary_token_is_shown_like_a_hexadecimal_one() {
+        let token = b":\x1dTg\xdd\x7f\x16\xe5\xf0\xaa$\xc3g.\x10\xa1\xe2\xb4k\xe6";
+        assert_eq!(argument(token), "3a1d54…6be6");
+        let name = b"\xac\xedfp2a7b6020-0155";
+        assert_eq!(argument(name), r"\xac\xedfp2a7b6020-0155");
     }
 }
