@@ -19,7 +19,8 @@ use crate::{scenario, system};
 /// fencepost explain kleppmann-pause > my.toml
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A name from `fencepost list checks`, `faults`, `scenarios`, `systems` or `guides`
+    /// A name from `fencepost list checks`, `faults`, `scenarios`, `systems` or `guides`, or a
+    /// case of `fencepost test`
     name: String,
     /// What the name refers to, if it has several meanings [default: print all of them]
     #[arg(long)]
@@ -78,6 +79,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let describe = |kind: &Kind| Some((kind.word(), kind.describe(name)?.trim_end().to_owned()));
     let (words, texts): (Vec<_>, Vec<_>) = kinds.iter().filter_map(describe).unzip();
     if texts.is_empty() {
+        if let Some(text) = describe_case(name).filter(|_| args.kind.is_none()) {
+            println!("{text}");
+            return ExitCode::SUCCESS;
+        }
         return fail(exit::USAGE, unknown_name(name, kinds));
     }
     println!("{}", texts.join("\n\n"));
@@ -114,6 +119,27 @@ fn describe_system(name: &str) -> Option<String> {
          fencepost run healthy --system {name} --plan\n\
          fencepost explain lock-clients\n```"
     )))
+}
+
+/// The rows of the manual for each part of a case's name, such as `release/2/interleave`, or for a
+/// symptom or the system `none`.
+fn describe_case(name: &str) -> Option<String> {
+    let lines: Vec<&str> = manual::page("test")?.lines().collect();
+    let describe = |part: &str| {
+        let quoted = format!("`{part}`");
+        let (own_row, in_row) = (format!("| {quoted} |"), |line: &&str| {
+            line.starts_with('|') && line.contains(&quoted)
+        });
+        let own = lines.iter().position(|line| line.starts_with(&own_row));
+        let row = own.or_else(|| lines.iter().position(in_row))?;
+        let rule = lines[..row].iter().rposition(|l| l.starts_with("|-"))?;
+        Some([lines[rule - 1], lines[rule], lines[row], ""].join("\n"))
+    };
+    let is_request = |part: &&str| *part == "N" || part.parse::<u32>().is_ok();
+    let parts = name.split('/').filter(|part| !is_request(part));
+    let tables = parts.map(describe).collect::<Option<Vec<_>>>()?.join("\n");
+    let more = "`fencepost explain test` describes all cases and results.";
+    (!tables.is_empty()).then(|| render(&format!("{tables}\n{more}")))
 }
 
 /// The error for an unknown name. It suggests a close spelling and the names that contain it.

@@ -108,9 +108,8 @@ fn servers(outline: &mut Outline, options: &Options, system: &dyn System) {
     match system.running() {
         None => {
             for (i, node) in nodes.iter().enumerate() {
-                let command = [vec![node.program.clone()], node.args.clone()]
-                    .concat()
-                    .join(" ");
+                let command =
+                    command_line(&[vec![node.program.clone()], node.args.clone()].concat());
                 let from = match s.host {
                     HostKind::Local => String::new(),
                     HostKind::Docker | HostKind::Swarm => format!(" from {}", image(options, node)),
@@ -151,13 +150,22 @@ fn image(options: &Options, node: &NodeSpec) -> String {
     }
 }
 
+/// Joins the words, and quotes those that could not be told apart otherwise.
+fn command_line(words: &[String]) -> String {
+    let shown = |word: &String| match word.is_empty() || word.contains(' ') {
+        true => format!("'{word}'"),
+        false => word.clone(),
+    };
+    words.iter().map(shown).collect::<Vec<_>>().join(" ")
+}
+
 /// Hooks and questions of a described system.
 fn commands(system: &Which) -> Vec<String> {
     let Which::Described(d) = system else {
         return Vec::new();
     };
     let all = d.commands().into_iter();
-    all.map(|(what, on, words)| format!("{what}, {on}: {}", words.join(" ")))
+    all.map(|(what, on, words)| format!("{what}, {on}: {}", command_line(words)))
         .collect()
 }
 

@@ -44,6 +44,20 @@ fn a_name_with_two_meanings_prints_both() {
 }
 
 #[test]
+fn the_names_that_a_test_prints_are_explained() {
+    for (name, wanted) in [
+        ("release/2/delay-past-lease", "Releases its lock."),
+        ("kill-before", "A is killed"),
+        ("two-holders", "symptom"),
+        ("none", "--system"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = fencepost(dir.path(), &format!("explain {name}"));
+        assert!(stdout(&out).contains(wanted), "{name}: {}", told(&out));
+    }
+}
+
+#[test]
 fn bad_names_and_options_are_usage_errors() {
     for (line, wanted) in [
         ("explain lost-updaet", "did you mean `lost-update`?"),
@@ -141,4 +155,11 @@ fn every_cited_name_is_explained() {
     for name in names {
         output(&format!("explain {name}"));
     }
+}
+
+#[test]
+fn a_plan_shows_an_empty_argument() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(dir.path(), "run healthy --system redis --plan");
+    assert!(told(&out).contains("''"), "{}", told(&out));
 }

@@ -193,12 +193,17 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
 
 /// Prints what each test covered and found, then the table of all runs.
 fn print(results: &Results) {
+    let mut has_test = false;
     for row in results.rows() {
         if let Some(text) = batch::test::text(&row.planned, results.dir()) {
             println!("{}:\n{text}\n", row.planned.run);
+            has_test = true;
         }
     }
     show::results(results, "summary.md");
+    if has_test && results.exit_code() == exit::VIOLATED {
+        eprintln!("note: if you cannot fix a test's finding yet, see `fencepost accept --help`");
+    }
 }
 
 /// The file, and every run of it that is ours.

@@ -287,7 +287,9 @@ pub(crate) fn counts(results: &Results) -> String {
         let name = match status {
             CaseStatus::Error => return (count > 0).then(|| plural(count as u64, "error")),
             CaseStatus::Failed if known > 0 => {
-                return Some(format!("{count} failed ({known} known)"));
+                let failed = (count > known).then(|| format!("{} failed, ", count - known));
+                let known = plural(known as u64, "known failure");
+                return Some(failed.unwrap_or_default() + &known);
             }
             _ => status.name().replace('-', " "),
         };
