@@ -58,7 +58,8 @@ BUGS: dict[str, type[Leases]] = {
 class LeaseLock(Lock):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self.leases = choose(setup.params, "bug", BUGS, Leases)(setup.params["kubeconfig"], setup.timeout)
+        client: type[Leases] = choose(setup.params, "bug", BUGS, Leases)
+        self.leases: Leases = client(setup.params["kubeconfig"], setup.timeout)
 
     def acquire(self, ask: Acquire) -> Held | None:
         identity, seconds = secrets.token_hex(4), math.ceil(ask.ttl or 1)
