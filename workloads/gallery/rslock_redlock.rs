@@ -1,4 +1,4 @@
-//! This worker runs rslock's Redlock. The kit retries it and renews its lease.
+//! This worker runs rslock's Redlock with its default retries. The kit renews its lease.
 
 use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
 use rslock::{Lock, LockError, LockManager};
@@ -28,8 +28,6 @@ impl AsyncLock for Redlock {
 fn main() {
     run_async(async |setup| {
         let urls = setup.endpoints.iter().map(|addr| format!("redis://{addr}"));
-        let mut manager = LockManager::new(urls.collect());
-        manager.set_retry(1, Default::default());
-        Ok(Redlock(manager))
+        Ok(Redlock(LockManager::new(urls.collect())))
     })
 }

@@ -20,10 +20,6 @@ def case_list(cases: Sequence[str]) -> str:
     return f"{shown} and {len(cases) - CASES_SHOWN} more" if len(cases) > CASES_SHOWN else shown
 
 
-def seconds(result: Result) -> str:
-    return "-" if result.seconds is None else f"{result.seconds:.0f}"
-
-
 def library_row(library: Library, result: Result) -> list[str]:
     if result.error:
         outcome = f"error: {result.error}"
@@ -33,11 +29,11 @@ def library_row(library: Library, result: Result) -> list[str]:
         outcome = PASSED
     server = result.server or library.release.system
     facts = [library.title or library.name, library.release.version, server, result.renewer]
-    return [*facts, outcome, case_list(list(result.failures)), seconds(result)]
+    return [*facts, outcome, case_list(list(result.failures))]
 
 
 def libraries_table(libraries: Sequence[Library], results: Results) -> str:
-    header = ["Library", "Version", "Server", "Renewed by", "Result", "Failing cases", "Seconds"]
+    header = ["Library", "Version", "Server", "Renewed by", "Result", "Failing cases"]
     return table(header, (library_row(library, results[library.release.id]) for library in libraries))
 
 
@@ -62,8 +58,7 @@ def pair_row(pair: Pair, results: Results) -> list[str]:
         f"{release.version}: **{outcome}**" + (f" ({case_list(cases)})" if cases else "")
         for release, (outcome, cases) in zip(pair.releases, pair_outcomes(pair, results), strict=True)
     ]
-    times = " / ".join(seconds(results[release.id]) for release in pair.releases)
-    return [pair.library or pair.name, f"{pair.bug} {report_link(pair.report)}", *cells, times]
+    return [pair.library or pair.name, f"{pair.bug} {report_link(pair.report)}", *cells]
 
 
 def pairs_table(pairs: Sequence[Pair], results: Results) -> str:
@@ -73,7 +68,7 @@ def pairs_table(pairs: Sequence[Pair], results: Results) -> str:
         f"The test found the reported bug in {found} of {len(pairs)} buggy releases."
         f" In {outcomes.count((FOUND, PASSED))} of those pairs, the fixed release passed every case."
     )
-    header = ["Library", "Reported bug", "Buggy release", "Fixed release", "Seconds"]
+    header = ["Library", "Reported bug", "Buggy release", "Fixed release"]
     rows = table(header, (pair_row(pair, results) for pair in pairs))
     notes = "\n".join(
         f"- {pair.library or pair.name} {pair.buggy.version} and {pair.fixed.version}: {pair.note}"
