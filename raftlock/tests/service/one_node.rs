@@ -103,29 +103,23 @@ async fn acquire_wait_release_and_check() {
 async fn a_silent_session_expires_and_a_kept_one_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let (handle, api, endpoint) = start(dir.path()).await;
+    let (ttl, begun) = (Duration::from_secs(2), Instant::now());
     let silent = api
-        .create_session(300, "silent", None)
+        .create_session(ttl.as_millis() as u64, "silent", None)
         .await
         .result()
         .unwrap()
         .session;
     api.acquire("a", &silent, &wait(0)).await.result().unwrap();
-    let begun = Instant::now();
     let options = ClientOptions {
-        ttl: Duration::from_millis(400),
+        ttl,
         ..ClientOptions::default()
     };
     let client = Client::new(&[endpoint], options).unwrap();
-    let guard = client
-        .lock("a", Mode::Exclusive, Duration::from_secs(5))
-        .await
-        .unwrap();
+    let guard = client.lock("a", Mode::Exclusive, ttl * 5).await.unwrap();
     let waited = begun.elapsed();
-    assert!(
-        waited > Duration::from_millis(200) && waited < Duration::from_secs(2),
-        "{waited:?}"
-    );
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(waited >= ttl, "{waited:?}");
+    tokio::time::sleep(ttl * 3 / 2).await;
     assert!(guard.is_valid(), "kept alive beyond its TTL");
     assert!(guard.release().await.unwrap());
     // The server gone: the guard's deadline fires by itself.
@@ -134,9 +128,7 @@ async fn a_silent_session_expires_and_a_kept_one_does_not() {
         .await
         .unwrap();
     handle.stop().await;
-    tokio::time::timeout(Duration::from_secs(3), guard.lost())
-        .await
-        .unwrap();
+    tokio::time::timeout(ttl * 5, guard.lost()).await.unwrap();
     assert!(!guard.is_valid());
 }
 

@@ -149,8 +149,8 @@ async fn a_namespace_has_its_own_limits() {
             .result()
             .unwrap()
     };
-    let (first, dying) = (open(60_000).await, open(200).await);
-    assert_eq!((first.ttl_ms, dying.ttl_ms), (3_000, 200));
+    let (first, dying) = (open(60_000).await, open(1_000).await);
+    assert_eq!((first.ttl_ms, dying.ttl_ms), (3_000, 1_000));
     let wait = wait(2_500);
     jobs.acquire("jobs/a", &dying.session, &wait)
         .await

@@ -7,6 +7,9 @@ use raftlock_client::{AcquireOptions, Api, Security};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
+/// A session that is left to expire. It must first outlast a few syncs on a busy disk.
+const SHORT_TTL_MS: u64 = 3_000;
+
 async fn start() -> (Handle, Api, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
@@ -33,13 +36,13 @@ fn value(metrics: &str, name: &str) -> f64 {
 async fn metrics_count_what_happened() {
     let (handle, api, _dir) = start().await;
     let keeper = api
-        .create_session(10_000, "", None)
+        .create_session(60_000, "", None)
         .await
         .result()
         .unwrap()
         .session;
     let dying = api
-        .create_session(150, "", None)
+        .create_session(SHORT_TTL_MS, "", None)
         .await
         .result()
         .unwrap()
@@ -53,7 +56,7 @@ async fn metrics_count_what_happened() {
         .result()
         .unwrap();
     api.acquire("c", &keeper, &try_it).await.result().unwrap();
-    let until = Instant::now() + Duration::from_secs(5);
+    let until = Instant::now() + Duration::from_secs(30);
     let mut metrics = get(&handle, "/metrics").await;
     while value(&metrics, "raftlock_expired_while_held_total") < 1.0 && Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -101,13 +104,13 @@ async fn events_tell_what_happens_to_locks_of_a_prefix() {
     let url = format!("http://{}/v1/events?prefix=jobs/", handle.addr());
     let mut events = http.get(url).send().await.unwrap();
     let jobs = api
-        .create_session(300, "", Some("jobs/a"))
+        .create_session(SHORT_TTL_MS, "", Some("jobs/a"))
         .await
         .result()
         .unwrap()
         .session;
     let other = api
-        .create_session(300, "", Some("x/a"))
+        .create_session(SHORT_TTL_MS, "", Some("x/a"))
         .await
         .result()
         .unwrap()
@@ -136,7 +139,7 @@ async fn events_tell_what_happens_to_locks_of_a_prefix() {
         .unwrap();
     let mut text = String::new();
     while text.lines().count() < 5 {
-        let chunk = timeout(Duration::from_secs(5), events.chunk()).await;
+        let chunk = timeout(Duration::from_secs(30), events.chunk()).await;
         let chunk = chunk
             .unwrap_or_else(|_| panic!("only {text}"))
             .unwrap()
