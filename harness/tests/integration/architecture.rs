@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use crate::tidy;
 
@@ -185,11 +186,19 @@ fn functions_stay_short() {
     assert!(long.is_empty(), "over 70 lines, split: {long:#?}");
 }
 
+/// Parsing takes seconds, so the tests share it.
+static MODULES: LazyLock<BTreeMap<&str, tidy::modules::Modules>> = LazyLock::new(|| {
+    let read = |package| {
+        let (src, files) = sources(package);
+        (package, tidy::modules::Modules::read(&src, &files))
+    };
+    CRATES.map(read).into()
+});
+
 #[test]
 fn modules_form_no_circles() {
     for package in CRATES {
-        let (src, files) = sources(package);
-        let circles = tidy::modules::Modules::read(&src, &files).circles();
+        let circles = MODULES[package].circles();
         assert!(
             circles.is_empty(),
             "{package}: what two need goes into a file of its own: {circles:#?}"
@@ -220,8 +229,7 @@ const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
 #[test]
 fn folders_form_no_new_cycles() {
     for package in CRATES {
-        let (src, files) = sources(package);
-        let mut cycles = tidy::modules::Modules::read(&src, &files).folder_cycles();
+        let mut cycles = MODULES[package].folder_cycles();
         for (_, known) in KNOWN_FOLDER_CYCLES.iter().filter(|(of, _)| *of == package) {
             cycles.retain(|cycle| !cycle.iter().all(|m| known.split(' ').any(|k| k == m)));
         }
@@ -234,8 +242,7 @@ fn folders_form_no_new_cycles() {
 
 #[test]
 fn the_drivers_share_only_the_testbed() {
-    let (src, files) = sources("harness");
-    let modules = tidy::modules::Modules::read(&src, &files);
+    let modules = &MODULES["harness"];
     assert!(modules.imports("suite", "testbed") && modules.imports("run", "testbed"));
     for (from, to) in [
         ("suite", "run"),

@@ -10,10 +10,27 @@ fn number(name: &str, default: u64) -> u64 {
         .unwrap_or(default)
 }
 
-/// Runs seeds, and tells of each that fails as it does: what the others showed, and those.
+/// Runs the seeds on all cores. Returns the summary of those that pass, and those that fail.
 fn seeds(first: u64, count: u64) -> (Summary, Vec<u64>) {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let (mut total, mut failed) = (Summary::default(), Vec::new());
-    for seed in first..first + count {
+    std::thread::scope(|scope| {
+        let start = |core| {
+            let share = (first..first + count).skip(core).step_by(cores);
+            scope.spawn(|| run_seeds(share))
+        };
+        for thread in (0..cores).map(start).collect::<Vec<_>>() {
+            let (summary, own) = thread.join().unwrap();
+            total.add(&summary);
+            failed.extend(own);
+        }
+    });
+    (total, failed)
+}
+
+fn run_seeds(seeds: impl Iterator<Item = u64>) -> (Summary, Vec<u64>) {
+    let (mut total, mut failed) = (Summary::default(), Vec::new());
+    for seed in seeds {
         let run = Run::of(seed, None);
         if let Some(file) = std::env::var_os("FENCEPOST_HISTORY") {
             std::fs::write(file, record::text(&run.events)).unwrap();
