@@ -17,6 +17,7 @@ mod outputs;
 mod passwords;
 mod proxy;
 mod quantities;
+mod quoting;
 mod record;
 mod refusal;
 mod run;

@@ -15,6 +15,7 @@ use fencepost_reports::words::clip;
 use super::lost;
 use super::noise::Compared;
 use super::table::{HEADER, groups};
+pub use crate::quoting::shell;
 
 /// Bytes of each part; there are five.
 const PART: usize = 200_000;
@@ -175,16 +176,6 @@ fn retried(rows: &[Row]) -> String {
     format!(
         "\n## Retries\n\nThese runs were repeated because the harness failed, not the lock ({tries} in all):\n\n{lines}"
     )
-}
-
-/// A command line as a shell reads it.
-pub fn shell(words: &[String]) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,@%+".contains(c);
-    let quote = |word: &String| match !word.is_empty() && word.chars().all(plain) {
-        true => word.clone(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    };
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
 /// A worker's command line after these `NAME=VALUE` words.

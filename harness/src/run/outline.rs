@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use super::{Options, RunError, fits};
 use crate::host::{NodeSpec, OwnImage, Running, Site};
-use crate::images;
 use crate::scenario::{HostKind, Scenario};
 use crate::system::promises::merged;
 use crate::system::{System, Which};
+use crate::{images, passwords, quoting};
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]
@@ -150,13 +150,9 @@ fn image(options: &Options, node: &NodeSpec) -> String {
     }
 }
 
-/// Joins the words, and quotes those that could not be told apart otherwise.
+/// Masks before it quotes, because quoting can hide where a password begins and ends.
 fn command_line(words: &[String]) -> String {
-    let shown = |word: &String| match word.is_empty() || word.contains(' ') {
-        true => format!("'{word}'"),
-        false => word.clone(),
-    };
-    words.iter().map(shown).collect::<Vec<_>>().join(" ")
+    quoting::shell(&words.iter().map(|w| passwords::mask(w)).collect::<Vec<_>>())
 }
 
 /// Hooks and questions of a described system.
