@@ -126,12 +126,17 @@ fn describe_system(name: &str) -> Option<String> {
 fn describe_case(name: &str) -> Option<String> {
     let lines: Vec<&str> = manual::page("test")?.lines().collect();
     let describe = |part: &str| {
-        let quoted = format!("`{part}`");
-        let (own_row, in_row) = (format!("| {quoted} |"), |line: &&str| {
-            line.starts_with('|') && line.contains(&quoted)
-        });
-        let own = lines.iter().position(|line| line.starts_with(&own_row));
-        let row = own.or_else(|| lines.iter().position(in_row))?;
+        // The quorum cases share a row, which names them with one operation.
+        let names = [format!("`{part}`"), format!("/{part}`")];
+        let is_in_first_cell = |line: &&str| {
+            let cell = line.strip_prefix('|').and_then(|row| row.split('|').next());
+            cell.is_some_and(|cell| names.iter().any(|name| cell.contains(name)))
+        };
+        let is_listed = |line: &&str| {
+            let lists = ["| `symptom` |", "| `--system NAME` |"];
+            lists.iter().any(|row| line.starts_with(row)) && line.contains(&names[0])
+        };
+        let row = (lines.iter().position(is_in_first_cell)).or(lines.iter().position(is_listed))?;
         let rule = lines[..row].iter().rposition(|l| l.starts_with("|-"))?;
         Some([lines[rule - 1], lines[rule], lines[row], ""].join("\n"))
     };

@@ -75,10 +75,12 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
                     "{word:?} needs a server for {{{name}}}, but there is none; name the service with --system"
                 ));
             }
-            let known = Some(known.join(", ")).filter(|_| !known.is_empty());
+            let choices = match known.join(", ") {
+                list if list.is_empty() => list,
+                list => format!("the known ones are: {list}; "),
+            };
             return Err(format!(
-                "{word:?} has the unknown placeholder {{{name}}}; the known ones are: {}; write {{{{{name}}}}} for the text itself",
-                known.unwrap_or("none, because there is no server".into())
+                "{word:?} has the unknown placeholder {{{name}}}; {choices}write {{{{{name}}}}} for the text itself"
             ));
         }
     }

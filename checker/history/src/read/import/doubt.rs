@@ -160,12 +160,17 @@ impl Search<'_> {
     }
 
     /// Adds a reading with other `--fields`, unless an option has settled their role.
-    fn add(&mut self, why: String, fields: &[(&str, &str)], only_excuses: bool) {
+    fn add(
+        &mut self,
+        why: String,
+        fields: &[(&str, &str)],
+        only_excuses: bool,
+    ) -> Option<&mut Reading> {
         let name = fields[0].0;
         let is_chosen =
             Role::of_option(name).is_some_and(|role| self.mapping.chosen(role).is_some());
         if is_chosen || self.used(name) == Some(fields[0].1) {
-            return;
+            return None;
         }
         let option = |pairs: &[(&str, &str)]| {
             let pairs: Vec<String> = pairs
@@ -190,6 +195,7 @@ impl Search<'_> {
             settings,
             only_excuses,
         });
+        self.readings.last_mut()
     }
 
     /// A second field that may have a role, with another value.
@@ -305,10 +311,9 @@ impl Search<'_> {
         let Some(flag) = suspects.all.iter().find(is_result).filter(|_| may_be_state) else {
             return;
         };
-        let (path, before) = (&flag.column.path, self.readings.len());
+        let path = &flag.column.path;
         let why = format!("the field `{}` could be the lock's state", printable(path));
-        self.add(why, &[("held", NONE), ("f", path)], false);
-        let Some(reading) = self.readings.get_mut(before) else {
+        let Some(reading) = self.add(why, &[("held", NONE), ("f", path)], false) else {
             return;
         };
         for word in flag.values.keys().collect::<BTreeSet<_>>() {

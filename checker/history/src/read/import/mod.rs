@@ -180,7 +180,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
     let copies = settings
         .single_holder
         .then(|| calls::remove_copies(&mut entries, clock.is_coarse));
-    let calls = operations(&mut entries, &clock, settings, key)?;
+    let calls = operations(&mut entries, &clock, settings, mapping, key)?;
     let search = Search {
         settings,
         mapping,
@@ -267,15 +267,11 @@ fn operations(
     entries: &mut [Entry],
     clock: &Clock,
     settings: &Settings,
+    mapping: &mapping::Mapping,
     key: &str,
 ) -> Result<Calls, ImportError> {
     // A word of some messages is too weak a guess to name the lock of the others.
-    let is_chosen = settings
-        .reading
-        .shape
-        .0
-        .iter()
-        .any(|(ours, _)| ours == "key");
+    let is_chosen = mapping.chosen(Role::Key).is_some();
     if !key.is_empty()
         && (key != "msg.lock" || is_chosen)
         && entries.iter().any(|entry| entry.key.is_none())
