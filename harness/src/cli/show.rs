@@ -88,7 +88,13 @@ pub(crate) fn wrapped(label: &str, text: &str) {
 
 /// Prints a run that has just ended, of many, on standard error.
 pub(crate) fn progress(label: &str, row: &Row) {
-    eprintln!("{}", row_text(label, row));
+    let mut row = row.clone();
+    // The findings of a test are printed at the end.
+    if row.planned.test.is_some() && row.code() == Some(exit::VIOLATED) {
+        row.reason.clear();
+        row.checks.clear();
+    }
+    eprintln!("{}", row_text(label, &row));
 }
 
 /// The outcome of a run after `label`, with every line but the first indented.
@@ -105,8 +111,8 @@ fn report_line(dir: &Path) -> Option<String> {
 }
 
 /// Prints many runs: a table, the changes from a baseline, each failure with the command that
-/// repeats it, and last the result.
-pub(crate) fn results(results: &Results, page: &str) {
+/// repeats it, and last the result. The failures of the runs in `explained` were printed already.
+pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     let rows = results.rows();
     println!("\n{}", table::fitted(&table::of(rows)));
     for line in lost::pooled(rows) {
@@ -121,6 +127,7 @@ pub(crate) fn results(results: &Results, page: &str) {
     for row in rows
         .iter()
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
+        .filter(|r| !explained.contains(&&*r.planned.run))
     {
         println!("{}", row_text("", row));
         if !matches!(row.outcome, Came::Not(_)) {

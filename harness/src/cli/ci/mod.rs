@@ -128,11 +128,12 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     };
     let left = results.left();
     let seconds: u64 = left.iter().map(|p| p.lasts).sum::<u64>() / pool.jobs as u64;
-    eprintln!(
-        "Runs: {}, {} at once, about {seconds} s",
-        left.len(),
-        pool.jobs
-    );
+    // A test's length depends on its lock's requests, which are not known yet.
+    let estimate = match left.iter().any(|p| p.test.is_some()) {
+        true => String::new(),
+        false => format!(", about {seconds} s"),
+    };
+    eprintln!("Runs: {}, {} at once{estimate}", left.len(), pool.jobs);
     let mut ended = 0;
     let tell = |row: &Row| {
         ended += 1;
@@ -193,15 +194,15 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
 
 /// Prints what each test covered and found, then the table of all runs.
 fn print(results: &Results) {
-    let mut has_test = false;
+    let mut explained = Vec::new();
     for row in results.rows() {
         if let Some(text) = batch::test::text(&row.planned, results.dir()) {
             println!("{}:\n{text}\n", row.planned.run);
-            has_test = true;
+            explained.extend((row.code() == Some(exit::VIOLATED)).then_some(&*row.planned.run));
         }
     }
-    show::results(results, "summary.md");
-    if has_test && results.exit_code() == exit::VIOLATED {
+    show::results(results, "summary.md", &explained);
+    if !explained.is_empty() {
         eprintln!("note: if you cannot fix a test's finding yet, see `fencepost accept --help`");
     }
 }

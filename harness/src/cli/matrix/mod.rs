@@ -43,7 +43,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         raw(results.json());
     } else {
         explored.tell();
-        show::results(&results, "matrix.html");
+        show::results(&results, "matrix.html", &[]);
     }
     ExitCode::from(results.exit_code())
 }
