@@ -51,9 +51,17 @@ async fn ask_bystander(stage: &mut Stage) {
 
 /// A keeps what it holds across renewals, while rivals try to take it.
 async fn hold(stage: &mut Stage) {
-    if !stage.held_by_victim().is_empty() {
-        let leases = if stage.lock.renews { 1.2 } else { 0.2 };
-        stage.observe(stage.leases(leases)).await;
+    match (stage.held_by_victim().len(), stage.lock.renews) {
+        (0, _) => {}
+        (_, false) => stage.observe(stage.leases(0.2)).await,
+        // A lock that has expired is still free at the end, so the rivals try only then. Their
+        // attempts are much of a test's load.
+        (1, true) => {
+            stage.contend(&[]);
+            stage.sleep(stage.leases(0.95)).await;
+            stage.observe(stage.leases(0.25)).await;
+        }
+        (_, true) => stage.observe(stage.leases(1.2)).await,
     }
 }
 

@@ -54,6 +54,24 @@ fn a_polling_loop_does_not_multiply_the_cases() {
 }
 
 #[test]
+fn the_cases_of_a_short_polling_loop_do_not_depend_on_its_length() {
+    let of = |commands: &[&str]| {
+        let wait = (Mode::Exclusive, Operation::Wait);
+        ids(&disturbed(wait, &requests(commands), &[]))
+    };
+    let polled = |rounds| {
+        of(&[
+            &["grant", "txn", "revoke"].repeat(rounds)[..],
+            &["grant", "txn"],
+        ]
+        .concat())
+    };
+    assert_eq!(polled(2), polled(3));
+    assert!(polled(2).contains(&"wait/6/interleave".into()));
+    assert!(of(&["SET", "SUBSCRIBE", "SET", "SET"]).contains(&"wait/4/interleave".into()));
+}
+
+#[test]
 fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
     let mut cases = first_cases(Mode::ALL, true);
     cases.retain(|case| case.leads_to("wait/2/drop-request"));
