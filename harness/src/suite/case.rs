@@ -14,7 +14,7 @@ use super::operation::Operation;
 use super::plan::{Case, Core, is_race};
 use super::scripts::{self, Script};
 use super::stage::{Stage, Stop};
-use super::{disturb, ending, folder, verdict};
+use super::{advice, disturb, ending, folder, verdict};
 use crate::proxy::RequestId;
 use crate::record::events;
 
@@ -106,8 +106,10 @@ pub(super) async fn run(starting: Starting, case: &Case) -> Attempt {
         verdict::judge_case(&dir, &mut result, stage.waived)
     });
     // The disturbed request says nothing about a failure that points to another method.
-    let is_about_request = (result.failure.as_ref()).is_some_and(|f| f.method == result.method);
-    if is_about_request && !stage.sent_from.is_empty() {
+    let own_failure = (result.failure.as_ref()).filter(|f| f.method == result.method);
+    let likely_fix = own_failure.and_then(|failure| advice::choose(case.advice(), failure));
+    result.advice = likely_fix.filter(|_| played.is_ok()).map(Into::into);
+    if own_failure.is_some() && !stage.sent_from.is_empty() {
         result.source.get_or_insert_default().frames = std::mem::take(&mut stage.sent_from);
     }
     result.known = cx.known(&result, is_race(&result.id));

@@ -6,6 +6,7 @@
 //! test: [`steps`], at most one disturbed operation, and the [`ending`]. It leaves an ordinary run
 //! folder, and the ordinary checks give its [`verdict`].
 
+mod advice;
 mod calibrate;
 mod call_site;
 mod capacity;

@@ -2,6 +2,7 @@
 
 use fencepost_history::{Mode, words};
 
+use super::advice::{self, Advice};
 use super::disturbances::{self, Disturbance, Position};
 use super::lock::Need;
 use super::operation::Operation;
@@ -134,6 +135,18 @@ impl Case {
         }
     }
 
+    /// The fixes that its failure can be evidence for. A case that does several things has none.
+    pub(super) fn advice(&self) -> &'static [Advice] {
+        match (&self.steps[..], &self.core, self.injections()) {
+            ([], _, [only]) => only.disturbance.about().advice,
+            ([], Core::Quorum(_, Quorum::Minority), _) => &[advice::MAJORITY_OF_ALL],
+            ([], Core::Quorum(_, Quorum::Majority), _) => &[advice::ERROR_IS_ONE_VOTE],
+            ([], Core::Script(script), _) => script.advice(),
+            ([only], Core::Nothing, _) => only.about().advice,
+            _ => &[],
+        }
+    }
+
     pub(super) fn needs(&self) -> Vec<Need> {
         let mut needs = vec![Need::Mode(self.mode)];
         needs.extend(self.steps.iter().flat_map(|step| step.about().needs));
@@ -229,20 +242,21 @@ impl Case {
 
     /// Cases with a lower number start first. The recordings reveal further cases.
     pub(super) fn priority(&self) -> u8 {
+        use Operation::{Acquire, Release, Renew};
         let is_fruitful = self
             .injections()
             .iter()
             .any(|i| i.disturbance.about().is_fruitful);
         match (&self.core, self.steps.len() + self.injections().len()) {
-            (_, 2..) => 6,
-            _ if self.mode != Mode::Exclusive => 5,
-            (Core::Operation(Operation::Acquire | Operation::Renew | Operation::Release, _), 0) => {
-                0
-            }
-            (Core::Operation(..), 0) => 2,
-            (Core::Operation(..), _) if is_fruitful => 1,
-            (Core::Script(_) | Core::Quorum(..) | Core::Nothing, _) => 3,
-            _ => 4,
+            (_, 2..) => 8,
+            _ if self.mode != Mode::Exclusive => 7,
+            (Core::Operation(Acquire | Renew | Release, _), 0) => 0,
+            (Core::Operation(Acquire | Renew | Release, _), _) if is_fruitful => 1,
+            (Core::Script(Script::StaleRelease | Script::StaleRenew), _) => 2,
+            (Core::Operation(..), 0) => 3,
+            (Core::Operation(..), _) if is_fruitful => 4,
+            (Core::Script(_) | Core::Quorum(..) | Core::Nothing, _) => 5,
+            _ => 6,
         }
     }
 
@@ -407,15 +421,34 @@ pub(super) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
     }
 }
 
+/// The requests of one round of a loop that begins a third round. How many rounds a wait has
+/// depends on timing, so a case for a later round would often not be reached.
+fn polling_round(requests: &[RequestId]) -> &[RequestId] {
+    let is_round = |(start, length): &(usize, usize)| {
+        let is_repeated = |at: usize| {
+            let later = requests.get(at + length);
+            later.is_some_and(|later| later.command == requests[at].command)
+        };
+        (*start..=start + length).all(is_repeated)
+    };
+    let mut rounds = (1..=MOST_OCCURRENCES)
+        .flat_map(|length| (0..requests.len()).map(move |start| (start, length)));
+    (rounds.find(is_round)).map_or(&[], |(start, length)| &requests[start..start + length])
+}
+
 fn injections(operation: Operation, requests: &[RequestId]) -> impl Iterator<Item = Injection> {
     let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
+    let round = polling_round(requests);
     let repeats = move |request: &RequestId| {
-        let same = requests.iter().filter(|r| r.command == request.command);
-        let most = match same.count() {
-            count if !waits || count <= POLLING => MOST_OCCURRENCES,
+        let is_same = |r: &&RequestId| r.command == request.command;
+        let most = match requests.iter().filter(is_same).count() {
+            _ if !waits => MOST_OCCURRENCES,
             // The requests of an unknown protocol all have one command, so they may differ.
             _ if request.command == crate::proxy::UNDECODED => POLLING,
-            _ => 1,
+            count if count > POLLING => 1,
+            // The second round may be a new look after subscribing, or the one that succeeds.
+            _ if round.iter().any(|r| is_same(&r)) => 2,
+            _ => MOST_OCCURRENCES,
         };
         request.occurrence > most
     };

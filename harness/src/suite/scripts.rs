@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use fencepost_history::{Refusal, words};
 use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Write};
 
+use super::advice::{self, Advice};
 use super::history::Actor::{self, A, A2, B, B2, C, C2};
 use super::history::Grant;
 use super::lock::Need;
@@ -80,6 +81,17 @@ impl Script {
             | Self::CrashAfterRenewal
             | Self::OutageAfterRenewal => Operation::Renew,
             _ => Operation::Acquire,
+        }
+    }
+
+    pub(super) fn advice(self) -> &'static [Advice] {
+        match self {
+            Self::OutageAfterRenewal => &[advice::OWN_DEADLINE],
+            Self::DeadHolderWaiters => &[advice::WAKE_AT_EXPIRY],
+            Self::DeadHolderRace => &[advice::ATOMIC_ACQUIRE],
+            Self::ExpiredWaiter => &[advice::CHECK_OWN_ENTRY],
+            Self::CancelAtHandoff => &[advice::UNDO_CANCELLED],
+            _ => &[],
         }
     }
 

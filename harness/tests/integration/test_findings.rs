@@ -60,6 +60,9 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
         "{}",
         told(&worse)
     );
+    let fix = "Likely fix: The acquire relied on something that was no longer true";
+    assert!(unwrapped(&worse).contains(fix), "{}", told(&worse));
+    assert!(read(dir, "worse/summary.md").contains(fix));
     assert_eq!(read(dir, "known-findings.toml"), file);
 
     // Another bug in the same method, with the same symptom.
@@ -94,6 +97,23 @@ fn the_commands_that_repeat_a_test_of_a_gate_keep_its_known_findings() {
     assert_eq!(repeats, 2, "{}", told(&out));
     let summary = read(dir.path(), "out/summary.md");
     assert!(summary.contains(command), "{summary}");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_gate_prints_a_finding_once() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = repo("harness/tests/workers/locks.py");
+    let mut gate = command(dir.path(), "ci --system redis --worker");
+    gate.arg(format!("python3 -B '{}' get-then-delete", worker.display()));
+    gate.env("PYTHONPATH", repo("workloads/kits/python"));
+    let out = gate.output().unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let all = stdout(&out) + &stderr(&out);
+    for once in ["double-holder", "Repeat:", "Likely fix:"] {
+        assert_eq!(all.matches(once).count(), 1, "{once}: {all}");
+    }
 }
 
 #[test]

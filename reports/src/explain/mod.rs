@@ -2,6 +2,7 @@
 
 pub mod headline;
 pub(crate) mod leadership;
+pub(crate) mod likely_fix;
 pub(crate) mod outcome;
 pub mod risk;
 pub(crate) mod suite;

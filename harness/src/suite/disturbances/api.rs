@@ -5,6 +5,7 @@ pub(super) use std::time::{Duration, Instant};
 pub(super) use async_trait::async_trait;
 
 pub(super) use crate::proxy::{Refused, RequestId, StopAt};
+pub(super) use crate::suite::advice::{self, Advice};
 use crate::suite::faults::Active;
 pub(super) use crate::suite::history::Actor::{A, B, C};
 pub(super) use crate::suite::lock::Need;
@@ -41,6 +42,8 @@ pub(in crate::suite) struct About {
     pub ends_pair: bool,
     /// It finds many of the bugs of the track record, so its cases start early.
     pub is_fruitful: bool,
+    /// The likely fixes for the bugs that it exposes.
+    pub advice: &'static [Advice],
 }
 
 /// Where a request stands in its operation.

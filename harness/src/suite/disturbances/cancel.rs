@@ -12,6 +12,7 @@ impl Disturbance for Cancel {
             description: "is applied, and the acquire is cancelled before the response",
             stop_at: StopAt::Response,
             needs: &[Need::Cancellation],
+            advice: &[advice::UNDO_CANCELLED],
             ..About::default()
         }
     }

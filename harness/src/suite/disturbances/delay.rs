@@ -23,6 +23,11 @@ impl Disturbance for Delay {
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
             ends_pair: self.0 == StopAt::Request,
             is_fruitful: true,
+            advice: &[
+                advice::OWN_DEADLINE,
+                advice::COUNT_FROM_REQUEST,
+                advice::ATOMIC_ACQUIRE,
+            ],
             ..About::default()
         }
     }

@@ -21,6 +21,11 @@ impl Disturbance for ErrorReply {
             name,
             description,
             starts_pair: !self.is_lasting,
+            advice: &[
+                advice::OWN_DEADLINE,
+                advice::ERROR_IS_NO_GRANT,
+                advice::RETRY_CLEAN_UP,
+            ],
             ..About::default()
         }
     }

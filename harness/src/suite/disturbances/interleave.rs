@@ -14,6 +14,7 @@ impl Disturbance for Interleave {
             long_lease_in: Some(Operation::Wait),
             ends_pair: true,
             is_fruitful: true,
+            advice: &[advice::ATOMIC_ACQUIRE, advice::LOOK_AGAIN],
             ..About::default()
         }
     }

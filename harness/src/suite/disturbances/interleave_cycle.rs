@@ -10,6 +10,7 @@ impl Disturbance for InterleaveCycle {
         About {
             name: "interleave-cycle",
             description: "is held while a rival acquires and releases the lock",
+            advice: &[advice::ATOMIC_ACQUIRE],
             ..About::default()
         }
     }

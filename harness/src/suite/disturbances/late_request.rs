@@ -11,6 +11,7 @@ impl Disturbance for LateRequest {
             name: "late-request",
             description: "arrives after A has given up on it and has acquired the lock again",
             needs: &[Need::Lease],
+            advice: &[advice::TOKEN_PER_HOLD],
             ..About::default()
         }
     }

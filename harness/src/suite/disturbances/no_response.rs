@@ -10,6 +10,7 @@ impl Disturbance for NoResponse {
         About {
             name: "no-response",
             description: "gets no response, and the connection stays open",
+            advice: &[advice::OWN_DEADLINE],
             ..About::default()
         }
     }

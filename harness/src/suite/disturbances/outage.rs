@@ -10,6 +10,7 @@ impl Disturbance for Outage {
         About {
             name: "outage",
             description: "fails, and so does every later request for a whole lease",
+            advice: &[advice::OWN_DEADLINE, advice::ERROR_IS_NO_GRANT],
             ..About::default()
         }
     }

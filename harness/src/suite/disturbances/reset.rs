@@ -21,6 +21,18 @@ impl Disturbance for Reset {
             starts_pair: true,
             ends_pair: true,
             is_fruitful: true,
+            advice: match self.0 {
+                StopAt::Request => &[
+                    advice::OWN_DEADLINE,
+                    advice::ERROR_IS_NO_GRANT,
+                    advice::RETRY_CLEAN_UP,
+                ],
+                StopAt::Response => &[
+                    advice::OWN_DEADLINE,
+                    advice::ERROR_IS_NO_GRANT,
+                    advice::FIND_OWN_WRITE,
+                ],
+            },
             ..About::default()
         }
     }

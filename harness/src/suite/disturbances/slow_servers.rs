@@ -11,6 +11,7 @@ impl Disturbance for SlowServers {
             name: "slow-servers",
             description: "gets a slow response from each server, and an outage follows",
             needs: &[Need::Lease, Need::Quorum],
+            advice: &[advice::OWN_DEADLINE, advice::COUNT_FROM_REQUEST],
             ..About::default()
         }
     }

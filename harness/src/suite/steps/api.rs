@@ -6,6 +6,7 @@ pub(super) use async_trait::async_trait;
 pub(super) use fencepost_history::Mode;
 
 pub(super) use crate::proxy::StopAt;
+pub(super) use crate::suite::advice::{self, Advice};
 pub(super) use crate::suite::history::Actor::{A, A2, B, C2};
 pub(super) use crate::suite::lock::Need;
 pub(super) use crate::suite::operation::QUEUEING;
@@ -37,4 +38,6 @@ pub(in crate::suite) struct About {
     pub is_alone: bool,
     /// A's lease is long enough to need no renewal.
     pub has_long_lease: bool,
+    /// The likely fixes for the bugs that it exposes.
+    pub advice: &'static [Advice],
 }

@@ -52,6 +52,7 @@ impl Step for Clock {
             description,
             needs,
             is_single: true,
+            advice: &[advice::SERVER_CLOCK],
             ..About::default()
         }
     }

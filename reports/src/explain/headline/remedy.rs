@@ -66,7 +66,7 @@ const CLOCK: Remedy = proved(
     "Measure leases on a monotonic clock, which does not move when the time of day is set.",
     "wall-clock-jumps",
 );
-const OWNER: Remedy = proved(
+pub(crate) const OWNER: Remedy = proved(
     "Check the owner and release the lock in one atomic step on the server.",
     "delayed-unlock-checked",
 );

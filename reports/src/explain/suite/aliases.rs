@@ -19,9 +19,12 @@ static LONG_WORD: LazyLock<Regex> =
 /// Names in camel case have few capitals, and rarely a digit.
 fn is_random(word: &str) -> bool {
     let count = |class: fn(&u8) -> bool| word.bytes().filter(class).count();
-    count(u8::is_ascii_digit) > 0
-        && count(u8::is_ascii_uppercase) > 4
-        && count(u8::is_ascii_lowercase) > 3
+    let (digits, capitals) = (count(u8::is_ascii_digit), count(u8::is_ascii_uppercase));
+    let signs_of_chance = digits + count(|byte| *byte == b'+');
+    let is_mixed = (signs_of_chance > 0 && capitals > 4)
+        || (signs_of_chance > 3 && capitals > 2)
+        || 3 * capitals > word.len();
+    is_mixed && count(u8::is_ascii_lowercase) > 3
 }
 
 /// What the generated name of a case's lock is shown as.
@@ -104,6 +107,8 @@ mod tests {
             ("leaseDurationSeconds=1", "leaseDurationSeconds=1"),
             ("a=Sv9CWrCJJSr0WtcN76N132== b", "a=<id4> b"),
             ("SET k XL53OZN3rVCMNkKv7Twm/4t/ NX", "SET k <id5> NX"),
+            ("Po50W+mD/hyodzY53s6hxyit", "<id6>"),
+            ("uQvJxPXDGafQiTNDvHFImqRT", "<id7>"),
         ] {
             assert_eq!(aliases.apply(text), wanted);
         }

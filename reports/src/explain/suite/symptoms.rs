@@ -43,6 +43,11 @@ impl Failure {
             .map_or("A check was violated.", |(_, headline)| headline)
     }
 
+    /// Whether a release let a second client in.
+    pub(crate) fn is_faulty_release(&self) -> bool {
+        self.method == "release" && self.symptom_name() == "two-holders"
+    }
+
     fn named(&self) -> Option<Named> {
         if self.assumes_token_order {
             let headline = "The holder's fencing token was lower than another client's.";
@@ -59,7 +64,10 @@ impl CaseResult {
         let failures = self.failure.as_ref().zip(other.failure.as_ref());
         let is_alike = failures.is_some_and(|(own, other)| {
             let same_cause = own.method == other.method || ROOT_CASES.contains(&&*self.id);
-            own.headline() == other.headline() && same_cause
+            // After a faulty release, the other holder may or may not notice its loss.
+            let same_symptom = own.headline() == other.headline()
+                || (own.is_faulty_release() && other.is_faulty_release());
+            same_symptom && same_cause
         });
         is_alike && self.known == other.known
     }
@@ -104,4 +112,23 @@ fn of_check(check: &str) -> Option<Named> {
         checks::FAIR => ("unfair", "A waiter lost its turn."),
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_kinds_of_second_holder_are_one_finding_only_after_a_release() {
+        let are_one = |method: &str| {
+            let [claim, grant] =
+                [checks::DOUBLE_HOLDER_CLIENT, checks::DOUBLE_HOLDER_SERVICE].map(|check| {
+                    let mut case = CaseResult::new("case", String::new(), method);
+                    case.failure = Some(Failure::new(check, method, String::new(), 0));
+                    case
+                });
+            grant.explains(&claim)
+        };
+        assert!(are_one("release") && !are_one("renew"));
+    }
 }

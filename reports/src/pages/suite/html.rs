@@ -6,7 +6,7 @@ use askama::Template;
 
 use crate::ReportError;
 use crate::draw::sequence;
-use crate::explain::headline::remedy;
+use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
 use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
@@ -36,7 +36,7 @@ struct Section<'a> {
     /// The diagram for wide and for narrow screens. It is empty if there is nothing to draw.
     diagrams: String,
     trace: String,
-    remedy: Option<&'static str>,
+    remedy: Option<&'a str>,
     /// The link to the report of the case, or why there is none.
     report: Result<String, String>,
 }
@@ -70,14 +70,10 @@ fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'
     // The trace of a server fault has no actors, and the report of its case has the diagram.
     let has_actors = rows.iter().any(|row| !row.line.actor.is_empty());
     let diagrams = has_actors.then(|| draw(false) + &draw(true));
-    let remedy = match finding.failure.assumes_token_order {
-        true => Some(remedy::COUNT),
-        false => (run.as_ref().ok()).and_then(|run| remedy::of(&finding.failure.check, run)),
-    };
     Section {
         diagrams: diagrams.unwrap_or_default(),
         trace: finding.trace(dir, 120).join("\n"),
-        remedy: remedy.map(|remedy| remedy.text),
+        remedy: likely_fix(&finding, dir),
         report: run.map(|_| link::report(finding.case.folder.as_deref().unwrap_or_default())),
         finding,
     }

@@ -6,6 +6,7 @@ use askama::Template;
 use fencepost_history::printable;
 
 use crate::ReportError;
+use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::findings::{self, Finding};
 use crate::pages::summary::md;
 use crate::read::metadata::shell_line;

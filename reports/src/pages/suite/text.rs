@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fencepost_history::printable;
 
+use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::findings::{self, Finding, some_of};
 use crate::pages::wrap::{WIDTH, fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
@@ -88,6 +89,9 @@ pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
     let trace = finding.trace(dir, TRACE_WIDTH);
     lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
     lines.extend(wrap("  ", &finding.explanation()));
+    if let Some(fix) = likely_fix(finding, dir) {
+        lines.extend(wrap("  Likely fix: ", fix));
+    }
     if !finding.others.is_empty() {
         lines.extend(wrap("  Also fails: ", &some_of(&finding.other_ids())));
     }

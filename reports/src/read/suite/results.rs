@@ -74,6 +74,9 @@ pub struct CaseResult {
     /// The code that sent the disturbed request of a failed case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
+    /// The likely fix, if the symptom in this case points to one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
     /// Present if its failure is a known finding, which does not fail the test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<Known>,
@@ -180,6 +183,7 @@ impl CaseResult {
             repeat: Vec::new(),
             request: None,
             source: None,
+            advice: None,
             known: None,
             repeats: None,
         }
