@@ -29,6 +29,7 @@ mod moves;
 mod operation;
 mod options;
 mod plan;
+mod polling;
 mod progress;
 mod rivals;
 mod schedule;

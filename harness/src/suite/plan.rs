@@ -6,6 +6,7 @@ use super::advice::{self, Advice};
 use super::disturbances::{self, Disturbance, Position};
 use super::lock::Need;
 use super::operation::Operation;
+use super::polling::without_polls;
 use super::scripts::Script;
 use super::selection::{Selection, is_pattern, matches};
 use super::steps::{self, Step};
@@ -16,9 +17,6 @@ words! {
     #[derive(PartialOrd, Ord)]
     Quorum { Minority = "minority", Majority = "majority" }
 }
-
-/// A request that repeats more often than this during a wait is a polling loop.
-const POLLING: usize = 4;
 
 /// Occurrences of one command that are disturbed in one operation.
 const MOST_OCCURRENCES: usize = 8;
@@ -369,6 +367,7 @@ pub(super) fn disturbed(
     requests: &[RequestId],
     baseline: &[RequestId],
 ) -> Vec<Case> {
+    let requests = &without_polls(operation, requests)[..];
     let regular = |request: &&RequestId| !request.is_one_time;
     let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
     let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
@@ -383,7 +382,7 @@ pub(super) fn disturbed(
             has_error_reply: injection.request.has_error_reply,
         })
     };
-    injections(operation, requests)
+    injections(requests)
         .filter(useful)
         .map(|injection| Case::of(mode, Core::Operation(operation, vec![injection])))
         .collect()
@@ -407,7 +406,7 @@ pub(super) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
         (Some((mode, operation)), [first])
             if first.disturbance.about().starts_pair && case.steps.is_empty() =>
         {
-            injections(operation, requests)
+            injections(&without_polls(operation, requests))
                 .filter(|second| second.disturbance.about().ends_pair)
                 .map(|second| {
                     Case::of(
@@ -421,40 +420,10 @@ pub(super) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
     }
 }
 
-/// The requests of one round of a loop that begins a third round. How many rounds a wait has
-/// depends on timing, so a case for a later round would often not be reached.
-fn polling_round(requests: &[RequestId]) -> &[RequestId] {
-    let is_round = |(start, length): &(usize, usize)| {
-        let is_repeated = |at: usize| {
-            let later = requests.get(at + length);
-            later.is_some_and(|later| later.command == requests[at].command)
-        };
-        (*start..=start + length).all(is_repeated)
-    };
-    let mut rounds = (1..=MOST_OCCURRENCES)
-        .flat_map(|length| (0..requests.len()).map(move |start| (start, length)));
-    (rounds.find(is_round)).map_or(&[], |(start, length)| &requests[start..start + length])
-}
-
-fn injections(operation: Operation, requests: &[RequestId]) -> impl Iterator<Item = Injection> {
-    let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
-    let round = polling_round(requests);
-    let repeats = move |request: &RequestId| {
-        let is_same = |r: &&RequestId| r.command == request.command;
-        let most = match requests.iter().filter(is_same).count() {
-            _ if !waits => MOST_OCCURRENCES,
-            // The requests of an unknown protocol all have one command, so they may differ.
-            _ if request.command == crate::proxy::UNDECODED => POLLING,
-            count if count > POLLING => 1,
-            // The second round may be a new look after subscribing, or the one that succeeds.
-            _ if round.iter().any(|r| is_same(&r)) => 2,
-            _ => MOST_OCCURRENCES,
-        };
-        request.occurrence > most
-    };
+fn injections(requests: &[RequestId]) -> impl Iterator<Item = Injection> {
     let distinct = (1..)
         .zip(requests)
-        .filter(move |(_, request)| !request.is_one_time && !repeats(request));
+        .filter(|(_, request)| !request.is_one_time && request.occurrence <= MOST_OCCURRENCES);
     distinct.flat_map(move |(number, request)| {
         disturbances::ALL.iter().map(move |disturbance| Injection {
             number,

@@ -41,33 +41,18 @@ fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
 }
 
 #[test]
-fn a_polling_loop_does_not_multiply_the_cases() {
-    let cases = |polls| {
-        disturbed(
-            (Mode::Exclusive, Operation::Wait),
-            &requests(&vec!["SET"; polls]),
-            &[],
-        )
-        .len()
-    };
-    assert_eq!(cases(10), cases(100));
-}
-
-#[test]
-fn the_cases_of_a_short_polling_loop_do_not_depend_on_its_length() {
+fn the_names_of_cases_do_not_depend_on_how_often_a_waiter_polled() {
     let of = |commands: &[&str]| {
         let wait = (Mode::Exclusive, Operation::Wait);
         ids(&disturbed(wait, &requests(commands), &[]))
     };
-    let polled = |rounds| {
-        of(&[
-            &["grant", "txn", "revoke"].repeat(rounds)[..],
-            &["grant", "txn"],
-        ]
-        .concat())
-    };
-    assert_eq!(polled(2), polled(3));
-    assert!(polled(2).contains(&"wait/6/interleave".into()));
+    for round in [&["SETNX"][..], &["grant", "txn", "revoke"]] {
+        let polled = |rounds| of(&[&round.repeat(rounds)[..], &["PEXPIRE"]].concat());
+        for rounds in [4, 5, 100] {
+            assert_eq!(polled(3), polled(rounds));
+        }
+        assert!(polled(3).contains(&format!("wait/{}/kill-before", round.len() + 1)));
+    }
     assert!(of(&["SET", "SUBSCRIBE", "SET", "SET"]).contains(&"wait/4/interleave".into()));
 }
 

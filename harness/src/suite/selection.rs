@@ -23,7 +23,9 @@ impl Selection {
             Pattern::new(word)
                 .map_err(|e| format!("--case {word:?} is not a pattern: {}", e.msg))?;
         }
-        Ok(Selection(words.to_vec()))
+        // A file of known findings writes `N` for any request.
+        let as_pattern = |word: &String| word.replace("/N/", "/*/");
+        Ok(Selection(words.iter().map(as_pattern).collect()))
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
@@ -38,5 +40,16 @@ impl Selection {
     /// Whether it has an exact name, which may be that of a thorough case.
     pub(super) fn has_name(&self) -> bool {
         !self.0.iter().all(|word| is_pattern(word))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_from_a_file_of_known_findings_selects_its_cases() {
+        let selection = Selection::new(&["release/N/outage".into()]);
+        assert!(selection.is_ok_and(|s| s.has("release/2/outage") && !s.has("renew/2/outage")));
     }
 }

@@ -1,0 +1,44 @@
+//! Removes the repeated requests of a polling loop from a recording.
+//!
+//! How often a waiter polls depends on timing. If the later rounds counted, the names of cases would
+//! change from run to run, and the cases for those rounds would often not be reached.
+
+use super::operation::Operation;
+use crate::proxy::{RequestId, UNDECODED};
+
+/// A request that occurs more often than this during a wait is part of a polling loop.
+const POLLING: usize = 4;
+
+/// The most requests in one round of a loop that is recognised by its pattern.
+const LONGEST_ROUND: usize = 8;
+
+pub(super) fn without_polls(operation: Operation, requests: &[RequestId]) -> Vec<RequestId> {
+    let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
+    let round = repeated_round(requests);
+    let is_repeated_poll = |request: &RequestId| {
+        let is_same = |other: &&RequestId| other.command == request.command;
+        // The requests of an unknown protocol all have one command, so they may differ.
+        if request.command == UNDECODED {
+            return request.occurrence > POLLING;
+        }
+        let is_polled = requests.iter().filter(is_same).count() > POLLING
+            || round.iter().any(|other| is_same(&other));
+        is_polled && request.occurrence > 1
+    };
+    let kept = requests.iter().filter(|r| !(waits && is_repeated_poll(r)));
+    kept.cloned().collect()
+}
+
+/// One round of a loop that begins a third round, or nothing.
+fn repeated_round(requests: &[RequestId]) -> &[RequestId] {
+    let is_round = |(start, length): &(usize, usize)| {
+        let is_repeated = |at: usize| {
+            let later = requests.get(at + length);
+            later.is_some_and(|later| later.command == requests[at].command)
+        };
+        (*start..=start + length).all(is_repeated)
+    };
+    let mut rounds = (1..=LONGEST_ROUND)
+        .flat_map(|length| (0..requests.len()).map(move |start| (start, length)));
+    (rounds.find(is_round)).map_or(&[], |(start, length)| &requests[start..start + length])
+}
