@@ -46,7 +46,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         runs if runs.iter().any(is_test) => {
             return fail(
                 exit::USAGE,
-                "a test can only be compared with one other test; name two test folders",
+                "a test can only be compared with one other test; name two test folders (a gate has one for each of its tests, such as runs/ci/redis-test)",
             );
         }
         _ => {}

@@ -40,7 +40,17 @@ pub(super) const COUNT_FROM_REQUEST: Advice = Advice(
 pub(super) const ATOMIC_ACQUIRE: Advice = Advice(
     &[Symptom::DoubleGrant],
     &[Acquire],
-    "The acquire relied on something that was no longer true. Check it and take the lock in one atomic step on the server.",
+    "The acquire relied on something that was no longer true. Check it and take the lock in one atomic step.",
+);
+pub(super) const ATOMIC_RENEWAL: Advice = Advice(
+    &[Symptom::DoubleGrant],
+    &[Renew],
+    "Check the owner and extend the lease in one atomic step, and report success only if the server confirms both.",
+);
+pub(super) const REPORT_SHORTER_LEASE: Advice = Advice(
+    &[Symptom::DoubleGrant],
+    &[Acquire, Renew],
+    "Count the lease from when the first request was sent, not from the response.",
 );
 pub(super) const ERROR_IS_NO_GRANT: Advice = Advice(
     &[Symptom::DoubleGrant],

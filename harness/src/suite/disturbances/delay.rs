@@ -23,11 +23,16 @@ impl Disturbance for Delay {
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
             ends_pair: self.0 == StopAt::Request,
             is_fruitful: true,
-            advice: &[
-                advice::OWN_DEADLINE,
-                advice::COUNT_FROM_REQUEST,
-                advice::ATOMIC_ACQUIRE,
-            ],
+            advice: match self.0 {
+                StopAt::Request => &[
+                    advice::OWN_DEADLINE,
+                    advice::COUNT_FROM_REQUEST,
+                    advice::ATOMIC_ACQUIRE,
+                    advice::ATOMIC_RENEWAL,
+                ],
+                // A double grant can come from a stale read as well as from a miscounted lease.
+                StopAt::Response => &[advice::OWN_DEADLINE, advice::COUNT_FROM_REQUEST],
+            },
             ..About::default()
         }
     }

@@ -12,7 +12,11 @@ impl Disturbance for SlowResponse {
             description: "gets a slow response, and an outage follows",
             stop_at: StopAt::Response,
             needs: &[Need::Lease],
-            advice: &[advice::OWN_DEADLINE, advice::COUNT_FROM_REQUEST],
+            advice: &[
+                advice::OWN_DEADLINE,
+                advice::COUNT_FROM_REQUEST,
+                advice::REPORT_SHORTER_LEASE,
+            ],
             ..About::default()
         }
     }

@@ -11,7 +11,11 @@ impl Disturbance for SlowServers {
             name: "slow-servers",
             description: "gets a slow response from each server, and an outage follows",
             needs: &[Need::Lease, Need::Quorum],
-            advice: &[advice::OWN_DEADLINE, advice::COUNT_FROM_REQUEST],
+            advice: &[
+                advice::OWN_DEADLINE,
+                advice::COUNT_FROM_REQUEST,
+                advice::REPORT_SHORTER_LEASE,
+            ],
             ..About::default()
         }
     }
