@@ -1,7 +1,8 @@
 //! The likely fix for a finding.
 //!
 //! The evidence is the symptom together with the one thing that the case did to a client whose
-//! undisturbed operation works. Each disturbance, step and script lists the advice that it supports.
+//! undisturbed operation works. Each disturbance, step and script lists the advice that it
+//! supports.
 
 use fencepost_checker::checks;
 use fencepost_reports::suite::Failure;

@@ -1,7 +1,7 @@
 //! Removes the repeated requests of a polling loop from a recording.
 //!
-//! How often a waiter polls depends on timing. If the later rounds counted, the names of cases would
-//! change from run to run, and the cases for those rounds would often not be reached.
+//! How often a waiter polls depends on timing. If the later rounds counted, the names of cases
+//! would change from run to run, and the cases for those rounds would often not be reached.
 
 use super::operation::Operation;
 use crate::proxy::{RequestId, UNDECODED};
