@@ -119,6 +119,16 @@ fn bugs_that_take_several_operations_fail_their_cases() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_delay_finds_its_bug_although_the_lease_is_measured_late() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--system redis --case acquire/1/delay-response --env SLOW_WAITS=1";
+    let out = test(dir.path(), options, "get-then-set");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

@@ -64,6 +64,8 @@ class Redis(Lock):
             raise NoEffect("connection timed out")
         if BUG == "slow-try" and ask.wait < 0.05 and self.setup.worker == 2:
             return None
+        if "SLOW_WAITS" in os.environ and ask.wait > 2.5:
+            threading.Event().wait(1.5)
         if BUG == "oversleeps" and self.call("EXISTS", ask.key):
             threading.Event().wait()
         try:

@@ -1,6 +1,7 @@
 //! Finds an owner check that is not atomic, and a lease that is counted from the response.
 
 use super::api::*;
+use crate::suite::lock::Lock;
 
 pub(super) struct Delay(pub StopAt);
 
@@ -51,9 +52,8 @@ impl Disturbance for Delay {
         let mut lease = stage.leases(1.3);
         // A rival that had to wait proves that A's lease has ended. Without that, the delay must
         // cover the lease that the service really grants, which can be longer than it promises.
-        if was_free || !has_ended {
-            let measured = stage.lock.measured.expiry.wait().await.unwrap_or_default();
-            let longest = measured.mul_f64(1.15).max(lease);
+        if !has_ended || (was_free && operation.acquires()) {
+            let longest = longest_lease(&stage.lock).await;
             let left = longest.saturating_sub(held.since.elapsed());
             has_ended = stage.until(left, Stage::rival_holds).await;
             lease = if was_free { longest } else { lease };
@@ -67,9 +67,21 @@ impl Disturbance for Delay {
             held.watch = stage.leases(1.3);
         }
         held.deliver(fault);
+        // A call that has timed out never acts on the late message. A busy machine, or the wait for
+        // the measurement, can stretch the delay that far.
+        let (stage, timeout) = (&*held.stage, held.stage.lock.timeout());
+        if held.since.elapsed() >= timeout && longest_lease(&stage.lock).await < timeout * 4 / 5 {
+            return Err(Stop::NotReached("the delay outlasted A's timeout".into()));
+        }
         let not_ended = || Stop::NotReached("no rival got the lock while A was delayed".into());
         (has_ended || operation.acquires())
             .then_some(())
             .ok_or_else(not_ended)
     }
+}
+
+/// A time that no lease outlasts. It is known only once a crashed holder's lease has been measured.
+async fn longest_lease(lock: &Lock) -> Duration {
+    let measured = lock.measured.expiry.wait().await.unwrap_or_default();
+    measured.mul_f64(1.15).max(lock.lease.mul_f64(1.3))
 }
