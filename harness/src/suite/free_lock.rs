@@ -24,7 +24,7 @@ fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
     first.into_iter().chain(next).any(|refusal| {
         let call = refusal.invoked.unwrap_or(i64::MIN)..=refusal.time;
         let is_own = |line: &&TraceLine| {
-            line.kind == LineKind::Request && refusal.actor.starts_with(&line.actor)
+            line.kind == LineKind::Request && refusal.actor.get(..1) == line.actor.get(..1)
         };
         let mut requests = trace.iter().filter(is_own).peekable();
         requests.peek().is_some() && !requests.any(|line| call.contains(&line.time))

@@ -35,6 +35,7 @@ mod rivals;
 mod schedule;
 mod scripts;
 mod selection;
+mod sender;
 mod source;
 mod stage;
 mod steps;

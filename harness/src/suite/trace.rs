@@ -8,6 +8,7 @@ use fencepost_history::{Event, EventType, F, Process, Refusal, names};
 use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
 use super::history::Actor;
+use super::sender::name_second_clients;
 use super::stage::{OTHER, Stage};
 use crate::proxy::{Exchange, Purpose};
 
@@ -50,6 +51,7 @@ pub(super) fn lines(stage: &Stage, events: &[Event]) -> Vec<TraceLine> {
     }
     lines.retain(|line| line.time >= stage.trace_from);
     lines.sort_by_key(|line| line.time);
+    name_second_clients(&mut lines, events);
     lines
 }
 

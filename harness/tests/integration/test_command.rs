@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use fencepost_reports::suite::read_trace;
 use serde_json::Value;
 
 use crate::common::*;
@@ -125,6 +126,26 @@ fn a_delay_finds_its_bug_although_the_lease_is_measured_late() {
     let options = "--system redis --case acquire/1/delay-response --env SLOW_WAITS=1";
     let out = test(dir.path(), options, "get-then-set");
     assert_eq!(code(&out), 1, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_trace_names_the_second_client_that_sent_a_request() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let case = "second-caller-waits";
+    test(
+        dir.path(),
+        &format!("--system redis --case {case}"),
+        "correct",
+    );
+    let trace = read_trace(&dir.path().join("out/cases").join(case)).unwrap();
+    let senders = |command: &str| -> Vec<&str> {
+        let sent = trace.iter().filter(|line| line.text.contains(command));
+        sent.map(|line| &*line.actor).collect()
+    };
+    assert_eq!(senders("SET ")[0], "A");
+    assert_eq!(senders("del")[..2], ["A", "A2"]);
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn is_request(line: &TraceLine) -> bool {
     matches!(line.kind, LineKind::Request | LineKind::Keepalive)
 }
 
-/// Requests carry the name of their process, and results that of their client.
+/// A request carries the name of its process if its client is not known.
 fn same_process(a: &TraceLine, b: &TraceLine) -> bool {
     a.actor.chars().next() == b.actor.chars().next()
 }
