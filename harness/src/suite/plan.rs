@@ -388,6 +388,19 @@ pub(super) fn disturbed(
         .collect()
 }
 
+/// The cases whose number only a later round of a polling loop gives. Earlier releases numbered
+/// those rounds, so `--case` still takes their names.
+pub(super) fn later_polls(
+    (mode, operation): (Mode, Operation),
+    requests: &[RequestId],
+) -> Vec<Case> {
+    let numbered = without_polls(operation, requests).len();
+    injections(requests)
+        .filter(|injection| injection.number > numbered)
+        .map(|injection| Case::of(mode, Core::Operation(operation, vec![injection])))
+        .collect()
+}
+
 /// The cases that put each step before `case`, if that disturbs a renewal or a release.
 pub(super) fn after_steps(case: &Case) -> Vec<Case> {
     let is_of_holder = matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires());

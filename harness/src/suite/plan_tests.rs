@@ -57,6 +57,18 @@ fn the_names_of_cases_do_not_depend_on_how_often_a_waiter_polled() {
 }
 
 #[test]
+fn the_later_rounds_of_a_loop_keep_their_released_names() {
+    let wait = (Mode::Exclusive, Operation::Wait);
+    let recorded = requests(&["SET"; 4]);
+    let plain = ids(&disturbed(wait, &recorded, &[]));
+    let later = ids(&later_polls(wait, &recorded));
+    for number in 2..=4 {
+        assert!(later.contains(&format!("wait/{number}/interleave")));
+    }
+    assert!(later.iter().all(|id| !plain.contains(id)));
+}
+
+#[test]
 fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
     let mut cases = first_cases(Mode::ALL, true);
     cases.retain(|case| case.leads_to("wait/2/drop-request"));

@@ -13,7 +13,9 @@ const POLLING: usize = 4;
 const LONGEST_ROUND: usize = 8;
 
 pub(super) fn without_polls(operation: Operation, requests: &[RequestId]) -> Vec<RequestId> {
-    let waits = matches!(operation, Operation::Wait | Operation::WaitTimeout);
+    if !matches!(operation, Operation::Wait | Operation::WaitTimeout) {
+        return requests.to_vec();
+    }
     let round = repeated_round(requests);
     let is_repeated_poll = |request: &RequestId| {
         let is_same = |other: &&RequestId| other.command == request.command;
@@ -25,7 +27,7 @@ pub(super) fn without_polls(operation: Operation, requests: &[RequestId]) -> Vec
             || round.iter().any(|other| is_same(&other));
         is_polled && request.occurrence > 1
     };
-    let kept = requests.iter().filter(|r| !(waits && is_repeated_poll(r)));
+    let kept = requests.iter().filter(|r| !is_repeated_poll(r));
     kept.cloned().collect()
 }
 

@@ -332,7 +332,9 @@ impl Schedule {
                 .baseline()
                 .map_or(Some(&[][..]), |op| self.requests((mode, op)));
             if let Some((requests, baseline)) = self.requests((mode, *operation)).zip(baseline) {
-                let cases = plan::disturbed((mode, *operation), requests, baseline);
+                let mut cases = plan::disturbed((mode, *operation), requests, baseline);
+                let polls = plan::later_polls((mode, *operation), requests).into_iter();
+                cases.extend(polls.filter(|case| self.cx.options.cases.0.contains(&case.id())));
                 let combined = cases.iter().filter(|_| self.is_thorough());
                 self.add(combined.flat_map(plan::after_steps).collect());
                 self.add(cases);
