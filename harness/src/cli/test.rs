@@ -2,7 +2,7 @@
 
 mod thorough;
 
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -64,8 +64,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
     case: Vec<String>,
     /// Run each case of --case this many times, alone, and report how often it fails
-    #[arg(long, value_name = "N", requires = "case")]
-    repeat: Option<NonZeroU32>,
+    #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..))]
+    repeat: Option<u32>,
     /// Print the cases of this lock, and run only those that record its requests
     #[arg(long, conflicts_with_all = ["thorough", "repeat", "out"])]
     list_cases: bool,
@@ -290,7 +290,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         jobs: args.jobs.map(NonZeroUsize::get),
         fail_fast: args.fail_fast,
         cases: Selection::new(&args.case)?,
-        repeat: args.repeat.map(NonZeroU32::get),
+        repeat: args.repeat,
         only_lists: args.list_cases,
         known: KnownFindings {
             is_strict: args.strict_known,

@@ -71,7 +71,7 @@ pub(super) const FIND_OWN_WRITE: Advice = Advice(
 pub(super) const UNDO_CANCELLED: Advice = Advice(
     &[STAYS_TAKEN],
     &[Acquire],
-    "If an acquire is cancelled, wait for its open request, and release what that has taken.",
+    "If an acquire is cancelled, wait for its open request, and release the lock if that request took it.",
 );
 pub(super) const LOOK_AGAIN: Advice = Advice(
     &[MISSED_WAKEUP],

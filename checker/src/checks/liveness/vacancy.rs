@@ -216,7 +216,7 @@ impl Vacancies {
             What::Done(op, EventType::Info) if op.f == F::Acquire => {
                 let lock = self.lock(op.key);
                 lock.uncertain = Some(now);
-                lock.prolonged = Some((now, "an acquire of unknown outcome returned"));
+                lock.prolonged = Some((now, "an acquire ended with an unknown outcome"));
                 let faults = cx
                     .fold
                     .faults

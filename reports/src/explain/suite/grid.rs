@@ -3,7 +3,7 @@
 use crate::read::suite::{CaseResult, Results};
 
 /// The column of the cases that disturb no request.
-const AS_NAMED: &str = "as named";
+const NO_REQUEST: &str = "no request";
 
 pub(crate) struct Grid<'a> {
     pub columns: Vec<&'a str>,
@@ -23,11 +23,11 @@ pub(crate) struct Row<'a> {
 fn place(case: &CaseResult) -> (&str, &str) {
     let has_number = |row: &str| row.ends_with(|c: char| c.is_ascii_digit());
     let parts = case.id.rsplit_once('/').filter(|(row, _)| has_number(row));
-    parts.unwrap_or((&case.id, AS_NAMED))
+    parts.unwrap_or((&case.id, NO_REQUEST))
 }
 
 pub(crate) fn grid(results: &Results) -> Grid<'_> {
-    let mut columns = vec![AS_NAMED];
+    let mut columns = vec![NO_REQUEST];
     let mut cases: Vec<&CaseResult> = results.cases.iter().collect();
     for (_, column) in cases.iter().map(|case| place(case)) {
         if !columns.contains(&column) {
