@@ -120,12 +120,15 @@ fn bugs_that_take_several_operations_fail_their_cases() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
-fn a_delay_finds_its_bug_although_the_lease_is_measured_late() {
+fn a_delayed_client_goes_on_although_the_lease_is_measured_late() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();
     let options = "--system redis --case acquire/1/delay-response --env SLOW_WAITS=1";
     let out = test(dir.path(), options, "get-then-set");
-    assert_eq!(code(&out), 1, "{}", told(&out));
+    let trace = read_trace(&dir.path().join("out/cases/acquire-1-delay-response")).unwrap();
+    // A call that timed out on the response to its GET would never send the SET.
+    let second = trace.iter().filter(|line| line.actor == "A").nth(1);
+    assert!(second.unwrap().text.starts_with("SET "), "{}", told(&out));
 }
 
 #[test]

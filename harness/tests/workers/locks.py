@@ -65,7 +65,7 @@ class Redis(Lock):
         if BUG == "slow-try" and ask.wait < 0.05 and self.setup.worker == 2:
             return None
         if "SLOW_WAITS" in os.environ and ask.wait > 2.5:
-            threading.Event().wait(1.5)
+            threading.Event().wait(ask.wait)
         if BUG == "oversleeps" and self.call("EXISTS", ask.key):
             threading.Event().wait()
         try:
