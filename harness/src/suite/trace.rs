@@ -240,7 +240,11 @@ fn result(event: &Event, body: &Body) -> (LineKind, String) {
             format!("is inside {}() when its process ends", event.f)
         }
         _ if error.starts_with(names::OVERDUE) => format!("is still inside {}()", event.f),
-        _ => format!("gets an error from {}(): {error}", event.f),
+        _ => format!(
+            "gets an error from {}(): {}",
+            event.f,
+            error.replace('\n', " ")
+        ),
     };
     (LineKind::Result, text)
 }

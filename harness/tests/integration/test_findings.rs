@@ -183,7 +183,9 @@ fn no_password_reaches_the_results() {
         .output()
         .unwrap();
     assert!(!told(&out).contains("hunter2pw"), "{}", told(&out));
-    assert!(read(dir.path(), "out/cases/release/trace.jsonl").contains("app:***@db"));
+    // The error has two lines, and the trace joins them.
+    let trace = read(dir.path(), "out/cases/release/trace.jsonl");
+    assert!(trace.contains("reach redis://app:***@db"), "{trace}");
     for file in walkdir::WalkDir::new(dir.path().join("out"))
         .into_iter()
         .flatten()

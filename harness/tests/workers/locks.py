@@ -107,7 +107,7 @@ class Redis(Lock):
         if BUG == "freezes":
             os.kill(os.getpid(), signal.SIGSTOP)
         if BUG == "tells-its-password":
-            raise ConnectionError("cannot reach redis://app:hunter2pw@db/0")
+            raise ConnectionError("cannot reach\nredis://app:hunter2pw@db/0")
         if "EXTRA_REQUEST" in os.environ:
             self.call("EXISTS", held.key)
         if BUG == "get-then-delete":
