@@ -10,6 +10,8 @@ use std::fs::File;
 use std::io::Read;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
+use nix::sys::signal::{SigSet, Signal};
+
 use super::code;
 use super::image::Image;
 use crate::receipt::Reason;
@@ -59,6 +61,10 @@ pub(crate) fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
     }
 }
 
+fn sigchld() -> libc::sigset_t {
+    *SigSet::from(Signal::SIGCHLD).as_ref()
+}
+
 fn in_child(work: impl FnOnce() -> Answer) -> Result<Answer, Reason> {
     let mut fds = [0; 2];
     // SAFETY: plain system calls; the descriptors are ours from here on.
@@ -71,6 +77,11 @@ fn in_child(work: impl FnOnce() -> Answer) -> Result<Answer, Reason> {
     // SAFETY: the child makes plain system calls only, and leaves by `_exit`.
     let child = unsafe { libc::fork() };
     if child == 0 {
+        // SAFETY: plain system calls. The inherited handler may have turned off signals for stops.
+        unsafe {
+            libc::signal(libc::SIGCHLD, libc::SIG_DFL);
+            libc::sigprocmask(libc::SIG_BLOCK, &sigchld(), std::ptr::null_mut());
+        }
         let answer = work();
         // SAFETY: `Answer` is plain data, written whole (less than PIPE_BUF).
         unsafe {
@@ -111,12 +122,16 @@ mod trace {
 mod trace {
     use libc::{c_int, c_long, c_void};
 
-    use super::{Answer, MONOTONIC, REALTIME};
+    use super::{Answer, MONOTONIC, REALTIME, sigchld};
     use crate::vdso::aarch64::SVC;
     use crate::vdso::registers::{Registers, Vectors};
 
     const MAX_STEPS: u32 = 20_000;
-    const MAX_WAITS: u32 = 20_000;
+    const MAX_WAITS: u32 = 40;
+    const LONGEST_WAIT: libc::timespec = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 100_000_000,
+    };
     const MAX_SIGNALS: usize = 16;
 
     struct Traced {
@@ -146,8 +161,11 @@ mod trace {
 
     /// Waits at most a few seconds for the next stop; its signal, or 0 for the stop that we asked
     /// for.
-    fn stopped(pid: c_int) -> Result<c_int, c_int> {
-        for i in 0..MAX_WAITS {
+    ///
+    /// It sleeps until SIGCHLD. On a busy machine, yielding would cost a time slice for each of
+    /// the hundreds of steps in a reading, and the process would be stopped for many seconds.
+    pub(super) fn stopped(pid: c_int) -> Result<c_int, c_int> {
+        for _ in 0..MAX_WAITS {
             let mut status = 0;
             // SAFETY: plain system calls.
             let rc = unsafe { libc::waitpid(pid, &raw mut status, libc::__WALL | libc::WNOHANG) };
@@ -161,18 +179,8 @@ mod trace {
             if rc < 0 {
                 return Err(errno());
             }
-            let nap = libc::timespec {
-                tv_sec: 0,
-                tv_nsec: if i < 1000 { 0 } else { 200_000 },
-            };
-            // SAFETY: as above. The first rounds only yield: a single step takes microseconds.
-            unsafe {
-                if nap.tv_nsec == 0 {
-                    libc::sched_yield();
-                } else {
-                    libc::nanosleep(&raw const nap, std::ptr::null_mut());
-                }
-            }
+            // SAFETY: both arguments are valid, and no details of the signal are requested.
+            unsafe { libc::sigtimedwait(&sigchld(), std::ptr::null_mut(), &LONGEST_WAIT) };
         }
         Err(libc::ETIMEDOUT)
     }
@@ -444,6 +452,30 @@ mod tests {
         let answer = in_child(|| trace::read(pid, 4096, 4096, instruction)).unwrap();
         assert_eq!(answer.errno, libc::EAGAIN);
         s.clocks().unwrap();
+    }
+
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    #[test]
+    fn the_tracer_sleeps_while_it_waits() {
+        // SAFETY: plain system calls, and `stopped` reaps the new process.
+        let answer = in_child(|| unsafe {
+            let pid = libc::fork();
+            if pid == 0 {
+                libc::usleep(300_000);
+                libc::_exit(0);
+            }
+            let errno = trace::stopped(pid).err().unwrap_or(0);
+            let mut usage: libc::rusage = std::mem::zeroed();
+            libc::getrusage(libc::RUSAGE_SELF, &raw mut usage);
+            Answer {
+                errno,
+                nanos: [usage.ru_nvcsw + usage.ru_nivcsw, 0],
+                ..Answer::default()
+            }
+        });
+        let (errno, [switches, _]) = answer.map(|a| (a.errno, a.nanos)).unwrap();
+        assert_eq!(errno, libc::ESRCH);
+        assert!(switches < 100, "{switches} context switches");
     }
 
     #[test]
