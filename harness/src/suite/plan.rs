@@ -67,14 +67,17 @@ impl Case {
         }
     }
 
+    /// Its mode, unless that is the default or follows from its step.
+    fn other_mode(&self) -> Option<Mode> {
+        let implied = self.steps.first().map(|step| step.about().mode);
+        Some(self.mode).filter(|mode| *mode != implied.unwrap_or_default())
+    }
+
     /// The name that `--case` takes, such as `release/2/delay-past-lease`.
     pub(super) fn id(&self) -> String {
         let steps: Vec<_> = self.steps.iter().map(|step| step.about().name).collect();
-        let mut parts = match (self.mode, steps.is_empty()) {
-            (Mode::Exclusive, true) => Vec::new(),
-            (mode, true) => vec![mode.to_string()],
-            (_, false) => vec![steps.join("+")],
-        };
+        let mut parts = Vec::from_iter(self.other_mode().map(|mode| mode.to_string()));
+        parts.extend((!steps.is_empty()).then(|| steps.join("+")));
         match &self.core {
             Core::Nothing => {}
             Core::Operation(operation, injections) => {
@@ -95,7 +98,9 @@ impl Case {
         let steps = self.steps.iter().map(|step| step.about().description);
         let mut sentences: Vec<String> = steps.map(Into::into).collect();
         match &self.core {
-            Core::Nothing => {}
+            Core::Nothing => {
+                sentences.extend(self.other_mode().map(|mode| format!("A uses {mode} mode")));
+            }
             Core::Operation(operation, injections) => {
                 sentences.push(match self.mode {
                     Mode::Exclusive => operation.describe().into(),
@@ -322,6 +327,13 @@ pub(super) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
         .iter()
         .filter(|step| is_thorough || !step.about().is_thorough);
     cases.extend(steps.map(|step| Case::of_steps(vec![*step])));
+    for &mode in modes.iter().filter(|mode| **mode != Mode::Exclusive) {
+        let steps = steps::ALL.iter().filter(|step| step.about().in_every_mode);
+        cases.extend(steps.map(|step| Case {
+            mode,
+            ..Case::of_steps(vec![*step])
+        }));
+    }
     for first in combinable().filter(|_| is_thorough) {
         cases.extend(combinable().map(|second| Case::of_steps(vec![first, second])));
     }

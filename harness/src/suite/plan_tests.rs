@@ -57,6 +57,15 @@ fn the_names_of_cases_do_not_depend_on_how_often_a_waiter_polled() {
 }
 
 #[test]
+fn the_clock_steps_run_in_each_promised_mode() {
+    let cases = ids(&first_cases(&[Mode::Exclusive, Mode::Shared], false));
+    for id in ["clock-behind", "shared/clock-behind", "second-reader"] {
+        assert!(cases.contains(&id.into()), "{id}");
+    }
+    assert!(!cases.contains(&"semaphore/clock-behind".into()));
+}
+
+#[test]
 fn the_later_rounds_of_a_loop_keep_their_released_names() {
     let wait = (Mode::Exclusive, Operation::Wait);
     let recorded = requests(&["SET"; 4]);

@@ -30,6 +30,8 @@ pub(in crate::suite) struct About {
     pub needs: &'static [Need],
     /// The mode in which A acquires the lock.
     pub mode: Mode,
+    /// It also runs in each other mode that the worker promises.
+    pub in_every_mode: bool,
     /// Only `--thorough` runs it.
     pub is_thorough: bool,
     /// It is never combined with another step or with a disturbance.

@@ -52,6 +52,8 @@ impl Step for Clock {
             description,
             needs,
             is_single: true,
+            // Readers and permits often have deadlines of their own, which the client computes.
+            in_every_mode: true,
             advice: &[advice::SERVER_CLOCK],
             ..About::default()
         }
