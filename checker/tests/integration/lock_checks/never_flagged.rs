@@ -82,7 +82,7 @@ fn a_lease_begins_anew_also_where_only_clients_saw_that_nobody_led() {
     assert!(
         unknown.judge()["freed-in-time"]
             .reason
-            .contains("of unknown outcome")
+            .contains("an acquire ended with an unknown outcome")
     );
 }
 
