@@ -153,10 +153,22 @@ impl Stage {
     /// Waits until B has taken the lock from a paused A.
     pub(super) async fn taken_over(&mut self) -> Result<(), Stop> {
         self.contend(&[B]);
-        let limit = self.lock.expiry() * 3 + SLACK;
-        let taken = self.until(limit, Stage::rival_holds).await;
-        let not_taken = || Stop::NotReached("the lock did not expire while A was paused".into());
-        taken.then_some(()).ok_or_else(not_taken)
+        let end = Instant::now() + self.lock.expiry() * 3 + SLACK;
+        // B also tries A's other locks, and stops trying while it has one of them.
+        let granted = |s: &Stage| s.owed(B).filter(|_| s.is_idle(B));
+        loop {
+            let left = end.saturating_duration_since(Instant::now());
+            self.until(left, |s| s.rival_holds() || granted(s).is_some())
+                .await;
+            if self.rival_holds() {
+                return Ok(());
+            }
+            let Some(other) = granted(self).filter(|_| !left.is_zero()) else {
+                let why = "the lock did not expire while A was paused";
+                return Err(Stop::NotReached(why.into()));
+            };
+            self.let_go(B, &other.hold.key).await;
+        }
     }
 
     /// Waits for the request at which the proxy's trap stops, and returns its position.

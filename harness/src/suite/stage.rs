@@ -394,7 +394,7 @@ impl Stage {
     }
 
     /// The first grant that a client has still to release.
-    fn owed(&self, actor: Actor) -> Option<Grant> {
+    pub(super) fn owed(&self, actor: Actor) -> Option<Grant> {
         self.client(actor)
             .grants
             .iter()

@@ -153,6 +153,18 @@ fn a_trace_names_the_second_client_that_sent_a_request() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_paused_client_is_taken_over_although_it_holds_a_second_lock() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let case = "second-name-outlasts+paused-past-lease";
+    let options = format!("--system redis --case {case}");
+    let out = test(dir.path(), &options, "correct");
+    let passed = ids(&json(&dir.path().join("out/test.json")), "passed");
+    assert!(passed.contains(&case.into()), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();
