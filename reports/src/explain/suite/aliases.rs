@@ -1,5 +1,6 @@
 //! Shortens generated lock names and random tokens, so that a trace shows which are equal.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
@@ -15,6 +16,9 @@ static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
 /// A long word, which may be a base64 or base62 token.
 static LONG_WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"[\w+/]{20,}(?:=+\B)?").expect("invariant: the pattern is valid"));
+
+static ALIAS: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"<id\d+>").expect("invariant: the pattern is valid"));
 
 /// Names in camel case have few capitals, and rarely a digit.
 fn is_random(word: &str) -> bool {
@@ -65,6 +69,11 @@ impl Aliases {
             name => name.to_owned(),
         };
         LONG_WORD.replace_all(&text, alias).into()
+    }
+
+    /// The aliases of tokens in a result of [`Self::apply`].
+    pub(super) fn found_in(text: &str) -> BTreeSet<&str> {
+        ALIAS.find_iter(text).map(|found| found.as_str()).collect()
     }
 
     fn alias(&mut self, token: &str) -> String {

@@ -3,6 +3,7 @@
 use fencepost_history::printable;
 
 use super::aliases::Aliases;
+use super::retries;
 use crate::read::suite::{Failure, LineKind, TraceLine};
 use crate::words::{fold, of};
 
@@ -133,7 +134,7 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         LineKind::Result | LineKind::Event => true,
     };
     let (mut rows, mut aliases) = (
-        shorten(rows(trace.iter().filter(relevant))),
+        shorten(retries::merge(&rows(trace.iter().filter(relevant)))),
         Aliases::default(),
     );
     for row in rows.iter_mut().filter(|row| row.is_request()) {
@@ -360,6 +361,20 @@ mod tests {
         assert!(lines[2].ends_with("response lost"), "{lines:?}");
         assert!(lines[3].contains("GET 6"), "{lines:?}");
         assert_eq!(lines.len(), ROWS + REACTION + 4);
+    }
+
+    #[test]
+    fn retries_with_new_tokens_are_one_row_unless_a_token_is_used_again() {
+        let attempt = |n| request(n, "A", &format!("SETNX k abcdef{n:04}"), "0");
+        let mut trace: Vec<_> = (1..=30).map(attempt).collect();
+        trace.push(request(31, "A", "GET k", "abcdef0030"));
+        let wanted = [
+            "A  SETNX k <id1>  -> 0  (29 times)",
+            "A  SETNX k <id2>  -> 0",
+            "A  GET k          -> <id2>",
+        ];
+        assert_eq!(text(&excerpt(&trace, 31), 80), wanted);
+        assert_eq!(excerpt(&trace, 2).len(), 2);
     }
 
     #[test]

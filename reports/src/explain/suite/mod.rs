@@ -4,4 +4,5 @@ mod aliases;
 pub(crate) mod excerpt;
 pub(crate) mod findings;
 pub(crate) mod grid;
+mod retries;
 pub(crate) mod symptoms;
