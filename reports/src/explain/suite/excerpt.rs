@@ -1,9 +1,10 @@
 //! Picks the lines of a trace that lead to a violation.
 
+use std::collections::HashMap;
+
 use fencepost_history::printable;
 
 use super::aliases::Aliases;
-use super::retries;
 use crate::read::suite::{Failure, LineKind, TraceLine};
 use crate::words::{fold, of};
 
@@ -11,6 +12,8 @@ use crate::words::{fold, of};
 const ROWS: usize = 12;
 /// Rows that are kept after the first disturbance.
 const REACTION: usize = 5;
+/// Two rows with different tokens may show the bug, as when a re-entry replaces its token.
+const LEAST_ATTEMPTS: usize = 3;
 
 /// The first words of responses with which servers refuse a request.
 const REFUSALS: [&str; 12] = [
@@ -134,7 +137,7 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         LineKind::Result | LineKind::Event => true,
     };
     let (mut rows, mut aliases) = (
-        shorten(retries::merge(&rows(trace.iter().filter(relevant)))),
+        shorten(merge_retries(&rows(trace.iter().filter(relevant)))),
         Aliases::default(),
     );
     for row in rows.iter_mut().filter(|row| row.is_request()) {
@@ -210,6 +213,55 @@ fn same_command(a: &TraceLine, b: &TraceLine) -> bool {
 fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
     (&a.actor, &a.text, &a.response, a.disturbed.is_some())
         == (&b.actor, &b.text, &b.response, b.disturbed.is_some())
+}
+
+/// Merges adjacent requests that differ only in tokens that no other row has.
+fn merge_retries(rows: &[Row]) -> Vec<Row> {
+    let texts = without_single_use_tokens(rows);
+    let rows: Vec<(&Row, String)> = rows.iter().zip(texts).collect();
+    let mut merged = Vec::new();
+    for attempts in rows.chunk_by(|a, b| a.1 == b.1 && end_alike(a.0, b.0)) {
+        let each = attempts.iter().map(|(row, _)| *row);
+        match attempts {
+            [(first, _), .., (last, _)] if attempts.len() >= LEAST_ATTEMPTS => merged.push(Row {
+                end: last.end,
+                servers: each.flat_map(|row| row.servers.clone()).collect(),
+                ..(*first).clone()
+            }),
+            _ => merged.extend(each.cloned()),
+        }
+    }
+    merged
+}
+
+fn end_alike(a: &Row, b: &Row) -> bool {
+    let is_undisturbed = |row: &Row| row.is_request() && row.line.disturbed.is_none();
+    is_undisturbed(a)
+        && is_undisturbed(b)
+        && (&a.line.actor, &a.line.response, &a.result)
+            == (&b.line.actor, &b.line.response, &b.result)
+}
+
+/// The text of each row, without the tokens that occur only in that row.
+fn without_single_use_tokens(rows: &[Row]) -> Vec<String> {
+    let mut aliases = Aliases::default();
+    let mut texts = Vec::new();
+    let mut rows_with: HashMap<String, usize> = HashMap::new();
+    for row in rows {
+        let text = aliases.apply(&row.line.text);
+        let response = aliases.apply(row.line.response.as_deref().unwrap_or_default());
+        for alias in Aliases::found_in(&format!("{text} {response}")) {
+            *rows_with.entry(alias.into()).or_default() += 1;
+        }
+        texts.push(text);
+    }
+    let without = |text: &String| {
+        let single = Aliases::found_in(text).into_iter();
+        single
+            .filter(|alias| rows_with.get(*alias) == Some(&1))
+            .fold(text.clone(), |text, alias| text.replace(alias, "<id>"))
+    };
+    texts.iter().map(without).collect()
 }
 
 /// Keeps the last rows, and the first few that show what was done to the client. The rows around

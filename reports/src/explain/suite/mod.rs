@@ -4,5 +4,4 @@ mod aliases;
 pub(crate) mod excerpt;
 pub(crate) mod findings;
 pub(crate) mod grid;
-mod retries;
 pub(crate) mod symptoms;
