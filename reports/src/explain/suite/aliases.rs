@@ -1,6 +1,6 @@
 //! Shortens generated lock names and random tokens, so that a trace shows which are equal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
@@ -42,8 +42,8 @@ pub(super) fn with_lock_alias(text: &str) -> String {
 
 #[derive(Default)]
 pub(super) struct Aliases {
-    /// The first six and the last four characters of each token, in order of appearance.
-    tokens: Vec<String>,
+    /// The number of each token, by its first six and its last four characters.
+    numbers: HashMap<String, usize>,
 }
 
 impl Aliases {
@@ -78,12 +78,8 @@ impl Aliases {
 
     fn alias(&mut self, token: &str) -> String {
         let ends = [&token[..6], &token[token.len() - 4..]].concat();
-        let known = self.tokens.iter().position(|known| *known == ends);
-        let number = known.unwrap_or_else(|| {
-            self.tokens.push(ends);
-            self.tokens.len() - 1
-        });
-        format!("<id{}>", number + 1)
+        let next = self.numbers.len() + 1;
+        format!("<id{}>", self.numbers.entry(ends).or_insert(next))
     }
 }
 

@@ -12,7 +12,8 @@ use crate::words::{fold, of};
 const ROWS: usize = 12;
 /// Rows that are kept after the first disturbance.
 const REACTION: usize = 5;
-/// Two rows with different tokens may show the bug, as when a re-entry replaces its token.
+/// The fewest retries that are merged. Two rows with different tokens may show the bug, as when a
+/// re-entry replaces its token.
 const LEAST_ATTEMPTS: usize = 3;
 
 /// The first words of responses with which servers refuse a request.
