@@ -22,7 +22,7 @@ use crate::out::raw;
 use crate::outputs;
 use crate::suite::known::KnownFindings;
 use crate::suite::{self, NO_SYSTEM, Options, Selection};
-use crate::system::{System, Which};
+use crate::system::{System, SystemError, Which};
 use crate::testbed::network;
 use crate::worker::launch;
 
@@ -258,7 +258,10 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         word => Some(Which::find(word, Path::new("")).map_err(|e| e.to_string())?),
     };
     let system = which.as_ref().map(|which| which.open(params.clone()));
-    let system = system.transpose().map_err(|e| e.to_string())?;
+    let system = system.transpose().map_err(|e| match e {
+        SystemError::Unknown { .. } => format!("{e}, or {NO_SYSTEM} for a lock without a server"),
+        _ => e.to_string(),
+    })?;
     let on = if args.on.as_deref() == Some("docker") {
         On::Docker
     } else {

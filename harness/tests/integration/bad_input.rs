@@ -51,6 +51,7 @@ fn scenarios() {
     refused("run no/such.toml", 2, "cannot read scenario no/such.toml");
     refused("run healthy --rate -3", 2, "rate");
     refused("run healthy --system redsi", 2, "unknown system");
+    refused("test --system nome", 2, "none for a lock without a server");
     refused("run healthy --out taken", 2, "already holds a run");
     refused(
         "run healthy --param x=1 --system redis",
