@@ -146,6 +146,12 @@ impl State {
     pub(super) fn client(&self, actor: Actor) -> &Client {
         &self.clients[actor as usize]
     }
+
+    /// Whether the worker has no open operation in this case, and has released all its grants.
+    fn is_idle(&self, worker: usize) -> bool {
+        let mut clients = self.clients.iter().skip(2 * worker).take(2);
+        clients.all(|client| client.call.is_none() && client.grants.iter().all(|g| g.depth == 0))
+    }
 }
 
 impl History {
@@ -314,10 +320,15 @@ impl History {
         ));
     }
 
-    /// Records those of a worker's claims that concern this case.
+    /// Records those of a worker's claims that concern this case. An idle worker's empty claims
+    /// are left out: no check reads them, and under a long lease they would be most of the history.
     pub(super) fn claims(&self, worker: usize, claims: &[Claim], pinged: Instant) {
         let mut claims = claims.to_vec();
         claims.retain(|claim| claim.key.starts_with(&*self.lock));
+        if claims.is_empty() && self.state().is_idle(worker) {
+            // A script may be waiting for this response to a ping.
+            return self.changed.notify_one();
+        }
         self.record(events::claims(
             &worker_name(worker),
             &claims,
@@ -338,4 +349,56 @@ impl History {
 /// The end of a lease that starts now. A lease too long to represent never ends.
 fn lease_end(ttl_ms: Option<u64>) -> Option<Instant> {
     Instant::now().checked_add(Duration::from_millis(ttl_ms?))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// Whether a response to a ping of B's worker is recorded. It must wake the script in any case.
+    fn is_recorded(history: &History, claims: &[Claim]) -> bool {
+        let before = history.state().events.len();
+        history.changed.notified().now_or_never();
+        history.claims(Actor::B.worker(), claims, Instant::now());
+        assert!(history.changed.notified().now_or_never().is_some());
+        history.state().events.len() > before
+    }
+
+    #[test]
+    fn only_the_empty_claims_of_an_idle_worker_are_left_out() {
+        let history = History::new("lock".into(), Arc::default());
+        let claim = |key: &str| Claim {
+            key: key.into(),
+            owner: "b".into(),
+            fence: None,
+        };
+        let call = |f| {
+            history.state().clients[Actor::B2 as usize].call = Some(Call {
+                f,
+                key: "lock".into(),
+                client: 1,
+                id: 1,
+                invoked: Instant::now(),
+            });
+        };
+        assert!(!is_recorded(&history, &[claim("of-another-case")]));
+        assert!(is_recorded(&history, &[claim("lock")]));
+
+        call(F::Acquire);
+        assert!(is_recorded(&history, &[]));
+        let granted = Granted {
+            owner: "b".into(),
+            fence: None,
+            ttl_ms: None,
+            after: None,
+        };
+        history.complete(Actor::B2, Answer::Granted(granted), None);
+        assert!(is_recorded(&history, &[]));
+
+        call(F::Release);
+        history.complete(Actor::B2, Answer::Released { held: None }, None);
+        assert!(!is_recorded(&history, &[]));
+    }
 }
