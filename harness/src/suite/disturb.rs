@@ -14,6 +14,10 @@ use crate::proxy::{RequestId, StopAt};
 /// How long the proxy waits for a response that it will drop. A blocking request may have none.
 const RESPONSE: Duration = Duration::from_millis(500);
 
+/// For how many leases after a grant a request is not taken for a renewal. A library that renews by
+/// itself may first send others, such as a watch on its key.
+const AFTER_GRANT: f64 = 0.08;
+
 /// Runs an operation with each of `injections` in turn. Returns the requests that A made after the
 /// last.
 pub(super) async fn operation(
@@ -22,6 +26,10 @@ pub(super) async fn operation(
     injections: &[Injection],
 ) -> Result<Vec<RequestId>, Stop> {
     Running::prepare(stage, operation).await?;
+    let is_own_renewal = operation == Operation::Renew && stage.lock.facts.self_renewing;
+    if is_own_renewal && injections.is_empty() {
+        stage.sleep(stage.leases(AFTER_GRANT)).await;
+    }
     let trap = |nth: usize| {
         let next = injections.get(nth)?;
         Some((next.request.clone(), next.disturbance.about().stop_at))
@@ -31,7 +39,9 @@ pub(super) async fn operation(
     let (mut watch, mut leaves_free) = (stage.leases(0.3), true);
     for (nth, injection) in injections.iter().enumerate() {
         running.proceed(stage).await;
-        let exchange = hold_traffic(stage, injection).await?;
+        // The very first renewal is disturbed, so such other requests may come before it.
+        let limit = (is_own_renewal && nth == 0).then_some(running.limit);
+        let exchange = hold_traffic(stage, injection, limit.unwrap_or_default()).await?;
         stage.sent_from = stage.call_site(operation).await;
         let name = injection.disturbance.about().name;
         let mut held = Held::new(stage, &mut running, exchange, name, trap(nth + 1));
@@ -71,13 +81,17 @@ pub(super) async fn record(stage: &mut Stage, of: Operation) -> Result<Vec<Reque
 }
 
 /// Holds all of A's traffic from the request of `injection`, or from its response. Returns
-/// the position of that exchange.
-async fn hold_traffic(stage: &mut Stage, injection: &Injection) -> Result<usize, Stop> {
+/// the position of that exchange. The request must come within `limit`.
+async fn hold_traffic(
+    stage: &mut Stage,
+    injection: &Injection,
+    limit: Duration,
+) -> Result<usize, Stop> {
     let what = format!(
         "request {} ({})",
         injection.number, injection.request.command
     );
-    let trapped = stage.trapped(Duration::ZERO, &what).await?;
+    let trapped = stage.trapped(limit, &what).await?;
     if injection.disturbance.about().stop_at == StopAt::Response {
         stage.answered(trapped, RESPONSE).await;
     }

@@ -165,6 +165,17 @@ fn a_paused_client_is_taken_over_although_it_holds_a_second_lock() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_request_just_after_the_grant_is_not_taken_for_the_renewal() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--system redis --ttl 4s --case renew/1/delay-past-lease";
+    let out = test(dir.path(), options, "watches-after-grant");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("Request 1 (EVAL"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

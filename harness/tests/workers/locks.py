@@ -7,6 +7,8 @@ import signal
 import socket
 import sys
 import threading
+from contextlib import suppress
+from typing import ClassVar
 
 from fencepost_worker import Held, Lock, NoEffect, run
 
@@ -126,6 +128,31 @@ class LoadsScriptOnce(Redis):
         return self.call("EVALSHA", self.digest, 1, key, value, ms)
 
 
+class WatchesAfterGrant(Redis):
+    """Looks at its key soon after a grant, and then renews by itself. It never reports a loss."""
+
+    promises: ClassVar = {"self_renewing": True}
+    renew = Lock.renew
+
+    def acquire(self, ask):
+        if held := super().acquire(ask):
+            held.handle = threading.Event()
+            threading.Thread(target=self.keep, args=(ask, held), daemon=True).start()
+        return held
+
+    def keep(self, ask, held):
+        script = IF_OWNER.format("'pexpire',KEYS[1],ARGV[2]")
+        with suppress(OSError):
+            if not held.handle.wait(0.05):
+                self.call("EXISTS", ask.key)
+            while not held.handle.wait(ask.ttl / 3):
+                self.call("EVAL", script, 1, ask.key, held.owner, self.lease_ms(ask.ttl))
+
+    def release(self, held):
+        held.handle.set()
+        return super().release(held)
+
+
 class Flock(Lock):
     def acquire(self, ask):
         descriptor = os.open(ask.key, os.O_CREAT | os.O_RDWR)
@@ -180,5 +207,10 @@ REDIS = [
     "owner-per-client",
     "one-owner-for-all-names",
 ]
-OTHERS = {"script-loaded-once": LoadsScriptOnce, "flock": Flock, "lock-file": LockFile}
+OTHERS = {
+    "script-loaded-once": LoadsScriptOnce,
+    "watches-after-grant": WatchesAfterGrant,
+    "flock": Flock,
+    "lock-file": LockFile,
+}
 run({**dict.fromkeys(REDIS, Redis), **OTHERS}[BUG])
