@@ -1,4 +1,5 @@
 // If the first keepalive of a new Session gets no response, Done stays open for several seconds, whatever the lease.
+// After a keepalive that got one, Done can still be late, because the client checks its deadlines once a second.
 //
 //	apt-get install golang-etcd-server-dev=3.4.23-4
 //	GO111MODULE=off GOPATH=/usr/share/gocode go run etcd_late_done.go 2379    # a local etcd's port
@@ -47,8 +48,9 @@ func lock(client *clientv3.Client, name string) *concurrency.Session {
 	return must(session, concurrency.NewMutex(session, name).Lock(context.Background()))
 }
 
-func main() {
-	address, name := "127.0.0.1:"+os.Args[1], fmt.Sprint("/reproduction-", time.Now().UnixNano())
+// overlap freezes a holder after heldFor, and returns how long Done stays open once another client has the lock.
+func overlap(address string, heldFor time.Duration) time.Duration {
+	name := fmt.Sprint("/reproduction-", time.Now().UnixNano())
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	var frozen atomic.Bool
 	go relay(listener, address, &frozen)
@@ -58,13 +60,26 @@ func main() {
 	lock(client, name+"-other")
 	time.Sleep(100 * time.Millisecond)
 	first := lock(client, name)
+	time.Sleep(heldFor)
 	frozen.Store(true)
 	lock(connect(address), name)
 	secondGranted := time.Now()
 	<-first.Done()
-	if overlap := time.Since(secondGranted); overlap > 100*time.Millisecond {
-		fmt.Printf("BUG: Done was closed %.1f s after another client got the lock.\n", overlap.Seconds())
-		os.Exit(1)
+	return time.Since(secondGranted)
+}
+
+func main() {
+	code := 0
+	// The server looks for expired leases twice a second, so the longer holds overlap only by chance.
+	for _, ms := range []time.Duration{0, 2000, 2000, 2000, 2000, 2000} {
+		time.Sleep(100 * time.Millisecond)
+		held := ms * time.Millisecond
+		if late := overlap("127.0.0.1:"+os.Args[1], held); late > 100*time.Millisecond {
+			fmt.Printf("BUG: frozen after %v, Done was closed %.1f s after another client got the lock.\n", held, late.Seconds())
+			code = 1
+		} else {
+			fmt.Printf("Frozen after %v, Done was closed in time.\n", held)
+		}
 	}
-	fmt.Println("Done was closed in time.")
+	os.Exit(code)
 }
