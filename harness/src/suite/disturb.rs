@@ -39,7 +39,8 @@ pub(super) async fn operation(
     let (mut watch, mut leaves_free) = (stage.leases(0.3), true);
     for (nth, injection) in injections.iter().enumerate() {
         running.proceed(stage).await;
-        // The very first renewal is disturbed, so such other requests may come before it.
+        // A library that renews by itself may send other requests first, such as a watch on its
+        // key. These end `proceed` early, so the renewal needs its own wait.
         let limit = (is_own_renewal && nth == 0).then_some(running.limit);
         let exchange = hold_traffic(stage, injection, limit.unwrap_or_default()).await?;
         stage.sent_from = stage.call_site(operation).await;

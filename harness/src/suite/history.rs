@@ -1,6 +1,7 @@
 //! The history of one case, and what it says about each of its clients.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -149,7 +150,7 @@ impl State {
 
     /// Whether the worker has no open operation in this case, and has released all its grants.
     fn is_idle(&self, worker: usize) -> bool {
-        let mut clients = self.clients.iter().skip(2 * worker).take(2);
+        let mut clients = self.clients[clients_of(worker)].iter();
         clients.all(|client| client.call.is_none() && client.grants.iter().all(|g| g.depth == 0))
     }
 }
@@ -277,8 +278,7 @@ impl History {
             return;
         };
         self.record_and(event, |state| {
-            let clients = state.clients.iter_mut().skip(2 * worker).take(2);
-            for client in clients {
+            for client in &mut state.clients[clients_of(worker)] {
                 let Some(grant) = client.grant_mut(key).filter(|g| g.hold.owner == *owner) else {
                     continue;
                 };
@@ -339,11 +339,17 @@ impl History {
     /// Records the end of a worker, whose clients then hold nothing.
     pub(super) fn exit(&self, worker: usize, how: &str, expected: bool) {
         self.record_and(events::exit(&worker_name(worker), how, expected), |state| {
-            for client in state.clients.iter_mut().skip(2 * worker).take(2) {
+            for client in &mut state.clients[clients_of(worker)] {
                 client.grants = Arc::default();
             }
         });
     }
+}
+
+/// The positions of a worker's clients in [`Actor::ALL`]. D's worker has only one.
+fn clients_of(worker: usize) -> Range<usize> {
+    let position = |worker: usize| (2 * worker).min(Actor::ALL.len());
+    position(worker)..position(worker + 1)
 }
 
 /// The end of a lease that starts now. A lease too long to represent never ends.
