@@ -5,13 +5,15 @@
 
 use std::io::{self, ErrorKind, Read};
 use std::net::Shutdown;
+use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_worker::{Acquire, Held, Lock, NoEffect, Result, Setup, Value, json};
+use nix::poll::{PollFd, PollFlags, ppoll};
 use parking_lot::Mutex;
 
 use super::launch;
@@ -19,7 +21,9 @@ use crate::system::fill;
 
 /// Has the name of the worker's socket. With it and without arguments, this program is `{hold}`.
 const SOCKET: &str = "FENCEPOST_HOLD";
-const POLL: Duration = Duration::from_millis(4);
+/// The bounds of the time between two checks of whether a waiting command has exited.
+const SHORTEST_POLL: Duration = Duration::from_millis(4);
+const LONGEST_POLL: Duration = Duration::from_millis(100);
 
 /// If this process is `{hold}`, waits until the worker hangs up.
 pub(crate) fn hold() -> Option<io::Result<()>> {
@@ -76,6 +80,15 @@ impl CommandLock {
     }
 }
 
+/// Returns as soon as `{hold}` connects, or else when it is time to check the command again. A test
+/// has many commands that wait for a whole lease, so the checks become rarer as the wait goes on.
+fn await_hold(listener: &UnixListener, waited: Duration) {
+    let timeout = (waited / 8).clamp(SHORTEST_POLL, LONGEST_POLL);
+    let mut fds = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
+    // An interrupted wait only causes an early check.
+    let _ = ppoll(&mut fds, Some(timeout.into()), None);
+}
+
 impl Lock for CommandLock {
     type Guard = Running;
 
@@ -103,6 +116,7 @@ impl Lock for CommandLock {
         let started = self.start(&ask.key, ttl, &socket, errors.try_clone()?);
         let mut command =
             started.map_err(|e| NoEffect(format!("cannot start the command: {e}")))?;
+        let since = Instant::now();
         let status = loop {
             if let Ok((hold, _)) = listener.accept() {
                 hold.set_nonblocking(true)?;
@@ -115,7 +129,7 @@ impl Lock for CommandLock {
             }
             match command.try_wait()? {
                 Some(status) => break status,
-                None => std::thread::sleep(POLL),
+                None => await_hold(&listener, since.elapsed()),
             }
         };
         let mut printed = Vec::new();
