@@ -176,6 +176,18 @@ fn a_request_just_after_the_grant_is_not_taken_for_the_renewal() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_slow_refusal_does_not_use_up_the_lease_before_a_renewal_fails() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--system redis --ttl 3s --case renew/1/drop-request renew/1/error-reply";
+    let out = test(dir.path(), options, "frees-after-error");
+    let failed = ids(&json(&dir.path().join("out/test.json")), "failed");
+    assert_eq!(failed.len(), 2, "{}", told(&out));
+    assert!(stdout(&out).contains("Request 1 (EVAL"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

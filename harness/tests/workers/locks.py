@@ -153,6 +153,26 @@ class WatchesAfterGrant(Redis):
         return super().release(held)
 
 
+class FreesAfterError(Redis):
+    """Retries before it reports a refusal. After a failed renewal, it frees the lock long before it says so."""
+
+    def take(self, key, value, ms):
+        for _ in range(30):
+            if super().take(key, value, ms):
+                return True
+            threading.Event().wait(ms / 1000 / 50)
+        return False
+
+    def renew(self, held):
+        try:
+            return super().renew(held)
+        except OSError:
+            threading.Event().wait(held.ttl * 0.2)
+            self.release(held)
+            threading.Event().wait(held.ttl * 0.4)
+            return False
+
+
 class Flock(Lock):
     def acquire(self, ask):
         descriptor = os.open(ask.key, os.O_CREAT | os.O_RDWR)
@@ -210,6 +230,7 @@ REDIS = [
 OTHERS = {
     "script-loaded-once": LoadsScriptOnce,
     "watches-after-grant": WatchesAfterGrant,
+    "frees-after-error": FreesAfterError,
     "flock": Flock,
     "lock-file": LockFile,
 }

@@ -99,9 +99,21 @@ impl<'a> Held<'a> {
 
     /// B releases the lock if it holds it, and a rival then tries for it.
     pub(super) async fn rival_acts(&mut self) {
+        self.rival_tries(0.5).await;
+    }
+
+    /// As `rival_acts`, before a failure that A should survive. A rival's client may retry for long
+    /// before it reports a refusal. During a renewal, that would use up the rest of A's lease, and
+    /// hide how A reacts to the failure.
+    pub(super) async fn rival_acts_within_lease(&mut self) {
+        let renews = self.running.operation == Operation::Renew;
+        self.rival_tries(if renews { 0.1 } else { 0.5 }).await;
+    }
+
+    async fn rival_tries(&mut self, leases: f64) {
         let was_held = self.stage.release_if_held(B).await;
         self.stage.contend(if was_held { &[C] } else { &[B] });
-        self.stage.contenders_tried(self.stage.leases(0.5)).await;
+        self.stage.contenders_tried(self.stage.leases(leases)).await;
     }
 
     /// Ends the fault, and delivers what was held.

@@ -36,7 +36,7 @@ impl Disturbance for ErrorReply {
 
     async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
         let fault = held.begin()?;
-        held.rival_acts().await;
+        held.rival_acts_within_lease().await;
         let (stage, exchange) = (&mut *held.stage, held.exchange);
         stage.victim.proxy.refuse(if self.is_lasting {
             Refused::All

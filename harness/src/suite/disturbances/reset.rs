@@ -39,7 +39,7 @@ impl Disturbance for Reset {
 
     async fn apply(&self, held: &mut Held<'_>) -> Result<(), Stop> {
         let fault = held.begin()?;
-        held.rival_acts().await;
+        held.rival_acts_within_lease().await;
         held.discard(fault);
         Ok(())
     }
