@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
@@ -21,35 +21,54 @@ use super::{folder, test};
 const ENDING: Duration = Duration::from_secs(120);
 
 /// Runs `fencepost` with the arguments `command`, and returns the run's row. The run is interrupted
-/// when `stop` becomes true, or when it takes longer than `limit`.
+/// when `stop` becomes true, or when it is [`overdue`].
 pub(crate) async fn run(
     planned: &Planned,
     command: &[String],
     dir: &Path,
     limit: Duration,
-    stop: watch::Receiver<bool>,
+    mut stop: watch::Receiver<bool>,
 ) -> Row {
-    let started = Instant::now();
-    let mut row = match output(command, dir, limit, stop).await {
+    let mut is_overdue = false;
+    let stopped = async {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = overdue(limit, || test::progress(dir)) => is_overdue = true,
+        }
+    };
+    let mut row = match output(command, dir, stopped).await {
         Ok(output) => row(planned, &output, dir),
         Err(e) => Row::new(planned, Came::Judged(Outcome::HarnessFailure), e),
     };
-    // Not the user has stopped it.
-    if row.outcome == Came::Judged(Outcome::Interrupted) && started.elapsed() >= limit {
+    if row.outcome == Came::Judged(Outcome::Interrupted) && is_overdue {
+        let what = match planned.test {
+            Some(_) => "the test started no case",
+            None => "the run did not finish",
+        };
         row.outcome = Came::Judged(Outcome::HarnessFailure);
-        row.reason = format!(
-            "the run did not finish within {} s, and was stopped",
-            limit.as_secs()
-        );
+        row.reason = format!("{what} within {} s, and was stopped", limit.as_secs());
     }
     row
+}
+
+/// Completes after the first period of `limit` in which `progress` has not changed. A test's length
+/// depends on its lock, so it may take many periods. A scenario shows no progress, and has one.
+async fn overdue<T: PartialEq>(limit: Duration, mut progress: impl FnMut() -> T) {
+    let mut last = progress();
+    loop {
+        tokio::time::sleep(limit).await;
+        let now = progress();
+        if now == last {
+            return;
+        }
+        last = now;
+    }
 }
 
 async fn output(
     command: &[String],
     dir: &Path,
-    limit: Duration,
-    mut stop: watch::Receiver<bool>,
+    stopped: impl Future<Output = ()>,
 ) -> Result<Output, String> {
     if dir.exists() {
         return Err(format!("{} already exists", dir.display()));
@@ -57,12 +76,6 @@ async fn output(
     let mut args: Vec<OsString> = command.iter().map(Into::into).collect();
     // These go first, because the command of a test ends with its worker's.
     args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
-    let stopped = async {
-        tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => {}
-            () = tokio::time::sleep(limit) => {}
-        }
-    };
     output_of(&args, Stdio::piped(), stopped).await
 }
 
@@ -179,4 +192,25 @@ pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
             .extend(written.err().map(|e| format!("; its report: {e}")));
         row
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn a_test_is_not_overdue_while_it_starts_cases() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut left = vec!["server/leader-kill", "cases/release", "cases/acquire"];
+        let progress = || {
+            let before = test::progress(dir.path());
+            if let Some(case) = left.pop() {
+                std::fs::create_dir_all(dir.path().join(case)).unwrap();
+            }
+            before
+        };
+        overdue(Duration::from_millis(1), progress).await;
+        assert_eq!(test::progress(dir.path()), 3);
+    }
 }

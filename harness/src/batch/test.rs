@@ -58,6 +58,12 @@ pub(crate) fn planned(
     })
 }
 
+/// How many cases the test in `dir` has started, including repeats.
+pub(super) fn progress(dir: &Path) -> usize {
+    let count = |folder| std::fs::read_dir(dir.join(folder)).map_or(0, Iterator::count);
+    count("cases") + count("server")
+}
+
 /// The row of a test, or `None` if `dir` has no `test.json`.
 pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
     if !dir.join(RESULTS_FILE).exists() {
