@@ -57,6 +57,9 @@ class Term:
         if self.resigned.is_set():
             raise Stopped
         succeeded: bool = self.library_attempt()
+        if succeeded and self.resigned.is_set():  # This renewal began before the release, and may have undone it.
+            self.resign()
+            raise Stopped
         if not succeeded and not self.elected.done() and monotonic() + RETRY_PERIOD > self.until:
             self.resigned.wait(self.until - monotonic())
             raise Stopped
