@@ -1,7 +1,7 @@
 //! The lock operations whose requests are disturbed, and how each is set up and run.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_history::words;
 
@@ -149,7 +149,8 @@ impl Running {
                 if stage.lock.endpoints > 0 {
                     stage.until(stage.lock.lease, has_sent).await;
                 }
-                if !stage.until(QUEUEING, stopped).await {
+                self.await_queueing(stage, stopped).await;
+                if !stopped(stage) {
                     stage.release(B);
                 }
                 stage.until(self.limit, stopped).await;
@@ -160,6 +161,24 @@ impl Running {
                 stage.until(stage.leases(0.1), stopped).await;
             }
             _ => drop(stage.until(self.limit, stopped).await),
+        }
+    }
+
+    /// Waits until A has sent no new command for `QUEUEING`, or for about a lease. A slow client
+    /// would otherwise find the lock free, and never send the requests with which it waits.
+    async fn await_queueing(&self, stage: &mut Stage, stopped: impl Fn(&Stage) -> bool) {
+        let commands = |stage: &Stage| {
+            let requests = self.requests(stage);
+            requests.iter().filter(|r| r.occurrence == 1).count()
+        };
+        let end = Instant::now() + stage.lock.lease;
+        loop {
+            let sent = commands(stage);
+            let goes_on = |stage: &Stage| commands(stage) > sent;
+            stage.until(QUEUEING, |s| stopped(s) || goes_on(s)).await;
+            if stopped(stage) || !goes_on(stage) || Instant::now() >= end {
+                return;
+            }
         }
     }
 }

@@ -188,6 +188,19 @@ fn a_slow_refusal_does_not_use_up_the_lease_before_a_renewal_fails() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn the_holder_releases_only_after_a_slow_waiter_has_sent_its_requests() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis --case wait", "queues-slowly");
+    let results = json(&dir.path().join("out/test.json"));
+    let mut operations = results["operations"].as_array().unwrap().iter();
+    let wait = operations.find(|op| op["operation"] == "wait").unwrap();
+    let requests = wait["requests"].as_array().unwrap();
+    assert!(requests.contains(&"STRLEN".into()), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

@@ -173,6 +173,18 @@ class FreesAfterError(Redis):
             return False
 
 
+class QueuesSlowly(Redis):
+    """Takes a while to send the requests with which it waits, and stops as soon as the lock is free."""
+
+    def acquire(self, ask):
+        for command in ("EXISTS", "TYPE", "TTL", "PTTL", "TOUCH", "BITCOUNT", "STRLEN"):
+            if (held := super().acquire(ask)) or not ask.wait:
+                return held
+            self.call(command, ask.key)
+            threading.Event().wait(0.06)
+        return None
+
+
 class Flock(Lock):
     def acquire(self, ask):
         descriptor = os.open(ask.key, os.O_CREAT | os.O_RDWR)
@@ -231,6 +243,7 @@ OTHERS = {
     "script-loaded-once": LoadsScriptOnce,
     "watches-after-grant": WatchesAfterGrant,
     "frees-after-error": FreesAfterError,
+    "queues-slowly": QueuesSlowly,
     "flock": Flock,
     "lock-file": LockFile,
 }
