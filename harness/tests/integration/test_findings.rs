@@ -63,6 +63,9 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
     let fix = "Likely fix: The acquire relied on something that was no longer true";
     assert!(unwrapped(&worse).contains(fix), "{}", told(&worse));
     assert!(read(dir, "worse/summary.md").contains(fix));
+    let hint = "A known finding has the same symptom as acquire/2/interleave.";
+    assert!(unwrapped(&worse).contains(hint), "{}", told(&worse));
+    assert!(!unwrapped(&shifted).contains("same symptom"));
     assert_eq!(read(dir, "known-findings.toml"), file);
 
     // Another bug in the same method, with the same symptom.
