@@ -174,10 +174,17 @@ async fn test(
         Some(()) = interrupts.recv() => Ok((false, true)),
     };
     schedule.stop().await;
-    (results.stopped_early, results.interrupted) = ended?;
     results.failure = exited_server(testbed).await;
     results.operations = schedule.operations();
     results.cases = schedule.into_results();
+    match ended {
+        Ok(how) => (results.stopped_early, results.interrupted) = how,
+        // A safety violation is proof whatever the lock-delay is, so it must not be discarded.
+        Err(RunError::Wrong(why)) if results.cases.iter().any(confirm::is_safety_violation) => {
+            results.failure = Some(why);
+        }
+        Err(error) => return Err(error),
+    }
     only(&mut results, &cx.options.cases)?;
     source::attach(&mut results.cases);
     results.seconds = started.elapsed().as_secs_f64();

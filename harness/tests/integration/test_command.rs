@@ -201,6 +201,30 @@ fn the_holder_releases_only_after_a_slow_waiter_has_sent_its_requests() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_long_lock_delay_stops_the_test_but_discards_no_double_holder() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let system = r#"
+        program = "redis-server"
+        client = "redis"
+        port = 6379
+        args = ["--bind", "{ip}", "--port", "{port}", "--protected-mode", "no", "--dir", "{data}"]
+        ready.log = "Ready to accept connections"
+        promises = { lease = true, granularity = "1ms", lock_delay = "100ms" }
+    "#;
+    std::fs::write(dir.path().join("delayed.toml"), system).unwrap();
+    for (change, exit) in [("UNCHANGED", 2), ("RACY_ACQUIRE", 1)] {
+        let options = format!("--system delayed.toml --out {change} --case acquire/*");
+        let mut test = test_command(dir.path(), &options, "lingers");
+        let out = test.env(change, "1").output().unwrap();
+        assert_eq!(code(&out), exit, "{}", told(&out));
+        assert!(told(&out).contains("\"lock_delay\""), "{}", told(&out));
+        assert_eq!(stdout(&out).contains("Two clients held"), exit == 1);
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn fail_fast_stops_at_a_finding_that_its_command_repeats() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

@@ -48,6 +48,8 @@ class Redis(Lock):
         return os.getpid() if BUG == "owner-per-process" else owner
 
     def lease_ms(self, requested):
+        if BUG == "lingers":
+            return round(requested * 6000)
         return round((self.setup.ttl if BUG == "lease-from-init" else requested) * 1000)
 
     def take(self, key, value, ms):
@@ -219,6 +221,7 @@ class LockFile(Lock):
 REDIS = [
     "correct",
     "lease-from-init",
+    "lingers",
     "first-call-fails",
     "slow-try",
     "get-then-set",
