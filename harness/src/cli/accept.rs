@@ -66,7 +66,9 @@ fn accept(args: &Args) -> Result<(), String> {
         }
     }
     if known.entries.len() == before && args.known.exists() {
-        println!("{name} already has every finding, and was not changed.");
+        let read: Vec<_> = args.results.iter().map(|d| d.to_string_lossy()).collect();
+        let read = read.join(", ");
+        println!("{name} already has every finding of {read}, and was not changed.");
         return Ok(());
     }
     // Appending can break a file that lists its findings inline.
@@ -79,7 +81,7 @@ fn accept(args: &Args) -> Result<(), String> {
     show::wrapped(
         "",
         &format!(
-            "Wrote {name}. Give each finding a reason, and pass the file with `--known {name}`."
+            "Wrote {name}. Give each finding a reason. Then pass the file with `--known`, or name it as `known` in your gate file."
         ),
     );
     Ok(())

@@ -170,6 +170,28 @@ mod tests {
     }
 
     #[test]
+    fn a_new_finding_that_resembles_a_known_one_says_how_to_accept_it() {
+        let text = |method: &str, check: &str| {
+            let command = ["test", "--known", "k.toml", "--", "worker"].map(String::from);
+            let mut results = Results::new(command.into(), Facts::leased("redis"));
+            let known = ("release/1/outage", "release", "double-holder.service");
+            for (id, method, check) in [known, ("two-callers", method, check)] {
+                let mut case = CaseResult::new(id, String::new(), method);
+                case.failure = Some(Failure::new(check, method, String::new(), 0));
+                case.status = CaseStatus::Failed;
+                results.cases.push(case);
+            }
+            let known = KnownFindings::parse("k.toml", FILE).unwrap();
+            known.apply(&mut results);
+            fencepost_reports::suite::text("my out".as_ref(), &results)
+        };
+        let accept = "fencepost accept 'my out' --known k.toml\n";
+        assert!(text("release", "double-holder.service").contains(accept));
+        assert!(!text("renew", "double-holder.service").contains("accept"));
+        assert!(!text("release", "freed-in-time.leak").contains("accept"));
+    }
+
+    #[test]
     fn a_misspelt_system_is_reported() {
         let text = |named: &str, tested: &str| {
             let mut results = Results::new(Vec::new(), Facts::leased(tested));

@@ -35,7 +35,9 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
     let file =
         read(dir, "known-findings.toml").replace("reason = \"\"", "reason = \"<upstream>\" # mine");
     fs::write(dir.join("known-findings.toml"), &file).unwrap();
-    assert_eq!(code(&fencepost(dir, "accept first")), 0);
+    let again = fencepost(dir, "accept first");
+    assert_eq!(code(&again), 0);
+    assert!(unwrapped(&again).contains("every finding of first"));
 
     let shifted = run("--out shifted --known known-findings.toml", "EXTRA_REQUEST");
     assert_eq!(code(&shifted), 0, "{}", told(&shifted));
@@ -63,9 +65,7 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
     let fix = "Likely fix: The acquire relied on something that was no longer true";
     assert!(unwrapped(&worse).contains(fix), "{}", told(&worse));
     assert!(read(dir, "worse/summary.md").contains(fix));
-    let hint = "A known finding has the same symptom as acquire/2/interleave.";
-    assert!(unwrapped(&worse).contains(hint), "{}", told(&worse));
-    assert!(!unwrapped(&shifted).contains("same symptom"));
+    assert!(!unwrapped(&worse).contains("may be the same bug"));
     assert_eq!(read(dir, "known-findings.toml"), file);
 
     // Another bug in the same method, with the same symptom.

@@ -303,25 +303,38 @@ pub(crate) fn counts(results: &Results) -> String {
     )
 }
 
-/// Says so if new findings have the symptom of a known one, because one bug can fail different
-/// cases from run to run.
-fn like_known(results: &Results) -> Option<String> {
-    let known = known_findings(results);
-    let is_alike = |new: &Finding<'_>| {
-        (known.iter()).any(|known| known.failure.symptom_name() == new.failure.symptom_name())
-    };
-    let alike = findings(results).into_iter().filter(is_alike);
-    let ids: Vec<&str> = alike.map(|new| &*new.case.id).collect();
-    (!ids.is_empty()).then(|| {
-        format!(
-            "A known finding has the same symptom as {}. If the trace shows the known bug, add this test to the file with `fencepost accept`.",
-            some_of(&ids)
-        )
-    })
+/// If a new finding resembles a known one, a sentence that says so and the command that accepts it.
+/// One bug can fail different cases from run to run. `test` is the folder of the test.
+pub(crate) fn like_known(
+    test: &Path,
+    results: &Results,
+    new: &Finding<'_>,
+) -> Option<(String, String)> {
+    let known = known_findings(results).into_iter().find(|known| {
+        known.failure.symptom_name() == new.failure.symptom_name()
+            && known.failure.method == new.failure.method
+    })?;
+    let mut accept = vec![
+        "fencepost".into(),
+        "accept".into(),
+        test.display().to_string(),
+    ];
+    let options = results.command.iter().take_while(|word| *word != "--");
+    accept.extend(
+        options
+            .skip_while(|word| *word != "--known")
+            .take(2)
+            .cloned(),
+    );
+    let hint = format!(
+        "The known finding {} has the same symptom in {}(), so this may be the same bug.",
+        known.case.id, new.failure.method
+    );
+    Some((hint, shell_line(&accept)))
 }
 
 /// Remarks on the test as a whole: that it is partial, how often repeated cases failed, and which
-/// known findings resemble new ones, no longer occur or cannot apply.
+/// known findings no longer occur or cannot apply.
 pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let selection = results.selection.join(", ");
     let partial = format!("This test is partial: it ran only the cases that match {selection}.");
@@ -347,7 +360,6 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     partial
         .into_iter()
         .chain(repeated)
-        .chain(like_known(results))
         .chain(stale)
         .chain(ignored)
         .collect()

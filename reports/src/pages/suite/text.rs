@@ -34,6 +34,10 @@ pub fn text(dir: &Path, results: &Results) -> String {
     for finding in &findings {
         lines.push(String::new());
         lines.extend(of_finding(dir, finding));
+        if let Some((hint, accept)) = findings::like_known(dir, results, finding) {
+            lines.extend(wrap("", &hint));
+            lines.push(format!("If it is: {accept}"));
+        }
     }
     lines.push(String::new());
     // The first findings may have scrolled out of view.
