@@ -97,7 +97,7 @@ fn render_at(markdown: &str, width: u16) -> String {
             table
                 .load_style(UTF8_HORIZONTAL_ONLY)
                 .set_header(cells(line));
-            lines.next_if(|l| l.starts_with("|-"));
+            lines.next_if(|l| l.chars().all(|c| "|-: ".contains(c)) && !l.is_empty());
             while let Some(row) = lines.next_if(|l| l.starts_with('|')) {
                 table.add_row(cells(row));
             }
@@ -137,7 +137,8 @@ fn cells(row: &str) -> Vec<String> {
     cells.map(|c| unlink(c.trim()).replace('\0', "|")).collect()
 }
 
-/// Replaces each link with its text. A URL, or the name of an embedded page, follows the text.
+/// Replaces each link with its text. A URL, the name of an embedded page, or a path in the
+/// repository follows the text.
 fn unlink(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("](")
@@ -151,7 +152,10 @@ fn unlink(text: &str) -> String {
             _ if target.contains("://") => format!("{label} ({target})"),
             Some((name, _)) if label == file => format!("`fencepost explain {name}`"),
             Some((name, _)) => format!("{label} (`fencepost explain {name}`)"),
-            None => label.to_owned(),
+            None => match target.strip_prefix("../../") {
+                Some(path) if !label.contains(path) => format!("{label} ({path})"),
+                _ => label.to_owned(),
+            },
         };
         rest = tail;
     }
@@ -188,5 +192,17 @@ mod tests {
             unlink("[a](../guides/ci.md#x), [ci.md](ci.md), [b](#b), [c](https://c.org/ci.md)"),
             "a (`fencepost explain ci`), `fencepost explain ci`, b, c (https://c.org/ci.md)"
         );
+        assert_eq!(
+            unlink("[d](../../kits/d.py), [`kits/`](../../kits)"),
+            "d (kits/d.py), `kits/`"
+        );
+    }
+
+    #[test]
+    fn the_rule_under_a_header_is_not_a_row() {
+        for rule in ["|---|---|", "| --- | --- |", "|:--|--:|"] {
+            let table = render_at(&format!("| a | b |\n{rule}\n| 1 | 2 |"), 40);
+            assert!(table.contains('1') && !table.contains("--"), "{table}");
+        }
     }
 }
