@@ -45,7 +45,7 @@ pub const MODELS: &[ModelEntry] = &[
         "mutex",
         LOCK,
         &["held"],
-        "a lock without owners: acquire and release alternate",
+        "a lock without owners, in which acquires and releases alternate",
     ),
     entry(
         "owner-mutex",
@@ -87,7 +87,7 @@ pub const MODELS: &[ModelEntry] = &[
         "reentrant-shared",
         LOCK,
         MODES,
-        "re-entrant read-write lock: a writer may also read (downgrade), but a reader may not write",
+        "a re-entrant read-write lock whose writer may also read",
     ),
     entry(
         "semaphore:permits",
@@ -106,7 +106,7 @@ pub const MODELS: &[ModelEntry] = &[
         "cas-register",
         &["read", "write", "cas"],
         PLAIN,
-        "one value with compare-and-set, [expected, new]",
+        "one value with compare-and-set, whose argument is [expected, new]",
     ),
     entry(
         "fenced-register[:raise]",
@@ -124,7 +124,7 @@ pub const MODELS: &[ModelEntry] = &[
         "multi-register",
         &["txn"],
         PLAIN,
-        "several registers, read and written atomically: [[r, x, null], [w, y, 1]]",
+        "several registers, in transactions such as [[r, x, null], [w, y, 1]], which reads x and writes y",
     ),
     entry(
         "queue",

@@ -11,7 +11,7 @@ use crate::verdict::Verdict;
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "coverage",
-    about: "the run applied its faults and had enough grants for the other verdicts to count",
+    about: "a run skipped a fault, or had too few grants for the other verdicts to count",
     new: |_| Box::new(Coverage::default()),
     live: None,
 };

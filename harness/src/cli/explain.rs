@@ -7,6 +7,7 @@ use fencepost_checker::checks::{meaning, result_names};
 use fencepost_checker::exit;
 use fencepost_nemesis::registry::FAULTS;
 
+use super::list;
 use super::manual::{self, render};
 use super::process::fail;
 use crate::refusal::nearest;
@@ -19,8 +20,7 @@ use crate::{scenario, system};
 /// fencepost explain kleppmann-pause > my.toml
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A name from `fencepost list checks`, `faults`, `scenarios`, `systems` or `guides`, or a
-    /// case of `fencepost test`
+    /// A name from `fencepost list KIND`, or a case of `fencepost test`
     name: String,
     /// What the name refers to, if it has several meanings [default: print all of them]
     #[arg(long)]
@@ -79,7 +79,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let describe = |kind: &Kind| Some((kind.word(), kind.describe(name)?.trim_end().to_owned()));
     let (words, texts): (Vec<_>, Vec<_>) = kinds.iter().filter_map(describe).unzip();
     if texts.is_empty() {
-        if let Some(text) = describe_case(name).filter(|_| args.kind.is_none()) {
+        let text = describe_case(name).or_else(|| list::describe(name).map(|text| render(&text)));
+        if let Some(text) = text.filter(|_| args.kind.is_none()) {
             println!("{text}");
             return ExitCode::SUCCESS;
         }

@@ -63,12 +63,16 @@ impl Kind {
 const EXPLAIN: &str =
     "For details of a check, fault, scenario, system or guide: fencepost explain NAME";
 
+const BUG_PARAMETERS: &str = "\
+`gap_ms` widens a race, and `twin=true` runs the same method without its bug.
+For more about the parameters: fencepost explain lock-clients";
+
 type Rows = Vec<(String, String)>;
 
 const WORKLOADS: [(&str, &str); 5] = [
     (
         "register",
-        "under one grant, read a value, work, and write {value, prev}",
+        "under one grant, read a value, work, and write a new one that names the old one",
     ),
     (
         "set",
@@ -144,10 +148,27 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     match only {
         Some(Kind::Workloads | Kind::Stores | Kind::Models) => {}
-        Some(Kind::Bugs) => println!("For the parameters: fencepost explain lock-clients"),
+        Some(Kind::Bugs) => println!("{BUG_PARAMETERS}"),
         _ => println!("{EXPLAIN}"),
     }
     ExitCode::SUCCESS
+}
+
+/// The description of each workload, store, bug or model with this name. They have no page of their
+/// own.
+pub(super) fn describe(name: &str) -> Option<String> {
+    let is_named = |entry: &str| entry.split([' ', '[', ':']).next() == name.split(':').next();
+    let mut found = Vec::new();
+    for (kind, title, rows) in all_kinds(Rows::new()) {
+        if matches!(
+            kind,
+            Kind::Workloads | Kind::Stores | Kind::Bugs | Kind::Models
+        ) {
+            let rows = rows.into_iter().filter(|(entry, _)| is_named(entry));
+            found.extend(rows.map(|(_, about)| format!("{name} (one of the {title}): {about}")));
+        }
+    }
+    (!found.is_empty()).then(|| found.join("\n\n"))
 }
 
 fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 9] {
@@ -206,9 +227,9 @@ fn bugs() -> Rows {
 
 fn models() -> Rows {
     let row = |m: &ModelEntry| {
-        let mut about = format!("{}: {}", m.operations.join(", "), m.about);
+        let mut about = format!("{}. Operations: {}.", m.about, m.operations.join(", "));
         if !m.members.is_empty() {
-            about += &format!(" (fields of a value: {})", m.members.join(", "));
+            about += &format!(" Fields: {}.", m.members.join(", "));
         }
         (m.name.to_owned(), about)
     };

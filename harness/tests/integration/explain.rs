@@ -19,6 +19,9 @@ fn checks_faults_systems_and_guides_are_explained() {
         ("node-downgrade", "Requires: Docker"),
         ("mariadb", "GET_LOCK"),
         ("outcomes", "not-seen"),
+        ("fenced-mutex", "higher fencing token"),
+        ("semaphore:3", "permits without owners"),
+        ("unchecked-delete", "does not check the owner"),
     ] {
         let text = output(&format!("explain {name}"));
         assert!(text.contains(wanted), "{name}: {text}");

@@ -11,7 +11,7 @@ use crate::verdict::Verdict;
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "freed-in-time",
-    about: "a lock that nobody can hold is refused, or is granted too late",
+    about: "a lock is refused, or granted too late, although its last holder is gone",
     new: |run| Box::new(FreedInTime::new(run)),
     live: Some(|run| Box::new(FreedInTime::new(run))),
 };

@@ -18,7 +18,7 @@ use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "double-holder",
-    about: "two clients hold, claim or act under one lock at once; classes service, client, limit",
+    about: "two clients hold, claim or use one lock at once",
     new: |run| Box::new(DoubleHolder::new(run)),
     // The log is gone through again at the end only.
     live: Some(|run| {

@@ -21,7 +21,7 @@ use crate::{CheckError, Options, Outcome, Report, check_events};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "linearizable",
-    about: "acquires and releases fit the lock's model in some order",
+    about: "no order of the acquires and releases explains their responses",
     new: |run| Box::new(Linearizable::new(run)),
     live: None,
 };
