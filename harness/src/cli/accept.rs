@@ -54,7 +54,7 @@ fn accept(args: &Args) -> Result<(), String> {
             };
             let added = KnownFindings {
                 entries: vec![entry],
-                is_strict: false,
+                ..KnownFindings::default()
             };
             let table = toml::to_string_pretty(&added).map_err(|e| e.to_string())?;
             text += &format!("\n# {}\n{table}", failure.headline());

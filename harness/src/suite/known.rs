@@ -17,6 +17,9 @@ pub(crate) struct KnownFindings {
     /// An entry that no longer occurs fails the test.
     #[serde(skip)]
     pub is_strict: bool,
+    /// The path of the file, as it was given.
+    #[serde(skip)]
+    pub file: Option<String>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
@@ -83,6 +86,7 @@ impl KnownFindings {
         let entry = listing.or(alike.next().filter(|_| by_chance))?;
         let mut known = Known::default();
         (known.reason, known.link) = (entry.reason.clone(), entry.link.clone());
+        known.by_chance = listing.is_none();
         Some(known)
     }
 
@@ -189,6 +193,22 @@ mod tests {
         assert!(text("release", "double-holder.service").contains(accept));
         assert!(!text("renew", "double-holder.service").contains("accept"));
         assert!(!text("release", "freed-in-time.leak").contains("accept"));
+    }
+
+    #[test]
+    fn a_case_that_is_known_by_chance_says_so_and_vouches_for_no_other() {
+        let known = KnownFindings::parse("k.toml", FILE).unwrap();
+        let mut results = Results::new(Vec::new(), Facts::leased("redis"));
+        for (id, by_chance) in [("stale-release", true), ("release-twice", false)] {
+            let mut case = CaseResult::new(id, String::new(), "release");
+            let failure = Failure::new("double-holder.service", "release", String::new(), 0);
+            (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
+            case.known = known.of("redis", &case, by_chance);
+            results.cases.push(case);
+        }
+        let text = fencepost_reports::suite::text("".as_ref(), &results);
+        assert!(text.contains("does not list this case"), "{text}");
+        assert!(!text.contains("accept"), "{text}");
     }
 
     #[test]

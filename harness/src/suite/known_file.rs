@@ -18,7 +18,9 @@ impl KnownFindings {
         let text = refusal::load(path).map_err(|e| {
             format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
         })?;
-        KnownFindings::parse(&name, &text)
+        let mut known = KnownFindings::parse(&name, &text)?;
+        known.file = Some(name);
+        Ok(known)
     }
 
     pub(crate) fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {

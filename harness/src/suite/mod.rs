@@ -205,6 +205,11 @@ fn empty_results(options: &Options, lock: &lock::Lock, bar: &ProgressBar) -> Res
         });
     }
     let mut results = Results::new(options.command(&options.cases.0), lock.facts.clone());
+    if let Some(file) = &options.known.file {
+        results
+            .command
+            .splice(2..2, ["--known".into(), file.clone()]);
+    }
     results.selection.clone_from(&options.cases.0);
     results.renews = lock.renews;
     results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);

@@ -53,6 +53,7 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
         );
     }
     assert!(!read(dir, "shifted/report.html").contains("<upstream>"));
+    assert!(read(dir, "shifted/summary.md").contains("test --known known-findings.toml"));
     assert_eq!(code(&fencepost(dir, "check shifted")), 0);
 
     let worse = run("--out worse --known known-findings.toml", "RACY_ACQUIRE");

@@ -14,6 +14,9 @@ use crate::words::{Tone, of};
 /// Case names that are listed before the rest is only counted.
 const NAMED: usize = 3;
 
+const BY_CHANCE: &str = "The file does not list this case, which depends on timing. \
+    Check in the report that it shows the known bug: ";
+
 /// The cases that fail in the same way.
 pub(crate) struct Finding<'a> {
     /// The simplest of them.
@@ -63,12 +66,12 @@ impl<'a> Finding<'a> {
     pub(crate) fn known(&self) -> Option<String> {
         let known = self.case.known.as_ref()?;
         let text = format!("{} {}", known.reason.trim(), known.link.trim());
-        Some(
-            Some(text.trim())
-                .filter(|text| !text.is_empty())
-                .unwrap_or("No reason is recorded.")
-                .into(),
-        )
+        let text = Some(text.trim()).filter(|text| !text.is_empty());
+        let doubt = if known.by_chance { BY_CHANCE } else { "" };
+        Some(format!(
+            "{doubt}{}",
+            text.unwrap_or("No reason is recorded.")
+        ))
     }
 
     pub(crate) fn other_ids(&self) -> Vec<&'a str> {
@@ -311,7 +314,12 @@ pub(crate) fn like_known(
     new: &Finding<'_>,
 ) -> Option<(String, String)> {
     let known = known_findings(results).into_iter().find(|known| {
-        known.failure.symptom_name() == new.failure.symptom_name()
+        known
+            .case
+            .known
+            .as_ref()
+            .is_some_and(|known| !known.by_chance)
+            && known.failure.symptom_name() == new.failure.symptom_name()
             && known.failure.method == new.failure.method
     })?;
     let mut accept = vec![

@@ -92,6 +92,9 @@ pub struct CaseResult {
 pub struct Known {
     pub reason: String,
     pub link: String,
+    /// The file does not list the case, which has a known symptom and does not fail every time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub by_chance: bool,
 }
 
 /// How often a case ran alone, and how often it failed.
