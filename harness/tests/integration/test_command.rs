@@ -214,7 +214,9 @@ fn a_long_lock_delay_stops_the_test_but_discards_no_double_holder() {
     "#;
     std::fs::write(dir.path().join("delayed.toml"), system).unwrap();
     for (change, exit) in [("UNCHANGED", 2), ("RACY_ACQUIRE", 1)] {
-        let options = format!("--system delayed.toml --out {change} --case acquire/*");
+        // The last case waits for the measured expiry, which leaves the others time to end.
+        let cases = "acquire/*/interleave acquire/1/delay-past-lease";
+        let options = format!("--system delayed.toml --out {change} --case {cases}");
         let mut test = test_command(dir.path(), &options, "lingers");
         let out = test.env(change, "1").output().unwrap();
         assert_eq!(code(&out), exit, "{}", told(&out));

@@ -49,7 +49,7 @@ class Redis(Lock):
 
     def lease_ms(self, requested):
         if BUG == "lingers":
-            return round(requested * 6000)
+            return round(requested * 12000)
         return round((self.setup.ttl if BUG == "lease-from-init" else requested) * 1000)
 
     def take(self, key, value, ms):
