@@ -212,6 +212,19 @@ mod tests {
     }
 
     #[test]
+    fn one_pass_is_not_taken_for_proof_of_a_fix() {
+        let mut results = Results::new(Vec::new(), Facts::leased("redis"));
+        let mut case = CaseResult::new("release/1/outage", String::new(), "release");
+        case.status = CaseStatus::Passed;
+        results.cases.push(case);
+        let known = KnownFindings::parse("k.toml", FILE).unwrap();
+        known.apply(&mut results);
+        let text = fencepost_reports::suite::text("".as_ref(), &results);
+        let text = text.replace('\n', " ");
+        assert!(text.contains("unless the bug depends on timing"), "{text}");
+    }
+
+    #[test]
     fn a_misspelt_system_is_reported() {
         let text = |named: &str, tested: &str| {
             let mut results = Results::new(Vec::new(), Facts::leased(tested));

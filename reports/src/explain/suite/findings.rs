@@ -356,7 +356,7 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
         ))
     });
     let stale = (results.stale_known.iter()).map(|entry| {
-        format!("A known finding no longer occurs, so its entry can be removed: {entry}.")
+        format!("A known finding did not occur: {entry}. Remove its entry, unless the bug depends on timing.")
     });
     let ignored = results.unknown_systems.iter().map(|system| {
         format!(
