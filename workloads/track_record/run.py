@@ -106,15 +106,19 @@ def print_time_to_finding(runs: list[Run]) -> None:
     print_table(["System", "Bugs found with `--fail-fast`", "Median seconds", "Longest"], map(row, systems))
 
 
-def print_benchmark(fencepost: Fencepost, tests: list[Run]) -> None:
-    quick = replace(fencepost, out=fencepost.out / "fail-fast")
-    quick.out.mkdir()
-    print_time_to_finding([quick.test(run.client, "--fail-fast") for run in tests if run.client.bug])
-    correct = [run for run in tests if not run.client.bug]
+def print_cost_of_pass(runs: list[Run]) -> None:
+    correct = [run for run in runs if not run.client.bug]
     print_table(
         ["Correct client", "Seconds", "Controller's peak memory (MB)"],
         ([f"`{run.client.id}`", f"{run.seconds:.1f}", f"{run.peak_bytes / 1e6:.0f}"] for run in correct),
     )
+
+
+def print_benchmark(fencepost: Fencepost, tests: list[Run]) -> None:
+    quick = replace(fencepost, out=fencepost.out / "fail-fast")
+    quick.out.mkdir()
+    print_time_to_finding([quick.test(run.client, "--fail-fast") for run in tests if run.client.bug])
+    print_cost_of_pass(tests)
     subprocess.run([fencepost.program, "proxy-latency"], check=True)
     print()
     hunts = [fencepost.hunt(run.client, run.seconds) for run in tests]
@@ -160,6 +164,7 @@ def main() -> int:
     print_track_record(tests)
     if args.fail_fast:
         print_time_to_finding(tests)
+        print_cost_of_pass(tests)
     elif args.benchmark:
         print_benchmark(fencepost, tests)
     return int(any(run.result not in ("found", "missed", "passed") for run in tests))
