@@ -115,6 +115,16 @@ impl Client {
         self.grants.iter().find(|grant| *grant.hold.key == *name)
     }
 
+    /// The operation that continues its cycle of acquires and releases, unless one is open.
+    ///
+    /// A response can arrive at any moment, so the call and the grant must be read together.
+    /// Otherwise a client could be told to acquire the lock that it has just been granted.
+    pub(super) fn next_operation(&self, name: &str) -> Option<F> {
+        let owes = self.grant(name).is_some_and(Grant::owes_release);
+        let next = if owes { F::Release } else { F::Acquire };
+        self.call.is_none().then_some(next)
+    }
+
     fn grant_mut(&mut self, name: &str) -> Option<&mut Grant> {
         let grants = Arc::make_mut(&mut self.grants);
         grants.iter_mut().find(|grant| *grant.hold.key == *name)
@@ -370,6 +380,32 @@ mod tests {
         history.claims(Actor::B.worker(), claims, Instant::now());
         assert!(history.changed.notified().now_or_never().is_some());
         history.state().events.len() > before
+    }
+
+    #[test]
+    fn a_client_has_no_next_operation_until_its_call_returns() {
+        let history = History::new("lock".into(), Arc::default());
+        let next = || history.state().client(Actor::A).next_operation("lock");
+        let granted = Answer::Granted(Granted {
+            owner: "a".into(),
+            fence: None,
+            ttl_ms: None,
+            after: None,
+        });
+        let released = Answer::Released { held: None };
+        for (f, answer) in [(F::Acquire, granted), (F::Release, released)] {
+            assert_eq!(next(), Some(f));
+            history.state().clients[Actor::A as usize].call = Some(Call {
+                f,
+                key: "lock".into(),
+                client: 0,
+                id: 1,
+                invoked: Instant::now(),
+            });
+            assert_eq!(next(), None);
+            history.complete(Actor::A, answer, None);
+        }
+        assert_eq!(next(), Some(F::Acquire));
     }
 
     #[test]

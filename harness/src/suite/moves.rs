@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{Mode, Refusal};
+use fencepost_history::{F, Mode, Refusal};
 use fencepost_workloads::protocol::{Answer, Op};
 
 use super::history::Actor::{self, A, A2, B};
-use super::history::Grant;
 use super::stage::{SLACK, Stage, Stop};
 
 /// How often an acquire that sets a case up is repeated after an error. A client with short
@@ -39,8 +38,7 @@ impl Stage {
 
     /// Releases the client's grant of this name even if it was lost, and retries after an error.
     pub(super) async fn let_go(&mut self, actor: Actor, name: &str) {
-        let owes = |s: &Stage| s.client(actor).grant(name).is_some_and(Grant::owes_release);
-        while owes(self) && self.is_idle(actor) {
+        while self.is_idle(actor) && self.client(actor).next_operation(name) == Some(F::Release) {
             self.with_grant_of(actor, name, Op::Release);
             self.returned(actor, self.lock.timeout() + SLACK).await;
         }
@@ -155,7 +153,7 @@ impl Stage {
         self.contend(&[B]);
         let end = Instant::now() + self.lock.expiry() * 3 + SLACK;
         // B also tries A's other locks, and stops trying while it has one of them.
-        let granted = |s: &Stage| s.owed(B).filter(|_| s.is_idle(B));
+        let granted = |s: &Stage| s.is_idle(B).then(|| s.owed(B)).flatten();
         loop {
             let left = end.saturating_duration_since(Instant::now());
             self.until(left, |s| s.rival_holds() || granted(s).is_some())

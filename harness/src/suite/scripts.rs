@@ -2,12 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_history::{Refusal, words};
+use fencepost_history::{F, Refusal, words};
 use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Item, Op, Write};
 
 use super::advice::{self, Advice};
 use super::history::Actor::{self, A, A2, B, B2, C, C2};
-use super::history::Grant;
 use super::lock::Need;
 use super::operation::Operation;
 use super::stage::{SLACK, Stage, Stop};
@@ -385,14 +384,10 @@ async fn contention(stage: &mut Stage) {
     let end = Instant::now() + RACING / 2;
     while Instant::now() < end && stage.history.state().failure.is_none() {
         for actor in [A, B, C] {
-            if stage
-                .client(actor)
-                .grant(&stage.name)
-                .is_some_and(Grant::owes_release)
-            {
-                stage.release(actor);
-            } else {
-                stage.acquire(actor, stage.leases(0.25));
+            match stage.client(actor).next_operation(&stage.name) {
+                Some(F::Release) => stage.release(actor),
+                Some(_) => stage.acquire(actor, stage.leases(0.25)),
+                None => {}
             }
         }
         stage

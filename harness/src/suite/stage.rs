@@ -226,7 +226,8 @@ impl Stage {
         self.lock.lease.mul_f64(factor)
     }
 
-    /// Starts an operation, unless the client is busy or gone.
+    /// Starts an operation, unless the client is busy or gone. `op` runs once the client is known
+    /// to be idle, so no response can outdate what it reads.
     fn start(&self, actor: Actor, op: impl FnOnce(&Seat) -> Option<Op>) {
         if let Some(seat) = &self.seats[actor as usize]
             && self.is_idle(actor)
@@ -361,9 +362,9 @@ impl Stage {
                 A | A2 => self.draining && rivals_done,
                 _ => self.draining || !grant.holds,
             };
-            if let Some(grant) = self.owed(*actor).filter(is_due) {
-                self.start(*actor, |_| Some(Op::Release(grant.hold)));
-            }
+            self.start(*actor, |_| {
+                Some(Op::Release(self.owed(*actor).filter(is_due)?.hold))
+            });
         }
         let (now, interval) = (Instant::now(), self.lock.lease / 8);
         let (mut contenders, mut turn) = (std::mem::take(&mut self.contenders), self.turn);
