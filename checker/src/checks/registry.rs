@@ -13,10 +13,17 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
-/// What docs/reference/checks.md says of this check, as Markdown.
+/// The pages of the manual that describe the checks. Each is a symbolic link into docs/reference,
+/// so that the packaged crate contains it.
+const PAGES: [&str; 2] = [
+    include_str!("../../checks.md"),
+    include_str!("../../liveness.md"),
+];
+
+/// The manual's section on this check, as Markdown.
 pub fn meaning(name: &str) -> Option<&'static str> {
-    let doc = include_str!("../../checks.md");
-    let (_, rest) = doc.split_once(&format!("\n### `{name}`\n"))?;
+    let heading = format!("\n### `{name}`\n");
+    let (_, rest) = PAGES.into_iter().find_map(|p| p.split_once(&heading))?;
     rest.split("\n#").next().map(str::trim)
 }
 
@@ -68,7 +75,7 @@ mod tests {
             let said = meaning(check.name).unwrap_or_default();
             assert!(
                 !said.is_empty(),
-                "docs/reference/checks.md lacks: ### `{}`",
+                "docs/reference/checks.md or liveness.md needs: ### `{}`",
                 check.name
             );
         }

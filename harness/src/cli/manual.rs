@@ -37,6 +37,7 @@ pages! {
     "reference" / "scenario",
     "reference" / "faults",
     "reference" / "checks",
+    "reference" / "liveness",
     "reference" / "outcomes",
     "reference" / "lock-clients",
     "reference" / "history-format",

@@ -83,8 +83,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(Body { checks }.render()?))
 }
 
-/// What docs/reference/checks.md says of a check, since a report is read without it: paragraphs, of
-/// which each row of a table is one. Backticks are left to the template.
+/// The manual's section on a check, as paragraphs, because a report is read without the manual.
+/// Each row of a table becomes one paragraph. Backticks are left to the template.
 fn meaning(check: &str) -> Vec<String> {
     let mut paragraphs = Vec::new();
     let text = checks::meaning(check).unwrap_or_default();
