@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""Compares the speed of two builds of Fencepost, and prints the ratios as Markdown.
+
+The builds take turns on each workload, so that a change in the machine's speed affects both.
+It needs the servers, and the packages of ../track_record/requirements.txt. The exit code is 1 if a workload
+does not end with its expected verdict, because its time then means nothing.
+"""
+
+import argparse
+import json
+import statistics
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from runner import GALLERY, REPOSITORY
+from runner.builds import Build, build
+from runner.catalog import read_libraries
+from runner.environments import InstallError, call, prepare_worker
+
+# isort: split
+from markdown_text import table
+from run import HERE as TRACK_RECORD
+from run import read_clients
+from timed_run import FINDING, PASSED, TimedRun, timed_run
+
+EVENTS = 10_000_000
+
+
+class WrongVerdict(Exception):
+    """A run did not do the work that was to be timed."""
+
+
+@dataclass
+class Bench:
+    """Runs the workloads on one build."""
+
+    build: Build
+    work: Path
+    out: Path
+    peak_bytes: int = 0
+    """The most memory that the controller of a test has used."""
+
+    def run(self, arguments: Sequence[str], folder: Path, expected: Sequence[int]) -> TimedRun:
+        timed = timed_run([str(self.build.program), *arguments], folder / "output")
+        if timed.exit_code not in expected:
+            raise WrongVerdict(f"{self.build.name} exited with {timed.exit_code}, see {folder / 'output'}")
+        return timed
+
+    def new_folder(self, name: str) -> Path:
+        return Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.out))
+
+    def test(self, system: str, arguments: Sequence[str], expected: Sequence[int] = (PASSED,)) -> float:
+        folder = self.new_folder(system)
+        timed = self.run(["test", "--system", system, "--out", str(folder / "test"), *arguments], folder, expected)
+        self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
+        return timed.seconds
+
+    def correct_client(self, system: str, *wrapper: str) -> float:
+        return self.test(system, ["--", sys.executable, *wrapper, f"{TRACK_RECORD}/{system}_clients.py", "correct"])
+
+    def library(self, name: str) -> float:
+        release = next(entry.release for entry in read_libraries(GALLERY / "libraries.toml") if entry.name == name)
+        worker = prepare_worker(release, REPOSITORY / "target/gallery/environments")
+        return self.test(release.system, ["--", *worker], (PASSED, FINDING))
+
+    def time_to_finding(self) -> float:
+        """The median over the buggy clients of redis_clients.py."""
+        buggy = [client for client in read_clients() if client.system == "redis" and client.bug and not client.file]
+        commands = [["--fail-fast", "--", *client.command(self.work)] for client in buggy]
+        return statistics.median(self.test("redis", command, (FINDING,)) for command in commands)
+
+    def overhead(self) -> float:
+        """Seconds per million requests."""
+        folder = self.new_folder("overhead")
+        self.run(["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")], folder, (PASSED,))
+        output = (folder / "output").read_text()
+        report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
+        return 1e6 / float(report["figures"]["requests_per_s"])
+
+    def check(self) -> float:
+        history = self.work / "history.jsonl.gz"
+        if not history.exists():
+            partial = self.work / "partial.jsonl.gz"
+            example = ["--release", "--package", "fencepost-checker", "--example", "measure"]
+            call("cargo", "run", *example, "--", "write", str(EVENTS), partial, cwd=REPOSITORY)
+            partial.rename(history)
+        arguments = ["check", str(history), "--model", "fenced-mutex"]
+        return self.run(arguments, self.new_folder("check"), (PASSED,)).seconds
+
+
+WORKLOADS: dict[str, Callable[[Bench], float]] = {
+    "redis": lambda bench: bench.correct_client("redis"),
+    "postgres": lambda bench: bench.correct_client("postgres"),
+    "etcd": lambda bench: bench.correct_client("etcd"),
+    "consul": lambda bench: bench.test("consul", []),
+    "slow-import": lambda bench: bench.correct_client("redis", str(TRACK_RECORD / "slow_import.py")),
+    "kazoo": lambda bench: bench.library("kazoo"),
+    "curator": lambda bench: bench.library("curator"),
+    "consul-lock": lambda bench: bench.library("consul"),
+    "fail-fast": Bench.time_to_finding,
+    "overhead": Bench.overhead,
+    "check": Bench.check,
+}
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("old", help="a commit to install, or the path of a program")
+    add("new", nargs="?", default="HEAD", help="the same (default: HEAD)")
+    add("--only", nargs="*", default=list(WORKLOADS), choices=WORKLOADS, metavar="NAME", help=", ".join(WORKLOADS))
+    add("--rounds", type=int, default=1, help="how often each workload runs; the median counts (default: 1)")
+    add("--work", type=Path, default=REPOSITORY / "target/benchmark", help="where builds and results are kept")
+    args = parser.parse_args()
+    if args.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    return args
+
+
+def row(name: str, old: float | None, new: float | None) -> list[str]:
+    figures = ["none" if figure is None else f"{figure:.1f}" for figure in (old, new)]
+    return [name, *figures, f"{new / old:.2f}" if old and new else "none"]
+
+
+def take_turns(name: str, benches: Sequence[Bench], rounds: int) -> list[str]:
+    """The row of one workload. A build with a wrong verdict has no figure."""
+    seconds: list[list[float]] = [[] for _ in benches]
+    for _ in range(rounds):
+        for bench, own in zip(benches, seconds, strict=True):
+            try:
+                own.append(WORKLOADS[name](bench))
+                print(f"{name}: {bench.build.name} took {own[-1]:.1f} s", file=sys.stderr, flush=True)
+            except (WrongVerdict, InstallError) as error:
+                print(f"error: {name}: {error}", file=sys.stderr, flush=True)
+    return row(f"`{name}`, in s", *(statistics.median(own) if len(own) == rounds else None for own in seconds))
+
+
+def main() -> int:
+    args = parse_arguments()
+    work = args.work.resolve()
+    work.mkdir(parents=True, exist_ok=True)
+    builds = [build(name, work / "builds") for name in (args.old, args.new)]
+    out = Path(tempfile.mkdtemp(prefix="results-", dir=work))
+    old, new = benches = [Bench(each, work, out) for each in builds]
+    rows = [take_turns(name, benches, args.rounds) for name in args.only]
+    has_failed = any("none" in each for each in rows)
+    rows.append(row("`cargo install`, in CPU seconds", old.build.cpu_seconds, new.build.cpu_seconds))
+    rows.append(row("peak memory of a test, in MB", old.peak_bytes / 1e6 or None, new.peak_bytes / 1e6 or None))
+    print(table(["Workload", old.build.name, new.build.name, "Ratio"], rows))
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except InstallError as error:
+        print(f"error: {error}", file=sys.stderr)
+        sys.exit(2)
+    except KeyboardInterrupt:
+        sys.exit(130)
