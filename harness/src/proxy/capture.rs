@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use super::decode::{Purpose, Request};
+use super::decode::{Purpose, Request, is_read};
 
 /// Exchanges that one proxy keeps. Later ones are forwarded and counted, but not kept.
 const MAX_EXCHANGES: usize = 20_000;
@@ -39,6 +39,13 @@ pub(crate) struct RequestId {
     /// A second run of the operation did not repeat it, so it is never disturbed. It still counts
     /// in the numbers of the later requests.
     pub is_one_time: bool,
+}
+
+impl RequestId {
+    /// Whether it is known to change nothing on the server.
+    pub(crate) fn is_read(&self) -> bool {
+        is_read(&self.command)
+    }
 }
 
 /// Where the traffic stops once a request has been seen.

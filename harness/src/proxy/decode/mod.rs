@@ -19,6 +19,7 @@ mod mysql;
 mod postgres;
 mod protobuf;
 mod protocol;
+mod reads;
 mod resp;
 mod sniff;
 mod sql;
@@ -34,6 +35,7 @@ use input::{Input, Partial, Stop};
 use message::Response;
 pub(crate) use message::{Decoder, Dialogue, Purpose, Redirect, Request, UNDECODED};
 use protocol::{Output, Protocol};
+pub(crate) use reads::is_read;
 use sniff::Sniffed;
 
 /// A decoder for a new connection. It picks the protocol from the client's first bytes.

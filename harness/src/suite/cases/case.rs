@@ -8,7 +8,7 @@ use super::action::{Action, Name, Target, Trap};
 use super::actor::Actor::{A, A2, C2};
 use super::disturbances::{self, Disturbance};
 use super::generate::LENGTH;
-use super::list::{List, Verb};
+use super::list::List;
 use super::lock::{Lock, Need};
 use super::operation::Operation;
 use super::sequences::{self, Lease, Sequence, Waiver};
@@ -286,21 +286,27 @@ impl Case {
         )
     }
 
-    /// Cases with a lower number start first. The recordings reveal further cases. A kill comes
-    /// late, because it is brief and ends a process that other cases could still have used.
-    pub(in crate::suite) fn priority(&self) -> u8 {
-        use Operation::{Acquire, Release, Renew, Takeover};
+    /// Whether A's process cannot serve another case after this one.
+    pub(in crate::suite) fn ends_process(&self, lock: &Lock) -> bool {
+        let is_final = |action: &Action| matches!(action, Action::Kill(A) | Action::Skew(_));
+        self.actions(lock).iter().any(is_final)
+    }
+
+    /// Cases with a lower number start first. The recordings reveal further cases. A case that
+    /// ends its process comes late, because it is brief and other cases can use the process first.
+    pub(in crate::suite) fn priority(&self, lock: &Lock) -> u8 {
+        use Operation::{Acquire, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)
             || (self.injections.iter()).any(|i| i.disturbance.about().is_fruitful);
-        let kills = |list: &List| list.has(|step| step.verb == Verb::Kill);
+        let is_exclusive = self.mode == Mode::Exclusive;
         match (self.operation, self.size()) {
             (_, 2..) => 10,
             _ if self.list_length() > Some(LENGTH) => 10,
-            _ if self.list.as_ref().is_some_and(kills) => 9,
+            (Some(Acquire | Renew | Release), 0) if is_exclusive => 0,
+            (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => 1,
+            _ if self.ends_process(lock) => 9,
             _ if self.list_length() == Some(LENGTH) => 8,
-            _ if self.mode != Mode::Exclusive => 7,
-            (Some(Acquire | Renew | Release | Takeover), 0) => 0,
-            (Some(Acquire | Renew | Release), _) if is_fruitful => 1,
+            _ if !is_exclusive => 7,
             (None, _) if is_fruitful => 2,
             (Some(_), 0) => 3,
             (Some(_), _) if is_fruitful => 4,

@@ -31,16 +31,36 @@ pub(in crate::suite) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> 
     if lock.refusal.is_some() {
         actions.extend(other_mode.map(|target| Try(A, target)));
     }
-    actions.extend([
-        Try(A, Target::LOCK),
-        Recover,
-        Release(rival, Name::Lock),
-        Obtain(A),
-    ]);
-    actions.extend([if lock.renews { Keep } else { Probe }, ReleaseAll]);
+    actions.push(Try(A, Target::LOCK));
+    // A long second hold shows whether the case has broken A's renewal. A command starts anew.
+    if lock.renews && !lock.is_command {
+        actions.extend([Recover, Release(rival, Name::Lock), Obtain(A), Keep]);
+    } else {
+        actions.extend([Release(rival, Name::Lock), Obtain(A), Probe]);
+    }
+    actions.push(ReleaseAll);
     if let Some(target) = other_mode {
         actions.extend([Acquire(A, target), Probe, ReleaseAll]);
     }
     actions.push(Obtain(rival));
     actions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_outlives_its_holds_keeps_the_lock_a_second_time() {
+        let long_holds = |is_command| {
+            let lock = Lock {
+                renews: true,
+                is_command,
+                ..Lock::default()
+            };
+            let ending = actions(&lock, Mode::Exclusive, &[]);
+            ending.iter().filter(|action| **action == Keep).count()
+        };
+        assert_eq!((long_holds(false), long_holds(true)), (2, 1));
+    }
 }

@@ -69,6 +69,8 @@ pub(in crate::suite) struct Lock {
     /// The lease that it grants. The waits that a case requests are multiples of this, so a lock
     /// without a lease has one too.
     pub lease: Duration,
+    /// The lock is a command, so each hold has a process of its own.
+    pub is_command: bool,
     /// The lock is a command that is not told which lease to request.
     pub has_fixed_lease: bool,
     /// The worker takes the lease from each request, and not from `init`.
@@ -150,6 +152,11 @@ impl Lock {
     /// Whether a client can keep the lock for as long as it likes.
     pub(in crate::suite) fn can_hold(&self) -> bool {
         self.renews || !self.facts.lease
+    }
+
+    /// Whether its lease is so long that the machine's load cannot disturb a case.
+    pub(in crate::suite) fn mostly_sleeps(&self) -> bool {
+        self.lease >= 10 * SLACK
     }
 
     /// A client that has sent no new command for this long has nothing more to send.

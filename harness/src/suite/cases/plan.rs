@@ -96,32 +96,52 @@ pub(in crate::suite) fn corrected(id: &str) -> Option<String> {
     Some(parts.join("/")).filter(|corrected| corrected != id)
 }
 
+/// The request cases of an operation.
+#[derive(Default)]
+pub(in crate::suite) struct Disturbed {
+    pub distinct: Vec<Case>,
+    /// These repeat another case, so they run only with `--case` or `--thorough`.
+    pub duplicates: Vec<Case>,
+}
+
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
 /// requests of [`Operation::baseline`].
 pub(in crate::suite) fn disturbed(
     (mode, operation): (Mode, Operation),
     requests: &[RequestId],
     baseline: &[RequestId],
-) -> Vec<Case> {
+) -> Disturbed {
     let requests = &without_polls(operation, requests)[..];
     let regular = |request: &&RequestId| !request.is_one_time;
     let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
     let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
     let shared = (numbered.zip(baseline.iter().filter(regular))).take_while(|((_, a), b)| a == b);
     let covered = shared.last().map_or(0, |((number, _), _)| number);
-    let useful = |injection: &Injection| {
-        injection.disturbance.applies(&Position {
+    let mut cases = Disturbed::default();
+    for injection in injections(requests) {
+        let (number, disturbance) = (injection.number, injection.disturbance);
+        // The baseline runs with the lock in another state, so its kills prove nothing here.
+        let previous = requests[covered.min(number - 1)..number - 1].last();
+        let position = Position {
             operation,
-            is_first: Some(&injection.number) == numbers.first(),
-            is_last: Some(&injection.number) == numbers.last(),
-            is_new: injection.number > covered && operation != Operation::Reacquire,
+            is_first: Some(&number) == numbers.first(),
+            is_last: Some(&number) == numbers.last(),
+            is_new: number > covered && operation != Operation::Reacquire,
             has_error_reply: injection.request.has_error_reply,
-        })
-    };
-    injections(requests)
-        .filter(useful)
-        .map(|injection| Case::of_operation((mode, operation), vec![injection]))
-        .collect()
+            is_read: injection.request.is_read(),
+            follows_read: previous.filter(regular).is_some_and(RequestId::is_read),
+        };
+        if !disturbance.applies(&position) {
+            continue;
+        }
+        let case = Case::of_operation((mode, operation), vec![injection]);
+        if disturbance.is_duplicate(&position) {
+            cases.duplicates.push(case);
+        } else {
+            cases.distinct.push(case);
+        }
+    }
+    cases
 }
 
 /// The cases whose number only a later round of a polling loop gives. Earlier releases numbered

@@ -14,9 +14,35 @@ fn ids(cases: &[Case]) -> Vec<String> {
     cases.iter().map(Case::id).collect()
 }
 
+fn applicable(of: (Mode, Operation), requests: &[RequestId], baseline: &[RequestId]) -> Vec<Case> {
+    let cases = disturbed(of, requests, baseline);
+    [cases.distinct, cases.duplicates].concat()
+}
+
+#[test]
+fn a_case_that_leaves_the_same_state_as_another_is_a_duplicate() {
+    let duplicates = |operation, commands: &[&str]| {
+        ids(&disturbed((Mode::Exclusive, operation), &requests(commands), &[]).duplicates).join(" ")
+    };
+    assert_eq!(
+        duplicates(Operation::Release, &["GET", "DEL"]),
+        "release/1/kill-before release/1/drop-response release/2/kill-before"
+    );
+    assert_eq!(
+        duplicates(Operation::Acquire, &["create", "getChildren"]),
+        "acquire/2/kill-after acquire/2/drop-response"
+    );
+    assert_eq!(duplicates(Operation::Acquire, &["SETNX", "PEXPIRE"]), "");
+    assert_eq!(duplicates(Operation::Acquire, &["SELECT", "GET /lock"]), "");
+    assert_eq!(
+        duplicates(Operation::Wait, &["exists", "create"]),
+        "wait/1/drop-response"
+    );
+}
+
 #[test]
 fn every_request_gets_every_disturbance_that_differs_from_another() {
-    let cases = ids(&disturbed(
+    let cases = ids(&applicable(
         (Mode::Exclusive, Operation::Release),
         &requests(&["GET", "DEL"]),
         &[],
@@ -30,8 +56,8 @@ fn every_request_gets_every_disturbance_that_differs_from_another() {
 #[test]
 fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
     let (set, takeover) = (requests(&["SETNX"]), requests(&["SETNX", "GETSET"]));
-    assert!(disturbed((Mode::Exclusive, Operation::Takeover), &set, &set).is_empty());
-    let cases = ids(&disturbed(
+    assert!(applicable((Mode::Exclusive, Operation::Takeover), &set, &set).is_empty());
+    let cases = ids(&applicable(
         (Mode::Exclusive, Operation::Takeover),
         &takeover,
         &set,
@@ -44,7 +70,7 @@ fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
 fn the_names_of_cases_do_not_depend_on_how_often_a_waiter_polled() {
     let of = |commands: &[&str]| {
         let wait = (Mode::Exclusive, Operation::Wait);
-        ids(&disturbed(wait, &requests(commands), &[]))
+        ids(&applicable(wait, &requests(commands), &[]))
     };
     for round in [&["SETNX"][..], &["grant", "txn", "revoke"]] {
         let polled = |rounds| of(&[&round.repeat(rounds)[..], &["PEXPIRE"]].concat());
@@ -59,7 +85,7 @@ fn the_names_of_cases_do_not_depend_on_how_often_a_waiter_polled() {
 #[test]
 fn a_client_that_polls_instead_of_being_refused_is_disturbed_in_one_poll() {
     let held = (Mode::Exclusive, Operation::AcquireHeld);
-    let cases = ids(&disturbed(held, &requests(&["SET"; 9]), &[]));
+    let cases = ids(&applicable(held, &requests(&["SET"; 9]), &[]));
     assert!(cases.iter().all(|id| id.starts_with("acquire-held/1/")));
 }
 
@@ -76,7 +102,7 @@ fn the_clock_steps_run_in_each_promised_mode() {
 fn the_later_rounds_of_a_loop_keep_their_released_names() {
     let wait = (Mode::Exclusive, Operation::Wait);
     let recorded = requests(&["SET"; 4]);
-    let plain = ids(&disturbed(wait, &recorded, &[]));
+    let plain = ids(&applicable(wait, &recorded, &[]));
     let later = ids(&later_polls(wait, &recorded));
     for number in 2..=4 {
         assert!(later.contains(&format!("wait/{number}/interleave")));
@@ -93,7 +119,7 @@ fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
 
 #[test]
 fn every_case_has_its_own_name_and_leads_to_itself() {
-    let release = disturbed(
+    let release = applicable(
         (Mode::Exclusive, Operation::Release),
         &requests(&["DEL"]),
         &[],
@@ -113,7 +139,7 @@ fn every_case_has_its_own_name_and_leads_to_itself() {
 #[test]
 fn a_one_time_request_is_not_disturbed_and_keeps_its_number() {
     let recorded = requests(&["SCRIPT LOAD", "EVALSHA"]);
-    let cases = ids(&disturbed(
+    let cases = ids(&applicable(
         (Mode::Exclusive, Operation::Renew),
         &recorded,
         &[],

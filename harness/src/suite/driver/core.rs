@@ -196,6 +196,15 @@ impl Driver {
         }
     }
 
+    /// Sets the lease that the acquires of these seated actors request.
+    pub(in crate::suite) fn request_lease(&mut self, actors: &[Actor], ttl: Option<Duration>) {
+        for actor in actors {
+            if let Some(seat) = &mut self.seats[*actor as usize] {
+                seat.ttl = ttl;
+            }
+        }
+    }
+
     pub(super) fn subscriber(&self, actor: Actor) -> Subscriber {
         Subscriber {
             channel: self.sender.clone(),

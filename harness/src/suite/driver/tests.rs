@@ -62,7 +62,7 @@ fn case(driver: &Driver, id: &str) -> Vec<Action> {
     };
     let requests: Vec<RequestId> = commands.iter().map(request).collect();
     let cases = plan::disturbed((Mode::Exclusive, operation), &requests, &[]);
-    let case = cases.iter().find(|case| case.id() == id).unwrap();
+    let case = cases.distinct.iter().find(|case| case.id() == id).unwrap();
     [case.actions(&driver.lock), vec![Probe]].concat()
 }
 

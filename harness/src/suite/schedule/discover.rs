@@ -206,6 +206,7 @@ impl Setting<'_> {
         let promised = probe.worker.test_promises();
         lock.synchronised_clocks = promised.synchronised_clocks;
         lock.cannot_wait = promised.cannot_wait;
+        lock.is_command = launch::is_command_lock(&self.options.worker);
         lock.has_fixed_lease = self.has_fixed_lease();
         lock.owns_servers = self.cluster.own_nodes > 0;
         lock.facts.fence = granted.fence.is_some() || lock.fence_declared;

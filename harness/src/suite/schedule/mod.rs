@@ -20,5 +20,6 @@ mod recordings;
 mod rivals;
 mod seating;
 mod session;
+mod waiting;
 
 pub(super) use self::session::test;

@@ -17,6 +17,7 @@ use super::context::Context;
 use super::diagnose;
 use super::progress::Progress;
 use super::recordings::{Recording, Recordings};
+use super::waiting::{Entry, Waiting};
 use crate::suite::cases::{Case, List, Need, plan};
 
 /// How often the schedule looks whether the machine has room for another case.
@@ -48,8 +49,7 @@ pub(super) struct Schedule {
     cx: Arc<Context>,
     capacity: Capacity,
     progress: Progress,
-    /// Each with the round of its next attempt.
-    waiting: Vec<(Case, Round)>,
+    waiting: Waiting,
     /// The cases of `--repeat`, which run last.
     repeated: Vec<Case>,
     running: HashMap<Id, (Case, Round, AbortHandle)>,
@@ -81,7 +81,7 @@ impl Schedule {
             cx,
             capacity,
             progress,
-            waiting: Vec::new(),
+            waiting: Waiting::default(),
             repeated: Vec::new(),
             running: HashMap::new(),
             tasks: JoinSet::new(),
@@ -124,11 +124,12 @@ impl Schedule {
                     self.finish(case, listed, Alone::NotTried);
                 }
                 None if cx.options.repeat.is_some() && cx.options.cases.has(&case.id()) => {
-                    self.waiting
-                        .extend(case.records().map(|_| (case.clone(), Round::First)));
+                    if case.records().is_some() {
+                        self.waiting.push(case.clone(), Round::First, &cx.lock);
+                    }
                     self.repeated.push(case);
                 }
-                None => self.waiting.push((case, Round::First)),
+                None => self.waiting.push(case, Round::First, &cx.lock),
                 Some(why) => {
                     let status = CaseStatus::NotApplicable;
                     let attempt = Attempt::without_run(&self.cx, &case, status, why.into());
@@ -160,11 +161,8 @@ impl Schedule {
             let mut operations = ran.filter_map(|f| f.case.records());
             if let Some(operation) = operations.find(|op| self.recorded.requests(*op).is_none()) {
                 self.record((operation, Vec::new()));
-            } else if let Some(at) = self.next().or(self.waiting.first().map(|_| 0)) {
-                if self.waiting[at].0.is_alone() {
-                    self.cx.retire_processes().await;
-                }
-                self.start(at);
+            } else if !self.waiting.is_empty() {
+                self.start(self.next().unwrap_or(0));
             } else if let Some(case) = self.repeated.pop() {
                 let attempt = attempt::repeat(&self.cx, &case).await;
                 self.finished
@@ -200,22 +198,22 @@ impl Schedule {
         }
         let is_held_up = (self.unfinished()).any(|(c, round)| c.is_basic() && round > Round::First);
         let may_start = |case: &Case| !case.is_alone() && (case.is_basic() || !is_held_up);
-        let waiting = self.waiting.iter().enumerate();
-        let shared = waiting.filter(|(_, (case, _))| may_start(case));
-        let (at, (_, round)) =
-            shared.min_by_key(|(_, (case, round))| (*round != Round::First, case.priority()))?;
-        let retries = FEWEST.max(self.waiting.len() / FEWEST);
-        (*round == Round::First || self.running.len() < retries).then_some(at)
+        let entries = self.waiting.entries();
+        let at = entries.iter().position(|entry| may_start(&entry.case))?;
+        let retries = FEWEST.max(entries.len() / FEWEST);
+        let needs_quiet = entries[at].round != Round::First && !self.cx.lock.mostly_sleeps();
+        (!needs_quiet || self.running.len() < retries).then_some(at)
     }
 
     /// The cases that wait or run, with their rounds.
     fn unfinished(&self) -> impl Iterator<Item = (&Case, Round)> {
         let running = self.running.values().map(|(case, round, _)| (case, *round));
-        (self.waiting.iter().map(|(case, round)| (case, *round))).chain(running)
+        let waiting = self.waiting.entries().iter();
+        waiting.map(|e| (&e.case, e.round)).chain(running)
     }
 
     fn start(&mut self, at: usize) {
-        let (case, round) = self.waiting.remove(at);
+        let Entry { case, round, .. } = self.waiting.remove(at);
         let (cx, starting, own) = (self.cx.clone(), Starting::new(&self.cx), case.clone());
         let task = self.tasks.spawn(async move {
             // The case of `--case` must not depend on those that led to it.
@@ -287,17 +285,19 @@ impl Schedule {
     fn has_room(&self) -> bool {
         let starting = self.cx.starting.load(Ordering::Relaxed);
         let (running, lag) = (self.running.len(), self.cx.rivals.lag());
+        // A process that a later case will use up may as well start now.
         let is_worth_starting = !self.cx.victims.is_empty()
+            || running < self.waiting.processes_needed()
             || (self.capacity).is_worth_starting(running, self.waiting.len());
         is_worth_starting && self.capacity.has_room(running, starting, lag)
     }
 
     fn ended(&mut self, case: Case, mut attempt: Attempt) {
         let result = &attempt.result;
-        let was_alone = self.cx.options.cases.is_single() || case.is_alone();
+        let was_alone = self.cx.options.cases.is_single();
         if let Some(next) = attempt.round.next().filter(|_| attempt.needs_retry()) {
             attempt::set_aside(&self.cx, &mut attempt.result);
-            self.waiting.push((case, next));
+            self.waiting.push(case, next, &self.cx.lock);
         } else if result.known.is_some() || (was_alone && confirm::is_safety_violation(result)) {
             self.finish(case, attempt, Alone::Confirmed);
         } else {
@@ -347,7 +347,8 @@ impl Schedule {
         }
         for mut doubtful in self.finished.extract_if(.., |f| f.is_doubtful()) {
             attempt::set_aside(&self.cx, &mut doubtful.attempt.result);
-            self.waiting.push((doubtful.case, doubtful.attempt.round));
+            self.waiting
+                .push(doubtful.case, doubtful.attempt.round, &self.cx.lock);
         }
     }
 
@@ -382,7 +383,7 @@ impl Schedule {
     fn skip_larger_than(&mut self, failed: &Case) {
         let count = |s: &Schedule| s.waiting.len() + s.running.len() + s.finished.len();
         let before = count(self);
-        self.waiting.retain(|(case, _)| !case.contains(failed));
+        self.waiting.remove_larger(failed);
         for (_, (_, _, task)) in self
             .running
             .extract_if(|_, (case, ..)| case.contains(failed))
@@ -422,7 +423,7 @@ impl Schedule {
 
     /// Adds the cases that a recording makes possible.
     fn record(&mut self, recording: Recording) {
-        let cases = self.recorded.add(recording, &self.cx.options.cases);
+        let cases = self.recorded.add(recording, &self.cx.options);
         if self.is_thorough() {
             let combined = cases
                 .iter()
@@ -475,10 +476,8 @@ impl Schedule {
     /// Ends the cases that are still running, and puts them back in the queue.
     pub(super) async fn stop(&mut self) {
         self.tasks.shutdown().await;
-        self.waiting.extend(
-            self.running
-                .drain()
-                .map(|(_, (case, round, _))| (case, round)),
-        );
+        for (_, (case, round, _)) in self.running.drain() {
+            self.waiting.push(case, round, &self.cx.lock);
+        }
     }
 }

@@ -4,8 +4,8 @@ use fencepost_history::Mode;
 use fencepost_reports::suite::Recorded;
 
 use crate::proxy::RequestId;
-use crate::suite::cases::selection::Selection;
 use crate::suite::cases::{Case, Operation, plan};
+use crate::suite::options::Options;
 
 /// An operation that failed or was not reached has no requests.
 pub(super) type Recording = ((Mode, Operation), Vec<RequestId>);
@@ -20,7 +20,8 @@ impl Recordings {
     }
 
     /// Keeps the first recording of an operation, and returns the cases that it makes possible.
-    pub(super) fn add(&mut self, recording: Recording, selection: &Selection) -> Vec<Case> {
+    pub(super) fn add(&mut self, recording: Recording, options: &Options) -> Vec<Case> {
+        let selection = &options.cases;
         let ((mode, new), mut cases) = (recording.0, Vec::new());
         if self.requests(recording.0).is_some() {
             return cases;
@@ -32,7 +33,11 @@ impl Recordings {
                 .baseline()
                 .map_or(Some(&[][..]), |op| self.requests((mode, op)));
             if let Some((requests, baseline)) = self.requests((mode, *operation)).zip(baseline) {
-                cases.extend(plan::disturbed((mode, *operation), requests, baseline));
+                let disturbed = plan::disturbed((mode, *operation), requests, baseline);
+                cases.extend(disturbed.distinct);
+                if options.thorough || !selection.0.is_empty() {
+                    cases.extend(disturbed.duplicates);
+                }
                 let polls = plan::later_polls((mode, *operation), requests).into_iter();
                 cases.extend(polls.filter(|case| selection.0.contains(&case.id())));
             }

@@ -28,7 +28,7 @@ const TELLING_LEASE: Duration = Duration::from_secs(3);
 pub(super) struct Cast {
     victim: Victim,
     rivals: Seats,
-    has_usual_lease: bool,
+    has_usual_init: bool,
     has_usual_rivals: bool,
 }
 
@@ -45,7 +45,7 @@ impl Cast {
         }
         cx.rivals.vacate(self.rivals);
         let is_skewed = actions.iter().any(|a| matches!(a, Action::Skew(_)));
-        if self.has_usual_lease && !is_skewed {
+        if self.has_usual_init && !is_skewed {
             cx.victims.put(self.victim);
         }
     }
@@ -80,18 +80,20 @@ pub(super) async fn open(
     std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let rivals = rivals.seats(&cx.cluster, &lock).await?;
     let mut driver = Driver::new(&lock, &name, Some(cx.cluster.clone()));
-    let (ttl, others) = leases(case, &lock);
-    let has_usual_lease = ttl == cx.lock.ttl;
-    let may_reuse = has_usual_lease && demand == Demand::Any;
+    let (of_a, of_b) = leases(case, &lock);
+    // A worker that takes its lease from `init` needs a process for each length of lease.
+    let in_init = |ttl| if lock.takes_any_lease { lock.ttl } else { ttl };
+    let has_usual_init = in_init(of_a) == cx.lock.ttl;
+    let may_reuse = has_usual_init && demand == Demand::Any;
     let victim = match may_reuse.then(|| cx.victims.take()).flatten() {
         Some(victim) => {
             driver.activity = victim.activity.clone();
-            driver.seat(clients(A, &lock), victim.worker.clone(), 0, ttl);
+            driver.seat(clients(A, &lock), victim.worker.clone(), 0, lock.ttl);
             victim
         }
         None => {
             let log = cx.dir.join(format!("logs/worker-{number:04}.log"));
-            let (worker, _) = start(&cx.cluster, &mut driver, A, ttl, &log).await?;
+            let (worker, _) = start(&cx.cluster, &mut driver, A, in_init(of_a), &log).await?;
             Victim {
                 worker,
                 activity: driver.activity.clone(),
@@ -100,37 +102,42 @@ pub(super) async fn open(
             }
         }
     };
-    for (actor, ttl) in others {
-        let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
-        start(&cx.cluster, &mut driver, actor, ttl, &log).await?;
+    let has_dead_holder = case.actions(&lock).contains(&Action::Kill(D));
+    for (actor, ttl, needs_process) in [
+        (B, of_b, in_init(of_b) != lock.ttl),
+        (D, lock.ttl, has_dead_holder),
+    ] {
+        if needs_process {
+            let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
+            start(&cx.cluster, &mut driver, actor, ttl, &log).await?;
+        }
     }
     rivals.assign(&mut driver);
+    driver.request_lease(clients(A, &lock), of_a);
+    driver.request_lease(&[B], of_b);
     let cast = Cast {
         victim,
         rivals,
-        has_usual_lease,
+        has_usual_init,
         has_usual_rivals,
     };
     Ok((driver, cast))
 }
 
-/// The lease that A requests, and the other clients that need a process, with their leases. A
-/// worker may take its lease from `init`, so a client with another lease cannot share its process.
-fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Vec<(Actor, Option<Duration>)>) {
-    let long = lock.ttl.filter(|_| !lock.has_fixed_lease);
-    let long = long.map(|ttl| ttl * LONG_LEASE);
-    let (mut of_a, mut others) = (lock.ttl, Vec::new());
-    match case.lease() {
-        Lease::Fractional if long.is_some() => of_a = lock.ttl.map(|ttl| ttl + FRACTION),
-        Lease::LongForA => of_a = long.or(lock.ttl),
-        Lease::LastingForB if lock.can_hold() => {}
-        Lease::LongForB | Lease::LastingForB if long.is_some() => others.push((B, long)),
-        _ => {}
-    }
-    if case.actions(lock).contains(&Action::Kill(D)) {
-        others.push((D, lock.ttl));
-    }
-    (of_a, others)
+/// The leases that A and B request.
+fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
+    let Some(usual) = lock.ttl.filter(|_| !lock.has_fixed_lease) else {
+        return (lock.ttl, lock.ttl);
+    };
+    let long = usual * LONG_LEASE;
+    let (of_a, of_b) = match case.lease() {
+        Lease::Usual => (usual, usual),
+        Lease::Fractional => (usual + FRACTION, usual),
+        Lease::LongForA => (long, usual),
+        Lease::LastingForB if lock.can_hold() => (usual, usual),
+        Lease::LongForB | Lease::LastingForB => (usual, long),
+    };
+    (Some(of_a), Some(of_b))
 }
 
 /// The clients in a process that belongs to `actor`. A2 shares that of A.

@@ -26,6 +26,9 @@ const JOBS: usize = 48;
 /// The same on servers that Fencepost has not configured.
 const EXTERNAL_JOBS: usize = 24;
 
+/// The same for a command with a long lease, which has connections only while it runs.
+const SLEEPING_JOBS: usize = 256;
+
 /// How many leases a typical case lasts.
 const CASE_LEASES: f64 = 4.0;
 
@@ -57,7 +60,7 @@ pub(in crate::suite) async fn test(
     results.library = source::library(&probe.driver.sent_from);
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
     let capacity = Capacity::new(
-        jobs(&options, system),
+        jobs(&options, &lock, system),
         &probe.worker,
         lock.leases(CASE_LEASES),
     );
@@ -101,9 +104,14 @@ pub(in crate::suite) async fn test(
     Ok(results)
 }
 
-fn jobs(options: &Options, system: Option<&Arc<dyn System>>) -> usize {
-    let is_external = system.is_some_and(|system| system.running().is_some());
-    let default = if is_external { EXTERNAL_JOBS } else { JOBS };
+fn jobs(options: &Options, lock: &Lock, system: Option<&Arc<dyn System>>) -> usize {
+    let default = if system.is_some_and(|system| system.running().is_some()) {
+        EXTERNAL_JOBS
+    } else if lock.has_fixed_lease && lock.mostly_sleeps() {
+        SLEEPING_JOBS
+    } else {
+        JOBS
+    };
     options.jobs.unwrap_or(default)
 }
 

@@ -17,6 +17,12 @@ pub(in crate::suite) trait Disturbance: Sync {
         at.is_new
     }
 
+    /// Whether another case leaves the servers and A in the same state. The plain test skips
+    /// such a case.
+    fn is_duplicate(&self, _at: &Position) -> bool {
+        false
+    }
+
     /// What happens once the proxy holds all of A's traffic. It must end the fault, or kill A.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action>;
 }
@@ -50,6 +56,10 @@ pub(in crate::suite) struct Position {
     /// re-entry, because nobody knows how often to release a lock after one that ends in an error.
     pub is_new: bool,
     pub has_error_reply: bool,
+    /// The request changes nothing on the server.
+    pub is_read: bool,
+    /// The request before it in this operation changes nothing on the server.
+    pub follows_read: bool,
 }
 
 /// The rival that acts while A is held up. If B holds the lock, it releases it to C.

@@ -29,6 +29,18 @@ impl Disturbance for Kill {
         }
     }
 
+    fn is_duplicate(&self, at: &Position) -> bool {
+        // B's release comes between two requests of a wait.
+        if at.operation == Operation::Wait {
+            return false;
+        }
+        match self.0 {
+            // Before its first request, an operation is the same as a crash of an idle holder.
+            StopAt::Request => at.is_first || at.follows_read,
+            StopAt::Response => at.is_read,
+        }
+    }
+
     fn actions(&self, _: Operation, _: &Lock) -> Vec<Action> {
         vec![Action::Kill(A), Expire]
     }

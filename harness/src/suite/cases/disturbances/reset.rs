@@ -24,6 +24,11 @@ impl Disturbance for Reset {
         }
     }
 
+    /// Neither A nor a rival can tell whether the server has got a read.
+    fn is_duplicate(&self, at: &Position) -> bool {
+        self.0 == StopAt::Response && at.is_read
+    }
+
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
         [rival_tries_within_lease(operation), vec![Discard]].concat()
     }
