@@ -62,7 +62,8 @@ fn case(driver: &Driver, id: &str) -> Vec<Action> {
     };
     let requests: Vec<RequestId> = commands.iter().map(request).collect();
     let cases = plan::disturbed((Mode::Exclusive, operation), &requests, &[]);
-    let case = cases.distinct.iter().find(|case| case.id() == id).unwrap();
+    let mut cases = cases.distinct.iter().chain(&cases.duplicates);
+    let case = cases.find(|case| case.id() == id).unwrap();
     [case.actions(&driver.lock), vec![Probe]].concat()
 }
 
