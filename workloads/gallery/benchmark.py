@@ -78,7 +78,7 @@ class Bench:
         self.run(["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")], folder, (PASSED,))
         output = (folder / "output").read_text()
         report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
-        return 1e6 / float(report["figures"]["requests_per_s"])
+        return 1e6 / float(report["figures"]["requests_per_second"])
 
     def check(self) -> float:
         history = self.work / "history.jsonl.gz"

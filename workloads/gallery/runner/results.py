@@ -59,6 +59,8 @@ def read_result(folder: Path, exit_code: int, seconds: float) -> Result:
     if exit_code not in (PASSED, FINDING) or not (folder / "test.json").exists():
         return Result(error=f"no verdict (exit code {exit_code})", seconds=seconds)
     test = json.loads((folder / "test.json").read_text())
+    if test.get("interrupted"):
+        return Result(error="interrupted", seconds=seconds)
     lock = test["lock"]
     if not lock.get("lease"):
         renewer = "no lease"

@@ -22,7 +22,7 @@ class Turns(unittest.TestCase):
         return benchmark.Bench(build(str(program), self.folder), self.folder, self.folder)
 
     def test_the_builds_alternate_and_the_ratio_is_new_over_old(self):
-        rate = """echo '{"figures": {"requests_per_s": %d}}'"""
+        rate = """echo '{"figures": {"requests_per_second": %d}}'"""
         benches = [self.bench("old", rate % 100_000), self.bench("new", rate % 200_000)]
         self.assertEqual(benchmark.take_turns("overhead", benches, 2)[1:], ["10.0", "5.0", "0.50"])
         self.assertEqual((self.folder / "turns").read_text().split(), ["old", "new", "old", "new"])

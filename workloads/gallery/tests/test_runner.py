@@ -98,6 +98,10 @@ class SavedResults(InFolder):
         self.assertEqual(read_result(self.folder, 0, 2.0), Result(seconds=2.0, server="redis 7", renewer="library"))
         self.assertTrue(read_result(self.folder, 5, 2.0).error)
 
+    def test_an_interrupted_test_has_no_verdict_even_if_it_had_a_finding(self) -> None:
+        (self.folder / "test.json").write_text(json.dumps({"lock": {"name": "redis"}, "interrupted": True}))
+        self.assertEqual(read_result(self.folder, 1, 2.0).error, "interrupted")
+
     def test_an_interrupted_installation_is_not_reused(self) -> None:
         with self.assertRaises(environments.InstallError):
             environments.cached(RELEASE, self.folder, lambda *_: environments.call("false"))
