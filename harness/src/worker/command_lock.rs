@@ -26,6 +26,8 @@ pub(crate) const RENEWS: &str = "command_renews";
 /// The bounds of the time between two checks of whether a waiting command has exited.
 const SHORTEST_POLL: Duration = Duration::from_millis(4);
 const LONGEST_POLL: Duration = Duration::from_millis(100);
+/// The time between a refusal and the next run of the command.
+const RETRY: Duration = Duration::from_millis(100);
 
 /// If this process is `{hold}`, waits until the worker hangs up.
 pub(crate) fn hold() -> Option<io::Result<()>> {
@@ -80,31 +82,9 @@ impl CommandLock {
         command.args(words).env(SOCKET, socket);
         command.stdin(Stdio::null()).stderr(stderr).spawn()
     }
-}
 
-/// Returns as soon as `{hold}` connects, or else when it is time to check the command again. A test
-/// has many commands that wait for a whole lease, so the checks become rarer as the wait goes on.
-fn await_hold(listener: &UnixListener, waited: Duration) {
-    let timeout = (waited / 8).clamp(SHORTEST_POLL, LONGEST_POLL);
-    let mut fds = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-    // An interrupted wait only causes an early check.
-    let _ = ppoll(&mut fds, Some(timeout.into()), None);
-}
-
-impl Lock for CommandLock {
-    type Guard = Running;
-
-    fn promises(&self) -> Value {
-        let renews = self.setup.params.get(RENEWS) != Some(&Value::Bool(false));
-        let mut promises = json!({"self_renewing": renews, "fence": false, "fifo": false});
-        if launch::takes_lease(&self.words) {
-            promises["lease"] = true.into();
-        }
-        promises
-    }
-
-    /// Silence is no refusal, so this ignores the wait, and blocks for as long as the command does.
-    fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
+    /// Silence is no refusal, so this blocks for as long as the command does.
+    fn run_once(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
         let ttl = match launch::uses(&self.words, "ttl") {
             true => Duration::from_secs(ask.ttl.as_millis().div_ceil(1000) as u64),
             false if self.setup.endpoints.is_empty() && !launch::takes_lease(&self.words) => {
@@ -148,6 +128,42 @@ impl Lock for CommandLock {
         // The last line is often only a pointer to `--help`.
         let last = &lines[lines.len().saturating_sub(3)..];
         Err(format!("{status}: {}", last.join(" ")).into())
+    }
+}
+
+/// Returns as soon as `{hold}` connects, or else when it is time to check the command again. A test
+/// has many commands that wait for a whole lease, so the checks become rarer as the wait goes on.
+fn await_hold(listener: &UnixListener, waited: Duration) {
+    let timeout = (waited / 8).clamp(SHORTEST_POLL, LONGEST_POLL);
+    let mut fds = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
+    // An interrupted wait only causes an early check.
+    let _ = ppoll(&mut fds, Some(timeout.into()), None);
+}
+
+impl Lock for CommandLock {
+    type Guard = Running;
+
+    fn promises(&self) -> Value {
+        let renews = self.setup.params.get(RENEWS) != Some(&Value::Bool(false));
+        let mut promises = json!({"self_renewing": renews, "fence": false, "fifo": false});
+        if launch::takes_lease(&self.words) {
+            promises["lease"] = true.into();
+        }
+        promises
+    }
+
+    /// A command is not told how long to wait, so one that refuses runs again until the wait is over.
+    fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
+        let end = Instant::now() + ask.wait;
+        loop {
+            let held = self.run_once(ask)?;
+            let left = end.saturating_duration_since(Instant::now());
+            if held.is_some() || left.is_zero() {
+                return Ok(held);
+            }
+            std::thread::sleep(left.min(RETRY));
+            ask.stamp();
+        }
     }
 
     fn release(&self, held: &Held<Running>) -> Result<Option<bool>> {

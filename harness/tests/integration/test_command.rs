@@ -68,6 +68,7 @@ fn each_kind_of_bug_fails_its_case_and_a_correct_lock_passes_it() {
         ("separate-expire", "acquire/2/kill-before"),
         ("cleanup-after-error", "acquire/1/drop-request"),
         ("swallowed-renewal-error", "renew/1/outage"),
+        ("frees-before-giving-up", "renew/1/drop-request"),
         ("get-then-expire", "renew/2/delay-past-lease"),
         ("unchecked-renewal", "stale-renew"),
         ("whole-seconds", "fractional-lease"),
@@ -286,6 +287,18 @@ fn a_token_from_a_separate_request_is_not_blamed_on_the_holder() {
     for blame in ["did not hold", "owner-only"] {
         assert!(!stdout(&out).contains(blame), "{}", told(&out));
     }
+}
+
+#[test]
+#[ignore = "needs flock"]
+fn a_command_that_does_not_wait_runs_again_until_the_wait_is_over() {
+    require(&["flock"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line =
+        "test --system none --case B.acquire+A.wait+B.release -- flock -n {dir}/{lock} {hold}";
+    let out = fencepost(dir.path(), line);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("1 passed"), "{}", told(&out));
 }
 
 #[test]

@@ -108,6 +108,10 @@ class Redis(Lock):
         except OSError:
             if BUG == "swallowed-renewal-error":
                 return True
+            if BUG == "frees-before-giving-up":
+                self.release(held)
+                threading.Event().wait(0.2)
+                return False
             raise
 
     def release(self, held):

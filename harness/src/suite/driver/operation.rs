@@ -19,6 +19,9 @@ const AFTER_GRANT: f64 = 0.08;
 /// After how many leases without a new command such a library's renewal is taken to have ended.
 const AFTER_RENEWAL: f64 = 0.1;
 
+/// How many leases pass between a rival's tries while a disturbed renewal has not ended.
+const BETWEEN_TRIES: f64 = 0.05;
+
 const RELEASE_FAILS: &str = "release() ends in an error although nothing disturbs it.";
 
 impl Driver {
@@ -195,7 +198,7 @@ impl Driver {
             let deadline = now() + lock.timeout() + SLACK;
             // While A recovers from a fault, it may free the lock before it gives up its claim.
             while !self.faults.is_empty() && now() < deadline && !self.holds(B) {
-                let next_try = now() + self.lock.silence();
+                let next_try = now() + self.lock.leases(BETWEEN_TRIES);
                 if self.observe(next_try, |d| has_ended(d).is_some()).await? {
                     break;
                 }
