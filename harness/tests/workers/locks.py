@@ -376,6 +376,7 @@ REDIS = [
     "unchecked-renewal",
     "get-then-expire",
     "swallowed-renewal-error",
+    "frees-before-giving-up",
     "get-then-delete",
     "error-reply-is-success",
     "owner-per-client",
