@@ -1,8 +1,9 @@
-"""Two bugs of aiozk on a broken connection. These releases need Python 3.9 or older.
+"""Three bugs of aiozk on a broken connection. These releases need Python 3.9 or older.
 
     pip install aiozk==0.15.0
     python3 aiozk_broken_connection.py 2181 failed-release    # a ZooKeeper on this machine, with tickTime=200
     python3 aiozk_broken_connection.py 2181 slow-response
+    python3 aiozk_broken_connection.py 2181 expired-waiter
 
 The exit code is 1 if the bug shows.
 """
@@ -45,12 +46,26 @@ class Relay:
                 server.write(data)
 
 
+async def expired_waiter(a: ZKClient, b: ZKClient, relay: Relay) -> str:
+    async with await b.recipes.Lock(PATH).acquire():
+        waiter = asyncio.ensure_future(a.recipes.Lock(PATH).acquire(timeout=10 * SESSION))
+        await asyncio.sleep(0.5)
+        relay.drops_requests = True
+        await asyncio.sleep(1.5 * SESSION)
+        relay.drops_requests = False
+    await asyncio.wait([waiter], timeout=3 * SESSION)
+    await a.exists(PATH)  # A has a new session.
+    return "" if waiter.done() else "the lock has been free for three session timeouts, and A still waits."
+
+
 async def main() -> str:
     relay, hold = Relay(), AsyncExitStack()
     listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
     a = ZKClient(f"127.0.0.1:{listener.sockets[0].getsockname()[1]}", session_timeout=SESSION)
     b = ZKClient(f"127.0.0.1:{PORT}")
     await asyncio.gather(a.start(), b.start())
+    if sys.argv[2] == "expired-waiter":
+        return await expired_waiter(a, b, relay)
     await hold.enter_async_context(await a.recipes.Lock(PATH).acquire())
     if sys.argv[2] == "slow-response":
         relay.delays_response = True
