@@ -152,7 +152,7 @@ impl Lock for CommandLock {
         promises
     }
 
-    /// A command is not told how long to wait, so one that refuses runs again until the wait is over.
+    /// A command is not told how long to wait. If it refuses, it runs again until the wait is over.
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
         let end = Instant::now() + ask.wait;
         loop {
