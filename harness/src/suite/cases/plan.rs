@@ -6,7 +6,7 @@ use super::case::{Case, Injection};
 use super::disturbances::{self, Position};
 use super::generate::{self, LENGTH};
 use super::list::List;
-use super::lock::Lock;
+use super::lock::{Lock, Need};
 use super::operation::Operation;
 use super::polling::without_polls;
 use super::selection::{Selection, is_pattern, matches};
@@ -76,6 +76,12 @@ pub(in crate::suite) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
 /// Whether the case with this name leaves the order of events to chance.
 pub(in crate::suite) fn is_race(id: &str) -> bool {
     sequences::all().any(|sequence| sequence.is_race && sequence.name == id)
+}
+
+/// Whether it is such a case, and cancels acquires.
+pub(in crate::suite) fn is_cancel_race(id: &str) -> bool {
+    let mut races = sequences::all().filter(|sequence| sequence.is_race);
+    races.any(|race| race.name == id && race.needs.contains(&Need::Cancellation))
 }
 
 fn steps() -> impl Iterator<Item = &'static Sequence> {

@@ -35,6 +35,10 @@ pub(super) struct Diagnosis {
     pub ends_in_late_grant: bool,
     /// All grants that it involves went to callers in one process.
     pub is_within_process: bool,
+    /// A killed holder's lock passed on when its lease ended, but it had reported a later end.
+    pub counts_from_response: bool,
+    /// The case cancels acquires without a fault.
+    pub is_cancel_race: bool,
 }
 
 /// The diagnosis of the most telling violation in `dir`, which is the folder of `case`.
@@ -83,6 +87,9 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     let worker = |grant: &GrantRecord| Actor::of_process(grant.who.process).worker();
     let is_within_process = matches!(&details.grants[..], [a, b] if worker(a) == worker(b));
     Some(Diagnosis {
+        counts_from_response: failure.holder_was_killed
+            && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
+        is_cancel_race: plan::is_cancel_race(&case.id),
         failure,
         role,
         is_later_hold: grant.is_some_and(|grant| past.is_later_hold(grant)),

@@ -63,7 +63,7 @@ impl Diagnosis {
 const FIXES: &[Fix] = &[
     Fix {
         name: "promise-ends-with-connection",
-        fits: |d| d.failure.holder_was_killed,
+        fits: |d| d.failure.holder_was_killed && !d.counts_from_response,
         text: "If the lock is meant to end with its holder's process or connection, promise `ends_with_connection`. Otherwise the worker reports a longer lease than the lock has.",
     },
     Fix {
@@ -129,9 +129,8 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "count-from-request",
         fits: |d| {
-            d.shows("two-holders")
-                && d.follows(LATE_RESPONSES)
-                && d.role != Some(Role::StaleRenewal)
+            let is_late = d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal);
+            d.shows("two-holders") && (is_late || d.counts_from_response)
         },
         text: "Count the lease from when the first request was sent, not from the response. Fail an operation that ends after that lease, and tell the holder when it ends without a renewal.",
     },
@@ -199,7 +198,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "undo-cancelled",
-        fits: |d| d.blocks(Acquire) && d.follows(&["cancel"]),
+        fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || d.is_cancel_race),
         text: "If an acquire is cancelled, wait for its open request, and release the lock if that request took it.",
     },
     Fix {
@@ -231,24 +230,49 @@ mod tests {
 
     use super::*;
 
+    fn diagnosis(check: &str, method: &str, fault: Option<&str>) -> Diagnosis {
+        Diagnosis {
+            failure: Failure::new(check, method, String::new(), 0),
+            role: None,
+            fault: fault.map(Into::into),
+            hit_acquire: false,
+            outlived_waiter: false,
+            has_error: false,
+            is_later_hold: false,
+            follows_refusal: false,
+            was_cut_short: false,
+            is_within_process: false,
+            ends_in_late_grant: false,
+            counts_from_response: false,
+            is_cancel_race: false,
+        }
+    }
+
+    fn fix(diagnosis: &Diagnosis) -> Option<&'static str> {
+        choose(diagnosis).map(|fix| fix.name)
+    }
+
+    #[test]
+    fn a_killed_holder_whose_lease_had_ended_needs_no_promise() {
+        let mut killed = diagnosis(checks::DOUBLE_HOLDER_SERVICE, "acquire", Some("kill"));
+        killed.failure.holder_was_killed = true;
+        assert_eq!(fix(&killed), Some("promise-ends-with-connection"));
+        killed.counts_from_response = true;
+        assert_eq!(fix(&killed), Some("count-from-request"));
+    }
+
+    #[test]
+    fn a_leak_in_the_race_of_cancellations_is_not_blamed_on_a_refusal() {
+        let mut leak = diagnosis(checks::FREED_IN_TIME, "acquire", None);
+        leak.follows_refusal = true;
+        assert_eq!(fix(&leak), Some("undo-refused"));
+        leak.is_cancel_race = crate::suite::cases::plan::is_cancel_race("cancel-at-handoff");
+        assert_eq!(fix(&leak), Some("undo-cancelled"));
+    }
+
     #[test]
     fn a_fix_needs_its_symptom_its_operation_and_its_fault() {
-        let of = |check, method, fault: Option<&str>| {
-            let diagnosis = Diagnosis {
-                failure: Failure::new(check, method, String::new(), 0),
-                role: None,
-                fault: fault.map(Into::into),
-                hit_acquire: false,
-                outlived_waiter: false,
-                has_error: false,
-                is_later_hold: false,
-                follows_refusal: false,
-                was_cut_short: false,
-                is_within_process: false,
-                ends_in_late_grant: false,
-            };
-            choose(&diagnosis).map(|fix| fix.name)
-        };
+        let of = |check, method, fault| fix(&diagnosis(check, method, fault));
         let (grant, taken) = (checks::DOUBLE_HOLDER_SERVICE, checks::FREED_IN_TIME);
         assert_eq!(
             of(grant, "acquire", Some("interleave")),

@@ -188,6 +188,16 @@ impl Past {
         self.faults.is_empty() && grants.windows(2).any(is_cut_short)
     }
 
+    /// Whether the lease of `grant` had ended at `time` if it began with the last request for it,
+    /// but not if it began with the response.
+    pub(super) fn lasts_only_from_response(&self, grant: &GrantRecord, time: i64) -> bool {
+        let holder = Actor::of_process(grant.who.process);
+        let extends = |c: &&Call| c.is(F::Acquire, EventType::Ok) || c.is(F::Renew, EventType::Ok);
+        let mut calls = self.calls.iter().filter(|call| call.actor == holder);
+        let last = calls.rfind(extends).zip(grant.lease);
+        last.is_some_and(|(call, lease)| call.is_open_at(time - lease.length))
+    }
+
     /// The operation that made a holder lose its lock, or that left a released lock taken.
     pub(super) fn suspect(&self, symptom: Symptom, grant: &GrantRecord, end: i64) -> Operation {
         let holder = Actor::of_process(grant.who.process);
