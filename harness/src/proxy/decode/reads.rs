@@ -1,9 +1,9 @@
 //! The requests that are known to change nothing on a server.
 //!
 //! SQL and other HTTP requests are never listed, because a `SELECT` or a `GET` can take a lock.
-//! A watch that a read sets does not count as a change, because it ends with its connection.
+//! A watch does not count as a change, because it ends with its connection.
 
-const REDIS: [&str; 5] = ["GET", "HGET", "EXISTS", "TTL", "PTTL"];
+const REDIS: [&str; 7] = ["GET", "HGET", "EXISTS", "TTL", "PTTL", "WATCH", "UNWATCH"];
 const ZOOKEEPER: [&str; 4] = ["exists", "getData", "getChildren", "sync"];
 const ETCD: [&str; 2] = ["KV/Range", "POST /v3/kv/range"];
 const CONSUL_KEY: &str = "GET /v1/kv/";

@@ -298,20 +298,28 @@ impl Case {
         use Operation::{Acquire, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)
             || (self.injections.iter()).any(|i| i.disturbance.about().is_fruitful);
+        // The damage of a stale check is done by a later request that acts on it.
+        let acts = |i: &Injection| i.number > 1 && !i.request.is_read();
         let is_exclusive = self.mode == Mode::Exclusive;
         match (self.operation, self.size()) {
-            (_, 2..) => 10,
-            _ if self.list_length() > Some(LENGTH) => 10,
+            (_, 2..) => 11,
+            _ if self.list_length() > Some(LENGTH) => 11,
             (Some(Acquire | Renew | Release), 0) if is_exclusive => 0,
-            (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => 1,
-            _ if self.ends_process(lock) => 9,
-            _ if self.list_length() == Some(LENGTH) => 8,
-            _ if !is_exclusive => 7,
-            (None, _) if is_fruitful => 2,
-            (Some(_), 0) => 3,
-            (Some(_), _) if is_fruitful => 4,
-            (None, _) => 5,
-            _ => 6,
+            (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => {
+                if self.injections.iter().any(acts) {
+                    1
+                } else {
+                    2
+                }
+            }
+            _ if self.ends_process(lock) => 10,
+            _ if self.list_length() == Some(LENGTH) => 9,
+            _ if !is_exclusive => 8,
+            (None, _) if is_fruitful => 3,
+            (Some(_), 0) => 4,
+            (Some(_), _) if is_fruitful => 5,
+            (None, _) => 6,
+            _ => 7,
         }
     }
 

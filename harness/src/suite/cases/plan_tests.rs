@@ -41,6 +41,15 @@ fn a_case_that_leaves_the_same_state_as_another_is_a_duplicate() {
 }
 
 #[test]
+fn the_request_that_acts_on_a_check_is_disturbed_before_the_check() {
+    let release = requests(&["WATCH", "GET", "DEL", "UNWATCH"]);
+    let mut cases = disturbed((Mode::Exclusive, Operation::Release), &release, &[]).distinct;
+    cases.retain(|case| case.id().ends_with("/delay-past-lease"));
+    cases.sort_by_key(|case| case.priority(&Lock::default()));
+    assert_eq!(cases[0].id(), "release/3/delay-past-lease");
+}
+
+#[test]
 fn every_request_gets_every_disturbance_that_differs_from_another() {
     let cases = ids(&applicable(
         (Mode::Exclusive, Operation::Release),
