@@ -61,6 +61,25 @@ fn a_bug_is_found_at_its_request_and_again_from_the_folder() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn the_restart_finds_its_bug_on_servers_that_no_other_case_uses() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--system redis", "script-loaded-once");
+    let results = json(&dir.path().join("out/test.json"));
+    assert_eq!(
+        ids(&results, "failed"),
+        ["server-restart"],
+        "{}",
+        told(&out)
+    );
+    let first = dir.path().join("out/cases/server-restart-first");
+    assert_eq!(code(&fencepost(&first, "check .")), 1);
+    let log = std::fs::read_to_string(first.join("logs/node-0.log")).unwrap();
+    assert_eq!(log.matches("Ready to accept connections").count(), 2);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn each_kind_of_bug_fails_its_case_and_a_correct_lock_passes_it() {
     require(&["python3", "redis-server"]);
     for (bug, case) in [

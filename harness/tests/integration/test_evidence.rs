@@ -82,11 +82,13 @@ fn a_release_that_always_fails_is_a_finding() {
 #[ignore = "needs python3 and redis-server"]
 fn a_release_that_raises_but_frees_the_lock_is_tested_and_gets_a_note() {
     require(&["python3", "redis-server"]);
-    let out = test(
-        "--system redis --case release release/1/interleave",
-        "raises-after-release",
-    );
-    assert_prints(&out, 0, "although nothing disturbs it");
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--system redis --out out --case release release/1/interleave";
+    let out = test_command(dir.path(), options, "raises-after-release").output();
+    assert_prints(&out.unwrap(), 0, "although nothing disturbs it");
+    // Only a longer lease can decide, so there is no second attempt with the usual one.
+    let has_folder = |name| dir.path().join("out/cases").join(name).exists();
+    assert!(has_folder("release-first") && !has_folder("release-attempt-2"));
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub(in crate::suite) struct WorkerSpec {
     pub activity: Arc<Notify>,
 }
 
+#[derive(Clone)]
 pub(in crate::suite) struct Cluster {
     pub run_id: String,
     /// What the service promises.
@@ -55,10 +56,10 @@ pub(in crate::suite) struct Cluster {
     dir: PathBuf,
     start_timeout: Duration,
     /// A starting worker keeps a core busy, and would delay the running cases.
-    starting: Semaphore,
+    starting: Arc<Semaphore>,
     /// The lock is a command that does not renew its lease.
-    is_unrenewed: AtomicBool,
-    _witness: Child,
+    is_unrenewed: Arc<AtomicBool>,
+    _witness: Arc<Child>,
 }
 
 impl Cluster {
@@ -80,7 +81,7 @@ impl Cluster {
             store_log,
             host: testbed.host.clone(),
             own_nodes: 0,
-            service: system.cloned(),
+            service: None,
             system: SystemConf {
                 name: NO_SYSTEM.into(),
                 endpoints: Vec::new(),
@@ -91,23 +92,14 @@ impl Cluster {
             worker: options.worker.clone(),
             dir: dir.into(),
             start_timeout: options.start_timeout,
-            starting: Semaphore::new(cores),
-            is_unrenewed: AtomicBool::default(),
-            _witness: witness,
+            starting: Arc::new(Semaphore::new(cores)),
+            is_unrenewed: Arc::default(),
+            _witness: Arc::new(witness),
         };
-        let Some(system) = system.map(|system| &**system) else {
+        let Some(system) = system else {
             return cluster.checked();
         };
-        testbed.start_servers(system).await?;
-        if system.running().is_none() {
-            cluster.own_nodes = testbed.nodes.len();
-        }
-        cluster.facts = Facts {
-            version: testbed.service.version.clone(),
-            ..system.facts()
-        };
-        cluster.system = system.client(testbed.host.site());
-        cluster.servers = servers(&cluster.system, &testbed.nodes, system)?;
+        cluster.start_servers(system, testbed).await?;
         if cluster.worker.is_empty() {
             let brought = system.worker(&dir.join("worker"));
             let brought = brought.map_err(RunError::io("the system's worker"))?;
@@ -115,6 +107,26 @@ impl Cluster {
             cluster.worker = programs::worker(brought.as_deref())?;
         }
         cluster.checked()
+    }
+
+    /// Starts the servers to which its later workers connect.
+    pub(in crate::suite) async fn start_servers(
+        &mut self,
+        system: &Arc<dyn System>,
+        testbed: &mut Testbed,
+    ) -> Result<(), RunError> {
+        testbed.start_servers(&**system).await?;
+        (self.host, self.service) = (testbed.host.clone(), Some(system.clone()));
+        if system.running().is_none() {
+            self.own_nodes = testbed.nodes.len();
+        }
+        self.facts = Facts {
+            version: testbed.service.version.clone(),
+            ..system.facts()
+        };
+        self.system = system.client(testbed.host.site());
+        self.servers = servers(&self.system, &testbed.nodes, &**system)?;
+        Ok(())
     }
 
     /// A wrong command line of the worker is an error of usage, not of the harness.

@@ -102,6 +102,8 @@ pub(in crate::suite) struct Driver {
     pub is_retry: bool,
     /// If this attempt is not reached, another one follows.
     pub may_retry: bool,
+    /// Only a longer lease can tell whether a release has freed the lock.
+    pub needs_longer_lease: bool,
     pub evidence: Evidence,
     /// Behaviour that is worth knowing, but is not a failure.
     pub notes: Vec<String>,
@@ -148,6 +150,7 @@ impl Driver {
             mode: Mode::Exclusive,
             is_retry: false,
             may_retry: false,
+            needs_longer_lease: false,
             evidence: Evidence::default(),
             notes: Vec::new(),
             requests: Vec::new(),

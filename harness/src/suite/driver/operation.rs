@@ -140,8 +140,10 @@ impl Driver {
                 }
                 let is_release = self.running()?.operation == Operation::Release;
                 if is_release && self.faults.is_empty() && outcome.is_error() {
+                    self.requests = self.requests_so_far();
                     // Whether it frees the lock all the same shows only with a longer lease.
                     if self.may_retry {
+                        self.needs_longer_lease = true;
                         return Err(Stop::Missing(format!(
                             "A {outcome} in an undisturbed release"
                         )));

@@ -12,7 +12,7 @@ use super::folder::Folder;
 use super::seating::{self, Demand};
 use crate::proxy::RequestId;
 use crate::record::events;
-use crate::suite::cases::{Action, Actor, Case, Operation, ending};
+use crate::suite::cases::{Action, Actor, Case, Need, Operation, ending};
 use crate::suite::driver::{Driver, Stop};
 use crate::suite::findings::verdict;
 
@@ -35,7 +35,18 @@ impl Round {
         }
     }
 
-    pub(super) fn next(self) -> Option<Round> {
+    /// Whether the case gets servers of its own. If it must run again, it does so alone on the
+    /// usual ones, so a second set that does not start costs only time.
+    fn has_spare_servers(self, case: &Case, cx: &Context) -> bool {
+        self == Round::First && cx.spare.are_possible() && case.needs().contains(&Need::OwnServers)
+    }
+
+    /// Whether no other case may run beside this attempt.
+    pub(super) fn is_alone(self, case: &Case, cx: &Context) -> bool {
+        case.is_alone() && !self.has_spare_servers(case, cx)
+    }
+
+    fn next(self) -> Option<Round> {
         match self {
             Round::First => Some(Round::Quiet),
             Round::Quiet => Some(Round::LongerLease),
@@ -56,6 +67,8 @@ pub(super) struct Attempt {
     pub failed_early: bool,
     /// Its undisturbed operation succeeded without any traffic through the proxy.
     pub was_silent: bool,
+    /// A quiet machine would not give it the evidence that it lacks.
+    needs_longer_lease: bool,
 }
 
 impl Attempt {
@@ -69,6 +82,7 @@ impl Attempt {
             reached: false,
             failed_early: false,
             was_silent: false,
+            needs_longer_lease: false,
         }
     }
 }
@@ -89,39 +103,37 @@ impl Drop for Starting {
     }
 }
 
-/// Runs a case under a lock name of its own.
+/// Runs a case from the queue.
 pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attempt {
+    let cx = starting.0.clone();
+    if round.has_spare_servers(case, &cx) {
+        let attempt = run_on(starting, case, round, Demand::SpareServers).await;
+        cx.spare.stop().await;
+        return attempt;
+    }
+    let (selection, mut demand) = (&cx.options.cases, round.demand(case));
+    // The case of `--case` must not depend on those that led to it.
+    if selection.is_single() && selection.has(&case.id()) && case.operation() != case.records() {
+        cx.retire_rivals().await;
+        demand = demand.max(Demand::Fresh);
+    }
+    run_on(starting, case, round, demand).await
+}
+
+/// Runs a case under a lock name of its own.
+async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -> Attempt {
     let cx = &*starting.0.clone();
     let mut result = planned(cx, case);
     let dir = cx.dir.join(folder_of(&result.id));
-    let (mut driver, mut cast) = match seating::open(cx, case, round.demand(case), &dir).await {
+    let (mut driver, mut cast) = match seating::open(cx, case, demand, &dir).await {
         Ok(opened) => opened,
         Err(why) => return Attempt::without_run(cx, case, CaseStatus::Error, why),
     };
     prepare(&mut driver, case, round);
     let actions = case.actions(&driver.lock);
     let played = play(&mut driver, case, &actions, starting).await;
-    let (folder, mode) = (Folder::new(cx, case, &driver.lock), case.mode);
-    // The ending can add nothing to a case that did not take place, and could wake a hung call.
-    let has_ending = match played {
-        Ok(()) => true,
-        Err(Stop::Missing(_)) => !driver.has_hung_call(),
-        Err(_) => false,
-    };
-    let ending = ending::actions(&driver.lock, mode, &actions);
-    let (first_probe, rest) = ending.split_at(1);
-    if has_ending {
-        driver.run_ending(first_probe).await;
-    }
-    // The proxies of other cases run on this thread, and must not wait for it.
-    let is_violated = tokio::task::block_in_place(|| folder.is_violated(&driver));
-    if let (Some(operation), Ok(()), false) = (case.records(), &played, is_violated) {
-        let _ = cx.recorded.send((operation, driver.requests.clone()));
-    }
-    if has_ending && !is_violated {
-        driver.run_ending(rest).await;
-    }
-    driver.close().await;
+    let folder = Folder::new(cx, case, &driver.lock);
+    let is_violated = end(cx, &mut driver, case, &actions, &played, &folder).await;
     let baseline = if is_violated {
         cx.lock.measured.baseline.get().copied()
     } else {
@@ -130,7 +142,7 @@ pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attemp
     result.notes = std::mem::take(&mut driver.notes);
     result.folder = Some(folder_of(&result.id));
     let (requests, was_silent) = (std::mem::take(&mut driver.requests), driver.was_silent);
-    let waiver = case.waiver(&driver.lock);
+    let (waiver, needs_longer_lease) = (case.waiver(&driver.lock), driver.needs_longer_lease);
     if !driver.sent_from.is_empty() {
         result.source.get_or_insert_default().frames = driver.sent_from.clone();
     }
@@ -158,7 +170,42 @@ pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attemp
         reached: played.is_ok(),
         failed_early: is_violated,
         was_silent,
+        needs_longer_lease,
     }
+}
+
+/// Runs the ending, and sends the case's recording as early as possible. Returns whether the case
+/// had a safety violation by the first probe.
+async fn end(
+    cx: &Context,
+    driver: &mut Driver,
+    case: &Case,
+    actions: &[Action],
+    played: &Result<(), Stop>,
+    folder: &Folder<'_>,
+) -> bool {
+    // The ending can add nothing to a case that did not take place, and could wake a hung call.
+    let has_ending = match played {
+        Ok(()) => true,
+        Err(Stop::Missing(_)) => !driver.has_hung_call(),
+        Err(_) => false,
+    };
+    let ending = ending::actions(&driver.lock, case.mode, actions);
+    let (first_probe, rest) = ending.split_at(1);
+    if has_ending {
+        driver.run_ending(first_probe).await;
+    }
+    // The proxies of other cases run on this thread, and must not wait for it.
+    let is_violated = tokio::task::block_in_place(|| folder.is_violated(driver));
+    let is_recorded = has_recorded(driver, played) && !is_violated;
+    if let Some(operation) = case.records().filter(|_| is_recorded) {
+        let _ = cx.recorded.send((operation, driver.requests.clone()));
+    }
+    if has_ending && !is_violated {
+        driver.run_ending(rest).await;
+    }
+    driver.close().await;
+    is_violated
 }
 
 /// Tells the driver which attempt it runs, and begins the history.
@@ -189,15 +236,20 @@ async fn play(
     if actions.contains(&Action::Outlast) {
         driver.lock.measured.clone().expiry.wait().await;
     }
-    driver.run(actions).await?;
-    match case.records() {
-        Some((Mode::Exclusive, operation))
-            if operation != Operation::Takeover && driver.requests.len() > 1 =>
-        {
-            mark_one_time_requests(driver, operation).await
-        }
-        _ => Ok(()),
+    let played = driver.run(actions).await;
+    if let Some((Mode::Exclusive, operation)) = case.records()
+        && has_recorded(driver, &played)
+        && operation != Operation::Takeover
+        && driver.requests.len() > 1
+    {
+        mark_one_time_requests(driver, operation).await?;
     }
+    played
+}
+
+/// Whether the operation has run to its end. That of a release may be an error.
+fn has_recorded(driver: &Driver, played: &Result<(), Stop>) -> bool {
+    played.is_ok() || driver.needs_longer_lease
 }
 
 /// Runs the operation again on a new name. A request that it does not repeat, such as one that
@@ -206,7 +258,7 @@ async fn mark_one_time_requests(driver: &mut Driver, operation: Operation) -> Re
     let mut requests = std::mem::take(&mut driver.requests);
     let mut actions = vec![Action::Probe, Action::ReleaseAll, Action::Rename];
     actions.extend(operation.undisturbed());
-    driver.run(&actions).await?;
+    let repeated = driver.run(&actions).await;
     let again = &driver.requests;
     if requests.iter().any(|request| again.contains(request)) {
         for request in &mut requests {
@@ -214,16 +266,17 @@ async fn mark_one_time_requests(driver: &mut Driver, operation: Operation) -> Re
         }
     }
     driver.requests = requests;
-    Ok(())
+    repeated
 }
 
 /// Runs a case in fresh processes, from this round on until it is reached. No other case may be
 /// running.
 pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case, mut round: Round) -> Attempt {
     loop {
-        cx.retire_processes().await;
-        let mut attempt = run(Starting::new(cx), case, round).await;
-        match round.next().filter(|_| attempt.needs_retry()) {
+        cx.retire_rivals().await;
+        let demand = round.demand(case).max(Demand::Fresh);
+        let mut attempt = run_on(Starting::new(cx), case, round, demand).await;
+        match attempt.retry() {
             Some(next) => round = next,
             None => return attempt,
         }
@@ -232,10 +285,13 @@ pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case, mut round: Round) 
 }
 
 impl Attempt {
-    /// Whether it was not reached, and the team has not accepted that.
-    pub(super) fn needs_retry(&self) -> bool {
-        let result = &self.result;
-        result.status == CaseStatus::NotReached && result.known.is_none() && !self.was_silent
+    /// The round that follows if it was not reached, unless the team has accepted that.
+    pub(super) fn retry(&self) -> Option<Round> {
+        let is_open = self.result.status == CaseStatus::NotReached && self.result.known.is_none();
+        match self.round.next().filter(|_| is_open && !self.was_silent)? {
+            _ if self.needs_longer_lease => Some(Round::LongerLease),
+            next => Some(next),
+        }
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Resul
         Duration::ZERO
     };
     let mut lasted = None;
-    if holds && lock.facts.lease {
+    if holds && lock.facts.lease && !lock.measured.expiry.initialized() {
         lasted = expiry(&mut driver, allowed + delay).await;
     }
     if let Some(lasted) = lasted.filter(|lasted| may_be_delayed && *lasted > allowed) {

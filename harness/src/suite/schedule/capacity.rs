@@ -14,8 +14,12 @@ pub(super) const FEWEST: usize = 4;
 /// Beyond this many cases, one starts per `RAMP`, so that the lag can show their load.
 const AT_ONCE: usize = 12;
 const RAMP: Duration = Duration::from_millis(80);
-/// No case starts while the rivals or the servers respond later than this.
+/// No case starts while the rivals or the servers respond later than this, or with a long lease
+/// later than `1 / LAGS_PER_LEASE` of it.
 const LAG: Duration = Duration::from_millis(25);
+const LAGS_PER_LEASE: u32 = 100;
+/// How many leases a typical case lasts.
+const CASE_LEASES: f64 = 4.0;
 /// Memory that is left to the servers and to other programs.
 const RESERVE: u64 = 256 << 20;
 
@@ -23,6 +27,7 @@ pub(super) struct Capacity {
     jobs: usize,
     cores: usize,
     worker_bytes: u64,
+    lease: Duration,
     /// How long a case lasts, divided by the processor time of a worker's start.
     starts_per_case: f64,
     last_start: Instant,
@@ -31,18 +36,15 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// At most `jobs` cases. Each lasts about `case_time`, and its process costs what `worker` did.
-    pub(super) fn new(jobs: usize, worker: &Worker, case_time: Duration) -> Capacity {
-        let pids = worker.proc(0).pids().unwrap_or_default();
-        let stat = |pid| Process::new(pid).ok()?.stat().ok();
-        let stats: Vec<Stat> = pids.into_iter().filter_map(stat).collect();
-        let ticks: u64 = stats.iter().map(|stat| stat.utime + stat.stime).sum();
-        let start_seconds = ticks.max(1) as f64 / procfs::ticks_per_second() as f64;
+    /// At most `jobs` cases. The process of each costs what `worker` did.
+    pub(super) fn new(jobs: usize, worker: &Worker, lease: Duration) -> Capacity {
+        let usage = Usage::of(worker.proc(0).pids().unwrap_or_default());
         Capacity {
             jobs,
-            cores: std::thread::available_parallelism().map_or(1, usize::from),
-            worker_bytes: stats.iter().map(|stat| stat.rss_bytes().get()).sum(),
-            starts_per_case: case_time.as_secs_f64() / start_seconds,
+            cores: cores(),
+            worker_bytes: usage.bytes,
+            lease,
+            starts_per_case: CASE_LEASES * lease.div_duration_f64(usage.time),
             last_start: Instant::now(),
             peak: 0,
         }
@@ -75,10 +77,41 @@ impl Capacity {
         // A case may need a second process, and new rivals.
         let needed = RESERVE + self.worker_bytes * (2 * starting as u64 + 4);
         let has_memory = || running == 0 || free_bytes().is_none_or(|free| free > needed);
-        let has_time = running < FEWEST || lag.is_some_and(|lag| lag < LAG);
+        let most_lag = LAG.max(self.lease / LAGS_PER_LEASE);
+        let has_time = running < FEWEST || lag.is_some_and(|lag| lag < most_lag);
         let is_due = running < AT_ONCE || self.last_start.elapsed() > RAMP;
         running < self.jobs && is_due && starting <= self.cores && has_time && has_memory()
     }
+}
+
+/// What some processes have used so far.
+#[derive(Clone, Copy)]
+pub(super) struct Usage {
+    /// Their processor time, which is at least one tick.
+    time: Duration,
+    bytes: u64,
+}
+
+impl Usage {
+    pub(super) fn of(pids: impl IntoIterator<Item = i32>) -> Usage {
+        let stat = |pid| Process::new(pid).ok()?.stat().ok();
+        let stats: Vec<Stat> = pids.into_iter().filter_map(stat).collect();
+        let ticks: u64 = stats.iter().map(|stat| stat.utime + stat.stime).sum();
+        Usage {
+            time: Duration::from_secs(ticks.max(1)) / procfs::ticks_per_second() as u32,
+            bytes: stats.iter().map(|stat| stat.rss_bytes().get()).sum(),
+        }
+    }
+
+    /// Whether such processes can start again without starving the holders of this lease.
+    pub(super) fn is_affordable(self, lease: Duration) -> bool {
+        let has_memory = free_bytes().is_some_and(|free| free > 2 * (RESERVE + self.bytes));
+        has_memory && self.time / (cores() as u32) < lease / 2
+    }
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The memory that both the machine and this process's container have left.
@@ -100,11 +133,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn servers_that_need_every_core_for_a_lease_are_not_started_beside_cases() {
+        let lease = Duration::from_secs(1);
+        let usage = |time, bytes| Usage { time, bytes };
+        assert!(usage(lease / 10, 0).is_affordable(lease));
+        assert!(!usage(lease * cores() as u32, 0).is_affordable(lease));
+        assert!(!usage(lease / 10, 1 << 50).is_affordable(lease));
+    }
+
+    #[test]
     fn lag_stops_new_cases_but_never_the_first_few() {
         let mut capacity = Capacity {
             jobs: 10,
             cores: 2,
             worker_bytes: 0,
+            lease: Duration::from_secs(1),
             starts_per_case: 2.0,
             last_start: Instant::now(),
             peak: 10,
@@ -115,5 +158,7 @@ mod tests {
         assert!(capacity.has_room(9, 2, idle) && !capacity.has_room(9, 3, idle));
         assert!(capacity.halve() && !capacity.has_room(5, 0, idle));
         assert!(!capacity.halve() && capacity.has_room(4, 0, idle));
+        capacity.lease = Duration::from_secs(30);
+        assert!(capacity.has_room(FEWEST, 0, busy));
     }
 }

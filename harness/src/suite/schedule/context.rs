@@ -10,6 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::pool::Pool;
 use super::recordings::Recording;
 use super::rivals::Rivals;
+use super::spare::SpareServers;
 use crate::suite::cases::Lock;
 use crate::suite::driver::Cluster;
 use crate::suite::options::Options;
@@ -22,6 +23,7 @@ pub(super) struct Context {
     /// The rivals of the attempts with a longer lease.
     pub slow_rivals: Rivals,
     pub victims: Pool,
+    pub spare: SpareServers,
     pub dir: PathBuf,
     /// How many attempts have started.
     pub started: AtomicUsize,
@@ -37,6 +39,7 @@ impl Context {
         cluster: Arc<Cluster>,
         lock: Lock,
         rivals: Rivals,
+        spare: SpareServers,
         dir: &Path,
         recorded: UnboundedSender<Recording>,
     ) -> Context {
@@ -47,6 +50,7 @@ impl Context {
             rivals,
             slow_rivals: Rivals::new(dir.join("logs")),
             victims: Pool::default(),
+            spare,
             dir: dir.into(),
             started: AtomicUsize::default(),
             starting: AtomicUsize::default(),
@@ -54,9 +58,8 @@ impl Context {
         }
     }
 
-    /// Gives the next case fresh processes.
-    pub(super) async fn retire_processes(&self) {
-        self.victims.clear();
+    /// Gives the next case fresh rivals.
+    pub(super) async fn retire_rivals(&self) {
         self.rivals.retire().await;
         self.slow_rivals.retire().await;
     }

@@ -59,10 +59,11 @@ pub(in crate::suite) async fn discover(
         log: &dir.join("logs/probe.log"),
     };
     let is_fixed = setting.has_fixed_lease();
-    let ttl = match options.ttl {
+    let fixed = match options.ttl {
         None if is_fixed => setting.fixed_lease().await?,
-        ttl => ttl,
+        _ => None,
     };
+    let ttl = options.ttl.or(fixed.map(|fixed| fixed.lease));
     let may_choose = ttl.is_none() && !is_fixed;
     let mut probe = match setting.examine(ttl, 1).await {
         // A client may reject a grant whose lease ended before its response arrived.
@@ -76,7 +77,19 @@ pub(in crate::suite) async fn discover(
         let longer = setting.examine(Some(probe.needed_lease), 3).await;
         probe = longer.map_err(|failure| failure.why)?;
     }
+    if let Some(FixedLease { lease, lasted }) = fixed {
+        let expiry = &probe.driver.lock.measured.expiry;
+        let _ = expiry.set(Some(lasted.div_duration_f64(lease)));
+    }
     Ok(probe)
+}
+
+/// The lease of a command that is not told which one to request.
+#[derive(Clone, Copy)]
+struct FixedLease {
+    lease: Duration,
+    /// For how long the lock of a killed command stayed taken.
+    lasted: Duration,
 }
 
 /// Why an examination has failed.
@@ -233,8 +246,8 @@ impl Setting<'_> {
         lock.shows_name = (0..probe.worker.proxy().addresses().len()).any(is_asked);
     }
 
-    /// Measures the lease of a command that is not told which one to request.
-    async fn fixed_lease(&self) -> Result<Option<Duration>, String> {
+    /// Measures the command's own lease. There is none if it cannot acquire a free lock.
+    async fn fixed_lease(&self) -> Result<Option<FixedLease>, String> {
         const LONGEST: Duration = Duration::from_secs(90);
         let lock = Lock::of_service(self.cluster.facts.clone(), self.cluster.endpoints(), None);
         let mut driver = self.open(&lock, 0).await?.driver;
@@ -249,7 +262,7 @@ impl Setting<'_> {
         eprintln!(
             "The command's lease lasts about {lease:?}. A command that takes {{ttl}} is tested faster."
         );
-        Ok(Some(lease))
+        Ok(Some(FixedLease { lease, lasted }))
     }
 }
 

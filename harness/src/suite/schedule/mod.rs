@@ -20,6 +20,7 @@ mod recordings;
 mod rivals;
 mod seating;
 mod session;
+mod spare;
 mod waiting;
 
 pub(super) use self::session::test;

@@ -193,13 +193,16 @@ impl Schedule {
     /// that was not reached waits until the machine is quiet. Its retries mostly sleep, so a few of
     /// them run at once. The retry of a basic case holds up all others, which would only repeat it.
     fn next(&self) -> Option<usize> {
-        if self.running.values().any(|(case, ..)| case.is_alone()) {
+        let mut running = self.running.values();
+        if running.any(|(case, round, _)| round.is_alone(case, &self.cx)) {
             return None;
         }
         let is_held_up = (self.unfinished()).any(|(c, round)| c.is_basic() && round > Round::First);
-        let may_start = |case: &Case| !case.is_alone() && (case.is_basic() || !is_held_up);
+        let may_start = |Entry { case, round, .. }: &Entry| {
+            !round.is_alone(case, &self.cx) && (case.is_basic() || !is_held_up)
+        };
         let entries = self.waiting.entries();
-        let at = entries.iter().position(|entry| may_start(&entry.case))?;
+        let at = entries.iter().position(may_start)?;
         let retries = FEWEST.max(entries.len() / FEWEST);
         let needs_quiet = entries[at].round != Round::First && !self.cx.lock.mostly_sleeps();
         (!needs_quiet || self.running.len() < retries).then_some(at)
@@ -214,15 +217,9 @@ impl Schedule {
 
     fn start(&mut self, at: usize) {
         let Entry { case, round, .. } = self.waiting.remove(at);
-        let (cx, starting, own) = (self.cx.clone(), Starting::new(&self.cx), case.clone());
-        let task = self.tasks.spawn(async move {
-            // The case of `--case` must not depend on those that led to it.
-            let cases = &cx.options.cases;
-            if cases.is_single() && cases.has(&own.id()) && own.operation() != own.records() {
-                cx.retire_processes().await;
-            }
-            attempt::run(starting, &own, round).await
-        });
+        let (starting, own) = (Starting::new(&self.cx), case.clone());
+        let attempt = async move { attempt::run(starting, &own, round).await };
+        let task = self.tasks.spawn(attempt);
         self.running.insert(task.id(), (case, round, task));
         self.capacity.started(self.running.len());
     }
@@ -294,8 +291,11 @@ impl Schedule {
 
     fn ended(&mut self, case: Case, mut attempt: Attempt) {
         let result = &attempt.result;
-        let was_alone = self.cx.options.cases.is_single();
-        if let Some(next) = attempt.round.next().filter(|_| attempt.needs_retry()) {
+        // The holds of a command share no process, and no load can disturb a long lease.
+        let is_isolated = self.cx.lock.is_command && self.cx.lock.mostly_sleeps();
+        let was_alone = self.cx.options.cases.is_single()
+            || (is_isolated && self.cx.known(result, true).is_none());
+        if let Some(next) = attempt.retry() {
             attempt::set_aside(&self.cx, &mut attempt.result);
             self.waiting.push(case, next, &self.cx.lock);
         } else if result.known.is_some() || (was_alone && confirm::is_safety_violation(result)) {
@@ -396,9 +396,13 @@ impl Schedule {
     }
 
     /// Whether the undisturbed `acquire`, `renew` or `release` has no result that counts yet. Until
-    /// then, any other failure may only be a repetition of theirs.
+    /// then, any other failure may only be a repetition of theirs. With `--fail-fast`, a failure
+    /// that counts does not wait for their retries, because their first attempts would have
+    /// shown it.
     fn awaits_basics(&self) -> bool {
-        self.unfinished().any(|(case, _)| case.is_basic())
+        let is_hurried = self.cx.options.fail_fast && !self.broken.is_empty();
+        let is_awaited = |round| round == Round::First || !is_hurried;
+        (self.unfinished()).any(|(case, round)| case.is_basic() && is_awaited(round))
     }
 
     /// Whether a basic case has failed, and must still be confirmed.

@@ -1,6 +1,6 @@
 //! Finds the processes of a case, and seats their clients in its driver.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use fencepost_workloads::protocol::Hello;
 
 use super::context::Context;
 use super::pool::Victim;
-use super::rivals::Seats;
+use super::rivals::{Rivals, Seats};
 use crate::suite::cases::Actor::{self, A, A2, B, D};
-use crate::suite::cases::{Action, Case, LONG_LEASE, Lease, Lock};
+use crate::suite::cases::{Action, Case, LONG_LEASE, Lease, Lock, Need};
 use crate::suite::driver::{Cluster, Driver, Worker, WorkerSpec};
 
 /// A fractional lease exceeds the usual one by this much. Both truncation and rounding to whole
@@ -51,12 +51,14 @@ impl Cast {
     }
 }
 
-/// What an attempt demands of its processes.
-#[derive(Clone, Copy, PartialEq)]
+/// What an attempt demands of its processes. Only with `Any` can A's have served another case.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Demand {
     Any,
     Fresh,
     LongerLease,
+    /// Fresh processes, on servers that no other case uses.
+    SpareServers,
 }
 
 /// A driver with all clients of the case, whose folder is `dir`.
@@ -68,18 +70,25 @@ pub(super) async fn open(
 ) -> Result<(Driver, Cast), String> {
     let number = cx.started.fetch_add(1, Ordering::Relaxed) + 1;
     let name = format!("fp{}-{number:04}", cx.cluster.run_id);
-    let has_usual_rivals = demand != Demand::LongerLease || cx.lock.has_fixed_lease;
-    let (lock, rivals) = if has_usual_rivals {
-        (cx.lock.clone(), &cx.rivals)
-    } else {
-        let needed = TELLING_LEASE.div_duration_f64(cx.lock.lease).ceil() as u32;
-        let factor = LONGER_LEASE.max(needed);
-        (cx.lock.with_longer_lease(factor), &cx.slow_rivals)
-    };
     // A gate counts these folders to show the progress.
     std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-    let rivals = rivals.seats(&cx.cluster, &lock).await?;
-    let mut driver = Driver::new(&lock, &name, Some(cx.cluster.clone()));
+    let (mut cluster, mut lock) = (cx.cluster.clone(), cx.lock.clone());
+    let other_rivals = match demand {
+        Demand::LongerLease if !lock.has_fixed_lease => {
+            let needed = TELLING_LEASE.div_duration_f64(lock.lease).ceil() as u32;
+            lock = lock.with_longer_lease(LONGER_LEASE.max(needed));
+            Some(&cx.slow_rivals)
+        }
+        Demand::SpareServers => {
+            cluster = cx.spare.start(&cluster, dir).await?;
+            Some(&Rivals::new(dir.join("logs")))
+        }
+        _ => None,
+    };
+    let has_usual_rivals = other_rivals.is_none();
+    let rivals = other_rivals.unwrap_or(&cx.rivals);
+    let rivals = rivals.seats(&cluster, &lock).await?;
+    let mut driver = Driver::new(&lock, &name, Some(cluster.clone()));
     let (of_a, of_b) = leases(case, &lock);
     // A worker that takes its lease from `init` needs a process for each length of lease.
     let in_init = |ttl| if lock.takes_any_lease { lock.ttl } else { ttl };
@@ -93,15 +102,13 @@ pub(super) async fn open(
         }
         None => {
             let log = cx.dir.join(format!("logs/worker-{number:04}.log"));
-            let (worker, _) = start(&cx.cluster, &mut driver, A, in_init(of_a), &log).await?;
-            Victim {
-                worker,
-                activity: driver.activity.clone(),
-                log,
-                logged: 0,
-            }
+            new_victim(&cluster, &mut driver, in_init(of_a), log).await?
         }
     };
+    // The idle processes would carry what a restart does to them into later cases.
+    if demand != Demand::SpareServers && case.needs().contains(&Need::OwnServers) {
+        cx.victims.clear();
+    }
     let has_dead_holder = case.actions(&lock).contains(&Action::Kill(D));
     for (actor, ttl, needs_process) in [
         (B, of_b, in_init(of_b) != lock.ttl),
@@ -109,7 +116,7 @@ pub(super) async fn open(
     ] {
         if needs_process {
             let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
-            start(&cx.cluster, &mut driver, actor, ttl, &log).await?;
+            start(&cluster, &mut driver, actor, ttl, &log).await?;
         }
     }
     rivals.assign(&mut driver);
@@ -122,6 +129,21 @@ pub(super) async fn open(
         has_usual_rivals,
     };
     Ok((driver, cast))
+}
+
+async fn new_victim(
+    cluster: &Cluster,
+    driver: &mut Driver,
+    ttl: Option<Duration>,
+    log: PathBuf,
+) -> Result<Victim, String> {
+    let (worker, _) = start(cluster, driver, A, ttl, &log).await?;
+    Ok(Victim {
+        worker,
+        activity: driver.activity.clone(),
+        log,
+        logged: 0,
+    })
 }
 
 /// The leases that A and B request.

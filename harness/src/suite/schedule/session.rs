@@ -7,11 +7,12 @@ use std::time::Instant;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
 use indicatif::ProgressBar;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, Usage};
 use super::context::Context;
 use super::progress::Progress;
 use super::queue::Schedule;
 use super::rivals::Rivals;
+use super::spare::SpareServers;
 use super::{calibrate, confirm, diagnose, discover};
 use crate::suite::cases::selection::{self, Selection};
 use crate::suite::cases::{Lock, plan};
@@ -29,9 +30,6 @@ const EXTERNAL_JOBS: usize = 24;
 /// The same for a command with a long lease, which has connections only while it runs.
 const SLEEPING_JOBS: usize = 256;
 
-/// How many leases a typical case lasts.
-const CASE_LEASES: f64 = 4.0;
-
 /// Runs the cases, and returns their results.
 pub(in crate::suite) async fn test(
     options: Options,
@@ -47,11 +45,12 @@ pub(in crate::suite) async fn test(
     let preparing = async {
         bar.set_message("starting the servers");
         let cluster = Arc::new(Cluster::start(&options, system, testbed, run_id, dir).await?);
+        let servers = Usage::of(testbed.nodes.iter().flat_map(|node| node.pids()));
         bar.set_message("starting the worker");
         let probe = discover::discover(&cluster, &options, &rivals, dir).await;
-        Ok::<_, RunError>((probe.map_err(RunError::Setup)?, cluster))
+        Ok::<_, RunError>((probe.map_err(RunError::Setup)?, cluster, servers))
     };
-    let (probe, cluster) = tokio::select! {
+    let (probe, cluster, servers) = tokio::select! {
         prepared = preparing => prepared?,
         Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
     };
@@ -59,22 +58,15 @@ pub(in crate::suite) async fn test(
     let mut results = empty_results(&options, &lock, bar);
     results.library = source::library(&probe.driver.sent_from);
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
-    let capacity = Capacity::new(
-        jobs(&options, &lock, system),
-        &probe.worker,
-        lock.leases(CASE_LEASES),
-    );
+    let capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
     let own_lists = options.cases.lists(&lock).map_err(RunError::Wrong)?;
     let (recorded, recordings) = tokio::sync::mpsc::unbounded_channel();
-    let cx = Arc::new(Context::new(options, cluster, lock, rivals, dir, recorded));
+    let spare = SpareServers::new(&options, servers.is_affordable(lock.lease));
+    let cx = Context::new(options, cluster, lock, rivals, spare, dir, recorded);
+    let cx = Arc::new(cx);
     bar.set_message("cases");
-    let mut schedule = Schedule::new(
-        cx.clone(),
-        capacity,
-        recordings,
-        Progress::new(bar),
-        own_lists,
-    );
+    let progress = Progress::new(bar);
+    let mut schedule = Schedule::new(cx.clone(), capacity, recordings, progress, own_lists);
     let calibration = async {
         let calibrated = calibrate::calibrate(probe.driver, may_be_delayed).await;
         calibrated.map_err(RunError::Wrong)?;
@@ -86,6 +78,7 @@ pub(in crate::suite) async fn test(
         Some(()) = interrupts.recv() => Ok((false, true)),
     };
     schedule.stop().await;
+    cx.spare.stop().await;
     results.failure = exited_server(testbed).await.or(schedule.failure.take());
     results.skipped_larger = schedule.has_skipped;
     results.operations = schedule.recorded.operations();
