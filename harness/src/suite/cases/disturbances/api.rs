@@ -1,4 +1,5 @@
-//! What a disturbance is. Each disturbance imports all of this.
+//! The `Disturbance` trait: a fault that hits one request of A, the client under test. Each
+//! disturbance imports this whole module, including its helpers.
 
 pub(super) use crate::proxy::StopAt;
 pub(super) use crate::suite::cases::action::Action::{self, *};

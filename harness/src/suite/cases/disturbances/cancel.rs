@@ -1,4 +1,5 @@
-//! Finds a cancelled acquire that keeps the lock.
+//! Lets the server apply a request, and cancels the acquire before the response arrives. This
+//! exposes a cancelled acquire that keeps the lock.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds an owner check that is not atomic, and a lease that is counted from the response.
+//! Delays a request or its response until the lease has expired. A late request exposes an owner
+//! check that is not atomic, and a late response exposes a lease that is counted from the response.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds an error reply that is taken for a success, or that corrupts the client's state.
+//! Gives a request an error reply instead of applying it, and optionally does so for a whole lease.
+//! This exposes a client that takes the error for a success, or whose state the error corrupts.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds a check and a write that are not atomic, and lost wake-ups.
+//! Holds a request back while a rival tries to acquire the lock or releases it. This exposes a
+//! check and a write that are not atomic, and lost wake-ups.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Makes what an earlier request has read stale, although the lock is free again.
+//! Holds a request back while a rival acquires and releases the lock. This exposes an acquire that
+//! relies on an earlier read, which is now stale although the lock is free again.
 
 use super::api::*;
 

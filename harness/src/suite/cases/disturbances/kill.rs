@@ -1,4 +1,5 @@
-//! Finds an operation that can leave a lock without an expiry.
+//! Kills the client just before a request reaches the server, or just after it is applied. This
+//! exposes an operation that can leave a lock without an expiry.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds a release that can free a later hold of the same client.
+//! Resets the connection of a release request, and delivers the request after the client has
+//! acquired the lock again. This exposes a release that can free the same client's later hold.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! What can happen to a request. See docs/internals/adding-a-disturbance.md.
+//! The disturbances: faults that hit one request of the client under test, such as a delay or a
+//! reset. See docs/internals/adding-a-disturbance.md.
 
 mod api;
 mod cancel;

@@ -1,4 +1,5 @@
-//! Finds a call without a timeout.
+//! Leaves a request without a response, and keeps its connection open. This exposes a call without
+//! a timeout.
 
 use super::api::*;
 

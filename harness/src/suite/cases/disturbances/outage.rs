@@ -1,4 +1,5 @@
-//! Finds a holder that ignores failed renewals.
+//! Fails a request and all later ones for a whole lease, by closing the client's connections and
+//! refusing new ones. This exposes a holder that ignores failed renewals.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds swallowed errors, unsafe clean-up, and retries that are not idempotent.
+//! Drops a request or its response, and resets the connection. This exposes swallowed errors,
+//! unsafe clean-up, and retries that are not idempotent.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds a lease that is counted from a response that came within the timeout.
+//! Delays a response by almost half a lease, and then blocks all further requests. This exposes a
+//! client that counts its lease from a response that was slow but came within its timeout.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Finds a quorum client that does not count the time that all its requests took together.
+//! Delays the response of each server, and then blocks all further requests. This exposes a quorum
+//! client that does not subtract the total time of its requests from its lease.
 
 use super::api::*;
 
