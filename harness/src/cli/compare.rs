@@ -1,4 +1,4 @@
-//! `fencepost compare`: runs, or results of many, side by side.
+//! `fencepost compare`: shows the differences between tests, runs, gates or matrices.
 
 mod findings;
 

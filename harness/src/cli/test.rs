@@ -1,4 +1,4 @@
-//! `fencepost test`.
+//! `fencepost test`: finds bugs in a lock client by disturbing each of its requests.
 
 mod thorough;
 

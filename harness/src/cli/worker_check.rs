@@ -1,4 +1,4 @@
-//! `fencepost worker-check`.
+//! `fencepost worker-check`: checks that a worker follows the worker protocol.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
-//! The names of the user's own servers. A run reaches such a server at an address of the relay, but
-//! the server still announces itself under one of these names.
+//! Records the host names and IP addresses of the user's own servers. A run reaches such a server
+//! through the forwarder in `relay.rs`, but the server still announces one of these names.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 

@@ -1,4 +1,4 @@
-//! Ends the children of a worker when the controller ends, even if that is killed.
+//! Kills the children of a worker when the controller exits, even if the controller is killed.
 //!
 //! The parent-death signal reaches only the worker itself. A pipe can signal a whole process group:
 //! the kernel notifies the owner of one end when the other end is closed. The controller holds both

@@ -1,4 +1,5 @@
-//! What a proxy has seen, and the request that it is waiting for.
+//! Records the requests and responses that pass through a proxy, and recognises the request at
+//! which the proxy must stop the traffic.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};

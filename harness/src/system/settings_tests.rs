@@ -1,4 +1,4 @@
-//! No server is started with a setting that docs/reference/services.md does not name.
+//! Tests that docs/reference/services.md names every setting with which a server is started.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

@@ -1,5 +1,5 @@
-//! The promises that only `fencepost test` uses. The released type `Promises` cannot get another
-//! field, so they are taken out of the response to `init` before that is parsed.
+//! Reads the promises that only `fencepost test` uses. The released type `Promises` cannot get
+//! another field, so they are removed from a worker's response to `init` before it is parsed.
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TestPromises {

@@ -1,4 +1,5 @@
-//! Leases that belong to a session and not to a grant.
+//! Computes keepalive times and a grant's remaining lease, for services whose lease belongs to a
+//! client's session and not to one grant.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Operations that stopped at a point and wait for `go`.
+//! Suspends an operation at a named point, such as `before-store-write`, until the controller sends
+//! `go`.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,5 @@
-//! Checks a history file: as a stream if the reader knows all its fields, or else as logs.
+//! Checks a history file. The file is streamed if the history reader knows its format and all its
+//! fields. Otherwise it is imported as an application log.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};

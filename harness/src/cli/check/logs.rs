@@ -1,7 +1,8 @@
-//! The verdict on an application log, in which a missing line proves nothing.
+//! Checks an application log. Lines may be missing, so an absent release does not prove an overlap.
 //!
-//! The log is first checked as it is written. A violation stands only if it remains when every hold
-//! ends at the last line that shows its holder, or if a stated lease still ran.
+//! The log is first checked as it is written. A violation is reported only if it remains when each
+//! unreleased hold ends at the last line that shows its holder, or if a logged lease was still
+//! running.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Rewrites the responses in which Redis and MongoDB tell a client where to connect.
 //!
-//! Other responses are never changed, because a lock's owner may contain the same host name. A
-//! response is rewritten only as far as one read has it.
+//! Other responses are never changed, because a lock's owner may contain the same host name. Each
+//! socket read is rewritten on its own, so a string or message that spans two reads is missed.
 
 use super::bson::{self, OP_MSG, OP_REPLY};
 use super::input::{Fields, little_endian};

@@ -1,4 +1,4 @@
-//! A case: its name, its actions, and its place among the others.
+//! One case of `fencepost test`: its name, its actions, and how it relates to other cases.
 
 use std::cmp::Reverse;
 

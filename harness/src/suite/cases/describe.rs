@@ -1,4 +1,4 @@
-//! The sentence with which a case's evidence names each action.
+//! Describes each action in a sentence, for the evidence that a case saves.
 
 use std::fmt;
 use std::time::Duration;

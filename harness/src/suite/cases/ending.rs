@@ -1,4 +1,5 @@
-//! The end of every case. It exposes the state that the case has left in A or on the servers.
+//! The actions that end every case. They use the lock again, to expose bad state that the case has
+//! left on the servers or in A, the client under test.
 
 use fencepost_history::Mode;
 

@@ -1,6 +1,7 @@
-//! Generates every valid list of moves up to a length, as CrashMonkey does for file systems.
+//! Generates a case for every valid list of moves up to a length, as CrashMonkey does for file
+//! systems. A move is one step of one client, such as `A.acquire`.
 //!
-//! A list is skipped if it mirrors another, or if its moves cannot affect each other.
+//! A list is skipped if it only swaps A and B in another, or if its moves cannot affect each other.
 
 use fencepost_history::Mode;
 

@@ -1,4 +1,5 @@
-//! The state of a running case, and the one way to wait for evidence.
+//! The `Driver` type, which holds the state of a running case. Its `wait` method is the only way to
+//! wait for the evidence that an action took place.
 
 use std::fmt::Display;
 use std::sync::Arc;

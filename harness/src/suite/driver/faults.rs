@@ -1,4 +1,5 @@
-//! The faults of a case and their events, and the actions that hit processes, clocks or servers.
+//! Records a case's faults in its history, and implements the actions that pause or kill a worker,
+//! skew its clock, or restart the servers.
 
 use std::time::Duration;
 

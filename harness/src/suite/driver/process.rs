@@ -1,4 +1,4 @@
-//! What the driver needs of a worker process, and what it hears from one.
+//! The driver's interface to a worker process, and the reports that a worker sends back.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,7 +1,7 @@
-//! Tells which of the two clients of a process a line of its trace is about.
+//! Attributes each line of a case's trace to one of the two clients in a worker process.
 //!
-//! The proxy and the worker's events name only the process. A line is the second client's if that
-//! one alone was in a call or held a lock.
+//! The proxy and the worker's events name only the process. A line is attributed to the second
+//! client if only that client was in a call or held a lock.
 
 use std::collections::BTreeSet;
 

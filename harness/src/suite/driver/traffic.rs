@@ -1,4 +1,5 @@
-//! The actions of A's proxy. Their evidence is the proxy's own record.
+//! The actions with which the proxy holds, delivers or drops the traffic of A, the client under
+//! test. The proxy's own record is the evidence that they took place.
 
 use std::ops::Range;
 use std::time::Instant;

@@ -1,4 +1,5 @@
-//! Tells a lock that stays taken from a free lock that one client cannot get.
+//! Decides whether an acquire was refused because the lock stayed taken, or because that one client
+//! could not get a free lock.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The calls and faults of a case up to its failure, and which operation they point to.
+//! Reads the calls and faults of a case up to its failure, to find the operation that caused it.
 
 use std::path::Path;
 

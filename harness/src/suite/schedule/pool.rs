@@ -1,4 +1,4 @@
-//! The processes of A that wait for their next case.
+//! A pool of idle worker processes for A, the client under test, which later cases reuse.
 //!
 //! Starting a worker costs far more processor time than a case does. The ending of a passed case
 //! has shown that its clients work, so they can go on with a new lock. A retry, a recording and the

@@ -1,4 +1,5 @@
-//! The requests of the undisturbed operations, from which the request cases follow.
+//! Stores the requests that each operation sends when it is not disturbed. The cases that disturb
+//! one request are derived from them.
 
 use fencepost_history::Mode;
 use fencepost_reports::suite::Recorded;

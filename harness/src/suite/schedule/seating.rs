@@ -1,4 +1,4 @@
-//! Finds the processes of a case, and seats their clients in its driver.
+//! Starts or reuses the worker processes of a case, and registers their clients with its driver.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

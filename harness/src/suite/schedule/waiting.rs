@@ -1,4 +1,4 @@
-//! The cases that have not started yet, in the order in which they should.
+//! The cases that have not started yet, ordered by priority.
 
 use super::attempt::Round;
 use crate::suite::cases::{Case, Lock};

@@ -1,4 +1,4 @@
-//! What the author of a worker implements, and what it is given.
+//! The `Lock` trait, which the author of a worker implements, and the types that it uses.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,5 +1,5 @@
-//! Records buggy clients as a run would. The expected check must detect each bug, and pass the
-//! correct version.
+//! Tests that the expected check detects each seeded bug, and passes the correct version. The
+//! clients' calls are recorded as they would be in a run.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

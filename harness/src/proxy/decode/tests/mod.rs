@@ -1,4 +1,5 @@
-//! Each example is also decoded in random pieces, and with random damage.
+//! Helpers for the decoder tests. They compare a decoded conversation with its expected transcript,
+//! and decode it again in random pieces and with random damage.
 
 #![allow(clippy::unwrap_used)]
 

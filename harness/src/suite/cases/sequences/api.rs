@@ -1,4 +1,4 @@
-//! What a hand-written sequence is. Each file of sequences imports all of this.
+//! The `Sequence` type: a hand-written case. Each file of sequences imports this whole module.
 
 pub(super) use fencepost_history::Mode;
 

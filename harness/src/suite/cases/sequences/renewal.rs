@@ -1,4 +1,5 @@
-//! Sequences in which something meets a renewal, or the response to a release.
+//! Sequences in which a crash, an outage or a release follows or overlaps a renewal, or in which a
+//! second caller acquires the lock before the response to a release arrives.
 
 use super::api::*;
 use crate::proxy::StopAt;
