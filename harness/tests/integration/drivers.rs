@@ -1,4 +1,5 @@
-//! Locks on real drivers, which react to the proxy's error replies and to announced addresses.
+//! Tests locks that use real database drivers, such as PyMongo. The drivers must cope with the
+//! proxy's error replies, and stay on the proxy when a server announces its address.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};

@@ -1,5 +1,5 @@
-//! The worker kits: a lock client of each language against the service that this program brings.
-//! Nothing is fetched.
+//! Tests the worker kit of each language, mostly against the built-in raftlock or Redis. The tests
+//! download nothing.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! What every kit must tolerate. Each worker in `tests/workers/noisy/` replaces the one that `init`
-//! writes.
+//! Tests that every kit tolerates a lock that prints to standard output and grants re-entries. Each
+//! worker in `tests/workers/noisy/` replaces the one that `init` writes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,5 @@
-//! Settings are read as people type them, and nonsense is refused.
+//! Tests that settings such as durations and sizes accept the usual notations, and that invalid
+//! values are refused.
 
 use std::fs;
 use std::process::Output;

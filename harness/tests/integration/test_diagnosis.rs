@@ -1,4 +1,5 @@
-//! One bug gives one finding, which leads with the case and the fix that fit it.
+//! Tests that `fencepost test` reports one bug as one finding, with the most relevant case first
+//! and the right suggested fix.
 
 use crate::common::*;
 use crate::test_command::test_command;

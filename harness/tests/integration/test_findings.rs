@@ -1,4 +1,5 @@
-//! What a team does with the results of `fencepost test`.
+//! Tests how `fencepost test` reports findings, accepts known ones and repeats cases, and how it
+//! handles a frozen or crashed worker and a killed controller.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! What `worker-check` must accept.
+//! Tests `fencepost worker-check` with a blocking acquire, a worker for the wrong service, and a
+//! worker that prints a password.
 
 use crate::common::*;
 

@@ -1,4 +1,4 @@
-//! Finding and diagnosing the engine. Every socket here is a mock.
+//! Tests how Fencepost finds the Docker engine and diagnoses its problems. Every socket is a mock.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;

@@ -1,5 +1,5 @@
-//! Images with the paths, users, volumes and entrypoints of the official ones, made by rearranging
-//! Debian's packages.
+//! Tests runs on images that have the paths, users, volumes and entrypoints of the official Docker
+//! images. The tests build them by rearranging Debian's packages.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! The real engine pulls from a private registry on loopback.
+//! Tests pulling images with a real Docker engine from a private registry on loopback.
 
 use std::collections::HashMap;
 use std::io::Write;

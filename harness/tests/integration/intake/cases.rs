@@ -1,4 +1,5 @@
-//! One case a kind: a text, its arguments, the exit code and what must be said.
+//! A table of inputs for `fencepost check`. Each case has a file's text, the arguments, and the
+//! expected exit code and output.
 
 use super::{Case, STALE, case, events};
 

@@ -1,4 +1,5 @@
-//! One lock history gets one verdict, in every format, field naming and time notation.
+//! Tests that a random lock history gets the same verdict in every format, field naming and time
+//! notation.
 
 use fencepost_testkit::Rng;
 

@@ -1,5 +1,5 @@
-//! Logs with lines that are missing, repeated, out of order or cut: a violation needs lines that
-//! show it, and a pass needs a handoff.
+//! Tests logs whose lines are missing, repeated, out of order or truncated. A violation is reported
+//! only if lines show it, and a log passes only if some lock changed owners.
 
 use std::io::Write;
 

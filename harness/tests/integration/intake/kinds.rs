@@ -1,4 +1,5 @@
-//! More kinds of what others write: order, numbers, answers, damage, names.
+//! More cases like those in `cases.rs`, for histories from other tools: the order of events,
+//! numbers, responses, damaged input and names.
 
 use super::{Case, STALE, case, events};
 

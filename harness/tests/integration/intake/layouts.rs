@@ -1,5 +1,5 @@
-//! The default layouts of loggers and collectors give the true verdict without options, and no
-//! other layout gives the opposite verdict.
+//! Tests that `fencepost check` reads the default line formats of loggers and log collectors
+//! without options, and that no other format gives the opposite of the true verdict.
 
 use fencepost_testkit::Rng;
 

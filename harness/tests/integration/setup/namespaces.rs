@@ -1,4 +1,4 @@
-//! Runs by a user other than root on a machine that refuses namespaces.
+//! Tests `run` and `doctor` as a user other than root, on a machine that refuses namespaces.
 
 use std::fs;
 use std::os::unix::fs::chown;

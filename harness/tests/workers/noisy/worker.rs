@@ -1,4 +1,6 @@
-//! Prints in every way, and grants every request as a re-entry. Its guard needs the runtime.
+//! A test worker that the Rust kit must tolerate (see `noisy_workers.rs`). It writes to standard
+//! output from `main`, from its lock and from a child process. It grants every acquire of a client
+//! to the same owner, as a re-entry. Dropping its guard panics outside a Tokio runtime.
 
 use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
 
