@@ -1,4 +1,5 @@
-//! Checks the records of a reader in one pass, and notes whether they have leases.
+//! Checks a history against a built-in model in one pass, while a `Reader` reads it. For
+//! `fenced-mutex-leased`, it also reports whether the history has leases.
 
 use std::cell::Cell;
 

@@ -1,4 +1,6 @@
-//! Gives each event a distinct stamp. Events of equal rank stay concurrent.
+//! Gives each event a distinct *stamp*, its position in real-time order. If events are simultaneous
+//! (of equal `rank`), invocations come first, so that their operations stay concurrent. The events
+//! of one process always keep their order.
 
 use std::borrow::Borrow;
 

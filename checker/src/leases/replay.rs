@@ -1,4 +1,4 @@
-//! Gives the events of one lock to the checks of a run.
+//! Replays one lock's events from an external history through the checks that `fencepost run` uses.
 
 use std::sync::Arc;
 

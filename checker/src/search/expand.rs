@@ -1,4 +1,5 @@
-//! Computes the frontier after the next return from the frontier before it.
+//! One step of the search: advances the frontier (the configurations that explain the history so
+//! far) past the next return of an operation.
 
 use rayon::prelude::*;
 

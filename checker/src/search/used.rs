@@ -1,4 +1,4 @@
-//! Interns the sets of optional operations that have taken effect.
+//! Interns the sets of optional operations (those of unknown outcome) that have taken effect.
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;

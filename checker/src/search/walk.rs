@@ -1,5 +1,6 @@
-//! The main loop of the search. It walks the history with a narrow frontier, and backtracks with a
-//! wider one if that fails.
+//! The main loop of the search. At each return it keeps only a limited number of the configurations
+//! that explain the history so far. If none of those can explain a later return, it backtracks and
+//! keeps more. It reports a violation only if it has omitted none.
 
 use super::bounds::{Bounds, Stop};
 use super::config::{Config, set};

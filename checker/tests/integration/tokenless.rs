@@ -1,4 +1,4 @@
-//! A user's lock that returns no fencing token.
+//! Tests which checks are waived for a user's lock that returns no fencing token.
 
 use fencepost_checker::judge::{Live, NO_TOKEN, judge};
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};

@@ -1,7 +1,7 @@
-//! The `output_empty` field of a `lost` event: the last moment at which the controller found the
-//! worker's output empty before it read that event.
+//! The `output_empty` field of a `lost` event (a worker's report that it gave up a grant): the last
+//! moment at which the controller found no unread output from the worker before it read that event.
 //!
-//! A worker writes `lost` before it frees a lock, so it had freed nothing by that moment.
+//! A worker writes `lost` before it frees a lock, so it had not freed the lock by that moment.
 
 use super::decode::stamp;
 use super::encode::stamp_value;

@@ -1,4 +1,6 @@
-//! `freed-in-time`: a lock that nobody can hold must be granted. The class says why it was not.
+//! `freed-in-time`: a lock that nobody can still hold must be granted. A violation's class says
+//! whether the lock outlived its holder or an operation of unknown outcome (`orphan`), was refused
+//! after its release (`leak`), or reached a waiter too late (`wakeup`).
 
 use fencepost_history::{F, RunFile};
 

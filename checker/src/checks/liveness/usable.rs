@@ -1,4 +1,5 @@
-//! `usable`: while no fault is active or recent, a lock must work.
+//! `usable`: while no fault is active or recent, a lock must not be lost, stay taken after its
+//! release, be refused while it is free, or keep a waiter too long.
 //!
 //! Polling is not a bug, so the time limits come from the client's own [`Baseline`].
 

@@ -1,5 +1,6 @@
-//! A write reached the store after its lease had expired and another client had been granted the
-//! lock. Whether the store accepted it does not matter. Only a fencing token can make it harmless.
+//! `lease-overrun`: violated if a write reached the store after its lease had expired and another
+//! client had been granted the lock. Whether the store accepted the write does not matter. Only a
+//! fencing token can make it harmless.
 
 use fencepost_history::{EventType, Refusal, RunFile};
 

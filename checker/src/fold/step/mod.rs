@@ -1,4 +1,4 @@
-//! How each event changes the fold.
+//! Updates the state of the locks (`Fold`) for each event of a history.
 
 mod notices;
 mod operations;

@@ -1,4 +1,4 @@
-//! How the events of workers, the nemesis and the controller change the fold.
+//! Updates the state of the locks (`Fold`) for events of workers, the nemesis and the controller.
 
 use fencepost_history::body::{Body, Claim, Phase, PointState, Told};
 use fencepost_history::{Event, F, FaultKind};

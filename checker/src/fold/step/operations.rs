@@ -1,4 +1,4 @@
-//! How the invocations and completions of clients change the fold.
+//! Updates the state of the locks (`Fold`) for the invocations and completions of clients.
 
 use fencepost_history::body::{Body, Call, Granted};
 use fencepost_history::stamp::nanos;

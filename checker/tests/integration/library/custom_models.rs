@@ -1,4 +1,5 @@
-//! Partitions, nondeterministic steps and equal timestamps, compared with the oracle.
+//! Tests the checker with a user's own models: independent partitions of a history,
+//! nondeterministic steps, equal timestamps and `Recorder`. A brute-force search is the oracle.
 
 use std::sync::Mutex;
 

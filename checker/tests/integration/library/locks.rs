@@ -1,4 +1,4 @@
-//! The lock checks without a run folder.
+//! Tests the lock checks on events that are recorded in memory, without a run folder.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

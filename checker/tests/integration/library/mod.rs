@@ -1,4 +1,4 @@
-//! The checker as a library inside a user's tests.
+//! Tests the checker's library API, as a user's own tests would call it.
 
 mod custom_models;
 mod locks;

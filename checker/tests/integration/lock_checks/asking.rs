@@ -1,5 +1,5 @@
-//! More script steps, and helpers that query the results, for tests of the liveness checks and the
-//! fold.
+//! Extends the history builder `Script` with more steps and with assertions on the results, for
+//! tests of the liveness checks and of `Fold`.
 
 use fencepost_checker::judge::Live;
 use fencepost_checker::verdict::Verdict;

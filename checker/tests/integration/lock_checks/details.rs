@@ -1,4 +1,4 @@
-//! The grants, the operation and the faults that a finding carries.
+//! Tests the structured details of a violation: which grants, operation and faults it names.
 
 use fencepost_checker::checks::DOUBLE_HOLDER_SERVICE as SERVICE;
 use fencepost_checker::fold::{Basis, Recovery};

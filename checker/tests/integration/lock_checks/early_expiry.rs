@@ -1,4 +1,5 @@
-//! A lease that ends early is found whatever state its holder is in.
+//! Tests that `double-holder` detects a lease that the service ends early, even if its holder is
+//! paused at the time.
 
 use fencepost_checker::checks::DOUBLE_HOLDER_SERVICE as SERVICE;
 use fencepost_checker::verdict::Verdict;

@@ -1,4 +1,4 @@
-//! The time with two leaders, and with none.
+//! Tests the measurement of how long a lock had two leaders, or none.
 
 use fencepost_checker::judge::{judge, judge_events};
 use fencepost_checker::verdict::{Interval, Leadership, Periods, TimeBounds};

@@ -1,4 +1,5 @@
-//! The classes of `freed-in-time`, leaked locks, and calls that hang.
+//! Tests how `freed-in-time` classifies leaked locks and missed wake-ups, and how `returns-in-time`
+//! detects calls that hang.
 
 use fencepost_checker::verdict::Verdict::Violated;
 use fencepost_history::EventType;

@@ -1,4 +1,5 @@
-//! A proxy delays or drops a client's requests, but leaves its clock alone.
+//! Tests the checks under the proxy faults of `fencepost test`. A proxy delays or drops requests
+//! but leaves the client's clock alone, so it does not excuse a claim on an expired lease.
 
 use fencepost_checker::checks::{DOUBLE_HOLDER_CLIENT as CLIENT, DOUBLE_HOLDER_LIMIT as LIMIT};
 use fencepost_history::body::Body;

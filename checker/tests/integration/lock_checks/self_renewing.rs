@@ -1,4 +1,4 @@
-//! Locks whose library renews its lease without reporting it.
+//! Tests the checks on locks whose library renews the lease without reporting it.
 
 use fencepost_checker::checks::{
     DOUBLE_HOLDER_CLIENT as CLIENT, DOUBLE_HOLDER_LIMIT as LIMIT, DOUBLE_HOLDER_SERVICE as SERVICE,

@@ -1,5 +1,5 @@
-//! Finds where a host's clock was set back, in the places that its lock events do not show: next to
-//! a line about something else, or between a rotated file and its successor.
+//! Detects that a host's clock was set back in places where the lock events alone do not reveal it:
+//! next to an unrelated log line, or between a rotated file and its successor.
 
 use super::rotation::unrotated;
 use super::settings::Place;

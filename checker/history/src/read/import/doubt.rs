@@ -1,7 +1,8 @@
-//! The last stage: finds other readings of the logs, which must not change the verdict.
+//! The last stage of a log import: finds other plausible interpretations of the logs. The logs are
+//! refused if one of them changes the verdict.
 //!
-//! A mapping that was inferred from names is a guess. Whatever it leaves unexplained in the lines
-//! about locks may be the lock's name, a result, a lease or a part of the client's identity.
+//! A role that was inferred from a field's name is only a guess. Anything left unexplained in a
+//! line about a lock may be the lock's name, a result, a lease or part of the client's identity.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! An event of a log. A million of them are held in memory, so rare values are kept apart.
+//! An `Entry` is one event parsed from an application log. A million of them may be in memory at
+//! once, so values that few entries have are stored in a separate allocation.
 
 use std::sync::Arc;
 

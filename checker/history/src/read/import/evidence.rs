@@ -1,4 +1,5 @@
-//! What the lines of a log show about an event, for a check that must not trust their absence.
+//! Links each imported event to its log line, and records whether the line reported the event or
+//! the importer inferred it. A log may lack lines, so a check must be able to tell the two apart.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! The usual names of fields in application logs. They only propose a mapping (see `doubt`).
+//! The usual names of fields in application logs, and the role that each suggests, such as owner or
+//! time. A name is only a hint, so `doubt` looks for other interpretations.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Messages such as "lock acquired", and words such as "success".
+//! Recognises lock operations and their results in log text, such as "lock acquired" or "success".
 //!
 //! A grant or a release is understood only if every word of its clause is known. "lock already
 //! acquired" is therefore not taken for a grant. A refusal has no effect, so it may have any words.

@@ -1,4 +1,4 @@
-//! What the caller knows about a log that the log does not say.
+//! The options for importing application logs, such as the time zone or the owner's field name.
 
 use std::fs::File;
 use std::io::{self, Seek};
