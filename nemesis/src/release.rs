@@ -1,4 +1,5 @@
-//! Compares the releases of a service with the versions that its servers report.
+//! Compares a requested release of a service, such as `3.4`, with the version that a server
+//! reports, such as `3.4.23`.
 
 use std::cmp::Ordering;
 

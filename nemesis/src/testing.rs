@@ -1,4 +1,4 @@
-//! Processes and an environment for this crate's tests.
+//! Helpers for this crate's tests: child processes to inject faults into, and a fake `Env`.
 #![allow(clippy::unwrap_used)]
 
 pub(crate) mod disk;

@@ -1,4 +1,4 @@
-//! Decides when a plan fires, which orders it issues, and when it goes back to waiting.
+//! Decides when a fault plan triggers, which faults it orders, and when it waits to trigger again.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The state of one firing of a plan, from its orders until its last fault is healed.
+//! The state of a *firing*: one activation of a fault plan, from ordering its faults until the last
+//! of them is healed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

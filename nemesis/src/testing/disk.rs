@@ -1,4 +1,4 @@
-//! A node whose data is on a layered disk.
+//! A stand-in node for tests of disk faults. Its data directory is on the FUSE disk of `layer`.
 
 use std::path::PathBuf;
 use std::sync::mpsc;

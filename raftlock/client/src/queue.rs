@@ -1,4 +1,4 @@
-//! An acquire that calls back when it has been queued.
+//! `Api::acquire_queued`: an acquire that runs a callback when the request joins the lock's queue.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Typed errors with retry advice.
+//! The error responses of the HTTP API. Each has a stable code, and says whether and how to retry.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -1,5 +1,5 @@
-//! The map group's part in moving buckets: it chooses the next move, and updates the map
-//! afterwards.
+//! Plans the moves of buckets between lock groups, in the Raft group that stores the bucket map. It
+//! chooses the next move, and updates the map afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 

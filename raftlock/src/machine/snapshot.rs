@@ -1,5 +1,5 @@
-//! Serializes the state machine. The layout is the marker [`NAMED`], the format version, the moves
-//! and the image. A snapshot of format 3 has only the image.
+//! Serializes the state machine. The layout is the marker [`NAMED`], the format version, the state
+//! of bucket moves, and all other state (`Image`). A snapshot of format 3 has only the `Image`.
 
 use std::collections::BTreeMap;
 use std::io;

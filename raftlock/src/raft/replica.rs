@@ -1,5 +1,5 @@
-//! The handle through which the rest of a node uses one group's Raft. `engine.rs` does the
-//! resulting work.
+//! The handle through which the rest of a node uses one group's Raft, for example to propose
+//! entries or find the leader. The task in `engine.rs` sends the messages and writes the log.
 
 use std::collections::BTreeSet;
 use std::io;

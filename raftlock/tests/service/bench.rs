@@ -1,4 +1,4 @@
-//! The released options of `raftlock bench`.
+//! Tests the options `--http`, `--connections` and `--compare` of `raftlock bench`.
 
 use std::process::Command;
 

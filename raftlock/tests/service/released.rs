@@ -1,5 +1,5 @@
-//! The data directories and backups that released builds wrote open in this release and in later
-//! ones.
+//! Tests that this release and later ones can open the data directories and backups of every
+//! released format.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The stream: pipelining, wake-ups, lost notices, full queues.
+//! Tests the WebSocket stream protocol: queueing, wake-ups, lost sessions and full queues.
 
 use std::time::Duration;
 

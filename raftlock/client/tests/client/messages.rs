@@ -1,4 +1,4 @@
-//! Tests the messages that a stream sends.
+//! Tests that the client keeps each WebSocket message within a node's size limit.
 
 use futures_util::future::join_all;
 use futures_util::{SinkExt, StreamExt};
