@@ -1,4 +1,5 @@
-//! A strip of the leaders of one lock over time: one row for each worker, and one for the result.
+//! Draws who led a lock over time: one row for each worker, and rows for the periods with two
+//! leaders and with none.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The last acquire or release of a lock that then stayed unavailable.
+//! Explains a `freed-in-time` violation by finding the acquire or release after which the lock
+//! stayed unavailable.
 
 use fencepost_checker::checks::FREED_IN_TIME;
 use fencepost_checker::fold::{F, Fault, Naming, Scope, Stamp};

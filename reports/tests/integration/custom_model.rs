@@ -1,4 +1,4 @@
-//! The page of a violation of a user's own model.
+//! Tests that the HTML page draws a violation of a user's own model, and escapes its text.
 
 use fencepost_checker::{Model, Options, Timed, check_model};
 

@@ -1,4 +1,4 @@
-//! Headlines, remedies and diagrams for small histories, with verdicts from the real checker.
+//! Tests the headlines, remedies and diagrams of small histories, with the real checker's verdicts.
 
 use std::path::Path;
 

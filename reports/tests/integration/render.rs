@@ -1,4 +1,4 @@
-//! The reports of the example run folder, and of folders with parts missing.
+//! Tests the reports of the example run folder, and of folders with parts missing.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The outputs of `fencepost test`: terminal text, `summary.md`, `junit.xml` and `report.html`.
+//! Tests the terminal text, `summary.md`, `junit.xml` and `report.html` of `fencepost test`.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Remedies, the evidence that each requires, and the scenarios that demonstrate them.
+//! Chooses the remedy that a report suggests for a violation, if the run's evidence supports one. A
+//! remedy may name a built-in scenario that demonstrates it.
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;

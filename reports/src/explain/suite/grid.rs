@@ -1,4 +1,5 @@
-//! Arranges the cases of a test as a grid of requests and steps against disturbances.
+//! Arranges the cases of `fencepost test` as a table, with a row for each request or step, such as
+//! `release/2`, and a column for each way of disturbing a request.
 
 use super::findings::listed;
 use crate::read::suite::{CaseResult, Results};

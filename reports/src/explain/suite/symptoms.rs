@@ -1,4 +1,4 @@
-//! Names what a failed case shows, and decides which cases show the same bug.
+//! Names the symptom of a failed `fencepost test` case, and decides which cases show the same bug.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;

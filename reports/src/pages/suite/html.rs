@@ -1,4 +1,4 @@
-//! `report.html` of a test.
+//! Renders the `report.html` of `fencepost test`.
 
 use std::path::Path;
 

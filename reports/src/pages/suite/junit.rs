@@ -1,4 +1,4 @@
-//! `junit.xml` of a test: one test case for each case.
+//! Renders the `junit.xml` of `fencepost test`, in which each case is one JUnit test case.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `summary.md` of a test.
+//! Renders the `summary.md` of `fencepost test`.
 
 use std::path::Path;
 

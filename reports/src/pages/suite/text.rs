@@ -1,4 +1,4 @@
-//! The results of a test for a terminal.
+//! Renders the results of `fencepost test` for a terminal.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The grants of one case of a test.
+//! Reads all grants from the history of one case of `fencepost test`.
 
 use std::path::Path;
 

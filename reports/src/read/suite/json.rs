@@ -1,4 +1,4 @@
-//! Reads a JSON file of a test.
+//! Reads a JSON file that `fencepost test` wrote.
 
 use std::path::Path;
 

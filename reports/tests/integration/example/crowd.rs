@@ -1,4 +1,4 @@
-//! Generates a run of any length, with cycles on a hundred locks.
+//! Generates a run folder of any size, in which clients acquire, use and release a hundred locks.
 
 use std::io::{BufWriter, Write};
 use std::path::Path;
