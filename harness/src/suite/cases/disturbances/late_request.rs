@@ -3,6 +3,8 @@
 
 use super::api::*;
 
+const LOSES_LOCK: &str = "A gives up its new hold before a rival can probe it";
+
 pub(super) struct LateRequest;
 
 impl Disturbance for LateRequest {
@@ -19,12 +21,14 @@ impl Disturbance for LateRequest {
         at.operation == Operation::Release
     }
 
-    fn actions(&self, _: Operation, _: &Lock) -> Vec<Action> {
-        vec![
-            Admit(Passage::OtherConnectionsAfterReset),
-            Finish,
-            Obtain(A),
-            Deliver,
-        ]
+    fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
+        let mut actions = vec![Admit(Passage::OtherConnectionsAfterReset), Finish];
+        // A rival that must first connect would be slower than A's next renewal, which reports a
+        // loss before the rival can become a second holder.
+        if lock.refusal.is_some() {
+            actions.extend([Try(B, Target::LOCK), Release(B, Name::Lock)]);
+        }
+        actions.extend([Obtain(A), Deliver, Probe, NeedsHolder(A, LOSES_LOCK)]);
+        actions
     }
 }
