@@ -140,6 +140,18 @@ fn bugs_that_take_several_operations_fail_their_cases() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_late_release_is_found_although_a_rival_connects_more_slowly_than_a_renews() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options =
+        "--system redis --ttl 1s --case release/1/late-request --env RIVALS_CONNECT_SLOWLY=1";
+    let out = test(dir.path(), options, "owner-per-client");
+    let is_found = stdout(&out).contains("FAIL  release/1/late-request");
+    assert!(is_found, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_delayed_client_goes_on_although_the_lease_is_measured_late() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();

@@ -71,6 +71,9 @@ class Redis(Lock):
         if "THINKS" in os.environ:
             threading.Event().wait(float(os.environ["THINKS"]))
             ask.stamp()
+        if "RIVALS_CONNECT_SLOWLY" in os.environ and self.setup.worker > 0 and not hasattr(self.local, "stream"):
+            threading.Event().wait(0.5)
+            ask.stamp()
         if "SLOW_WAITS" in os.environ and ask.wait > 2.5:
             threading.Event().wait(ask.wait)
         if BUG == "oversleeps" and self.call("EXISTS", ask.key):
