@@ -1,5 +1,6 @@
-//! The results folder of a batch: one JSON file that is always valid, and the reports derived from
-//! it.
+//! The results folder of a batch of runs, such as `fencepost ci` or `fencepost matrix`: one JSON
+//! file, and the reports derived from it. The JSON file is replaced atomically, so it is always
+//! valid and an interrupted batch can resume from it.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,8 @@
-//! Tracks which groups still need entries from each segment.
+//! Tracks what the write-ahead log needs to know before it can discard a segment file.
+//!
+//! All Raft groups of a node share the log. Each segment has the highest entry index of each group
+//! in it, and is needed until every group has purged that far. Each group's latest vote, commit
+//! index and purge index are tracked too, so that a new segment can begin with a copy of them.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
-//! Confirms that the events which a counterexample cites are illegal without the rest of the
-//! history.
+//! Uses the test oracle to confirm a counterexample from the checker: the events that it cites must
+//! be enough to prove a violation. "Witness" here means counterexample, not reference store.
+//!
+//! If a counterexample starts in mid-history, its events must be illegal both from the starting
+//! states that it lists and from every state that the earlier history allows. At least one listed
+//! state must be reachable, unless the list contains the wildcard `null`.
 
 use fencepost_checker::explain::Explanation;
 use fencepost_history::Event;

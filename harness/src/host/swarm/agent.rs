@@ -1,5 +1,5 @@
-//! The agent, which acts as the Docker host of one engine and injects its faults for a remote
-//! controller.
+//! The agent, which manages one Docker engine of a swarm for a remote controller. On request, it
+//! starts and stops nodes and workers on that engine, injects faults there, and returns their logs.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

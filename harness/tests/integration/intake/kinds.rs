@@ -1,5 +1,9 @@
-//! More cases like those in `cases.rs`, for histories from other tools: the order of events,
-//! numbers, responses, damaged input and names.
+//! Test cases for `fencepost check` on histories from other tools. As in `cases.rs`, each has a
+//! file's text, the arguments, and the expected exit code and output.
+//!
+//! They cover the order of events, number formats, responses that report a refusal, field and
+//! client names, encodings, damaged input, fields that a model ignores, and lists of whole
+//! operations as in Porcupine.
 
 use super::{Case, STALE, case, events};
 
