@@ -58,7 +58,7 @@ class Client:
 
 
 def read_clients() -> list[Client]:
-    """Each client of the blind trial is followed by its corrected version."""
+    """Each client of reported/ is followed by its corrected version."""
     tables = tomllib.loads((HERE / "clients.toml").read_text())
     clients = [Client(**entry) for entry in tables["client"]]
     for entry in tables.get("trial", []):
