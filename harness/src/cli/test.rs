@@ -82,8 +82,8 @@ pub(crate) struct Args {
     /// Run the first stage of --thorough, and print its results for the parent process
     #[arg(long, hide = true, requires = "thorough")]
     first_stage: bool,
-    /// The most cases that run at once; each starts one process of the worker [default: as many as
-    /// the free processor time and memory allow]
+    /// The most cases that run at once; each needs one process of the worker [default: usually 48,
+    /// or fewer if processor time or memory is short]
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Stop at the first finding
