@@ -11,7 +11,7 @@ use super::calls::{Outcome, proved};
 use super::core::{Driver, Fault, OTHER, Proved, Stop, already};
 use super::process::{Call, now};
 use super::state::{CallRecord, Grant};
-use crate::suite::cases::Actor::{self, A};
+use crate::suite::cases::Actor::{self, A, B};
 use crate::suite::cases::{SLACK, Target, Terms};
 
 impl Driver {
@@ -114,13 +114,20 @@ impl Driver {
     }
 
     /// Whether `actor` was refused for much of a lease from `since` on, although A had released
-    /// the lock after its last fault. A leak ends with the lease, so a longer one decides.
+    /// the lock after its last fault, or B long after A's death. A leak ends with the lease, so a
+    /// longer one decides.
     fn may_have_leaked(&self, actor: Actor, since: Instant) -> bool {
         let last_call = |actor: Actor| self.state.last_call(actor).map(|call| &self.state[call]);
-        let has_released = last_call(A).is_some_and(|call| {
+        let is_dead = self.state.has_exited[A.worker()];
+        // A kill is never healed, but the dead holder's lease runs out.
+        let end = |fault: &Fault| match fault.ended {
+            None if is_dead => Some(fault.began + 2 * self.lock.expiry()),
+            ended => ended,
+        };
+        let has_released = last_call(if is_dead { B } else { A }).is_some_and(|call| {
             let is_success =
                 matches!(call.result, Some((_, Answer::Released { held })) if held != Some(false));
-            let has_ended = |fault: &Fault| fault.ended.is_some_and(|end| end < call.invoked);
+            let has_ended = |fault: &Fault| end(fault).is_some_and(|end| end < call.invoked);
             is_success && call.key == self.name && self.faults.iter().all(has_ended)
         });
         let is_late_try = |granted: &CallRecord| granted.invoked > since + self.lock.lease / 4;

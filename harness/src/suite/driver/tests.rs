@@ -295,6 +295,20 @@ fn an_undisturbed_release_that_leaks_is_tried_again() {
 }
 
 #[test]
+fn a_lock_that_stays_taken_long_after_a_kill_is_tried_again() {
+    for leaks in [true, false] {
+        with_driver(only(B, |b| b.leaks = leaks), async |mut driver| {
+            driver.may_retry = true;
+            let crash = [Acquire(A, LOCK), Kill(A), Sleep(millis(2200))];
+            driver.run(&crash).await.unwrap();
+            let result = driver.run(&[Acquire(B, LOCK), ReleaseAll, Obtain(C)]).await;
+            let is_retried = matches!(result, Err(Stop::Missing(why)) if why.contains("leak"));
+            assert_eq!(is_retried, leaks);
+        });
+    }
+}
+
+#[test]
 fn a_rival_sees_each_lock_of_a_killed_holder_before_its_lease_runs_out() {
     with_driver(Default::default(), async |mut driver| {
         let other = Target {
