@@ -75,6 +75,9 @@ pub(in crate::suite) struct Lock {
     pub has_fixed_lease: bool,
     /// The worker takes the lease from each request, and not from `init`.
     pub takes_any_lease: bool,
+    /// Its requests to the server prove that. A worker may report the lease that it was asked for,
+    /// although it uses the one from `init`.
+    pub shows_lease: bool,
     /// The worker has promised that its acquire does not wait.
     pub cannot_wait: bool,
     pub renews: bool,

@@ -10,7 +10,7 @@ use super::diagnose::{self, FirstGrant};
 use super::rivals::Rivals;
 use super::{calibrate, seating};
 use crate::suite::cases::Actor::{A, B};
-use crate::suite::cases::{Actor, Lock, SLACK, Terms};
+use crate::suite::cases::{Actor, LONG_LEASE, Lock, SLACK, Terms};
 use crate::suite::driver::{Cluster, Driver, Outcome, Process, Stop, Worker, now};
 use crate::suite::options::Options;
 use crate::system::Facts;
@@ -339,6 +339,12 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
             refusals += 1;
         }
         let acquire = last_duration(driver, A);
+        // A number that the usual acquire has too is not the long lease.
+        let has_number = names_long_lease(driver, mark);
+        driver.lock.shows_lease = match terms.is_long {
+            true => has_number && driver.lock.takes_any_lease,
+            false => driver.lock.shows_lease && !has_number,
+        };
         times.was_silent = driver.lock.endpoints > 0 && driver.requests_since(mark).is_empty();
         if driver.lock.renews && !driver.lock.facts.self_renewing {
             let mark = driver.proxy().capture().exchanges.len();
@@ -357,6 +363,18 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
     driver.name = driver.other_key(3);
     driver.lock.helpers = driver.find_helpers().await?;
     Ok(())
+}
+
+/// Whether a request of A from `mark` on has the long lease, in seconds or in milliseconds.
+fn names_long_lease(driver: &Driver, mark: usize) -> bool {
+    let long = driver.lock.ttl.unwrap_or_default() * LONG_LEASE;
+    let numbers = [long.as_secs().to_string(), long.as_millis().to_string()];
+    let is_lease = |word: &str| numbers.contains(&word.trim_end_matches(['m', 's']).into());
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let capture = driver.proxy().capture();
+    let exchanges = capture.exchanges.iter().skip(mark);
+    let mut requests = exchanges.filter_map(|exchange| exchange.request.as_ref());
+    requests.any(|request| request.text.split(is_separator).any(is_lease))
 }
 
 /// Whether A renews the lease that it holds: on request, or else by itself before it runs out.

@@ -90,8 +90,8 @@ pub(super) async fn open(
     let rivals = rivals.seats(&cluster, &lock).await?;
     let mut driver = Driver::new(&lock, &name, Some(cluster.clone()));
     let (of_a, of_b) = leases(case, &lock);
-    // A worker that takes its lease from `init` needs a process for each length of lease.
-    let in_init = |ttl| if lock.takes_any_lease { lock.ttl } else { ttl };
+    // A worker that may take its lease from `init` needs a process for each length of lease.
+    let in_init = |ttl| if lock.shows_lease { lock.ttl } else { ttl };
     let has_usual_init = in_init(of_a) == cx.lock.ttl;
     let may_reuse = has_usual_init && demand == Demand::Any;
     let victim = match may_reuse.then(|| cx.victims.take()).flatten() {
