@@ -1,4 +1,6 @@
-//! A client's measured behaviour without faults. The `usable` check derives its thresholds from it.
+//! The `baseline` event of a history, in which `fencepost test` records how a lock client behaves
+//! without faults, such as how long a handoff takes. The `usable` check, which requires a lock to
+//! work while no fault is active, derives its time limits from these measurements.
 
 use crate::{Event, EventType, Process, Value, names};
 

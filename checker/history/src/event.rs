@@ -1,4 +1,5 @@
-//! The event type of a history, and the types of its fields (docs/reference/history-format.md).
+//! Defines `Event`, one record of a history, such as the invocation or the completion of an
+//! operation. docs/reference/history-format.md describes its fields.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! String constants of a history that are not part of a typed [`crate::body`]: process names, error
-//! prefixes and some fault names.
+//! Strings that the harness writes into a history and that the checker must recognise: process
+//! names such as `nemesis`, prefixes of error messages, and some fault names. The names of event
+//! fields are in [`crate::body`].
 
 /// The prefix of an operation's `error` if its worker exited, broke the protocol or hung.
 pub const WORKER_GONE: &str = "its worker ";

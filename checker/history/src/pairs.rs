@@ -1,8 +1,9 @@
-//! Matches invocations with their completions.
+//! Matches the invocation of each operation in a history with its completion.
 //!
 //! A client is sequential: it waits for a completion before it invokes again. After an `info`
-//! completion its process id is retired. An event that breaks these rules is reported as malformed.
-//! Named processes (the nemesis, the controller and workers) have no operations.
+//! completion, which means that the outcome is unknown, its process id must not be used again. An
+//! event that breaks these rules is reported as malformed. Named processes (the nemesis, the
+//! controller and workers) have no operations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! An event as parsed from a file, before it is given an index and a rank.
+//! Defines `RawEvent`, an event as a parser found it in a history file, with fields that may be
+//! missing. `read/order.rs` turns it into an `Event` and gives it its place in the history.
 
 use std::sync::Arc;
 

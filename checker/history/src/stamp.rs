@@ -1,4 +1,5 @@
-//! The position of an event in a history, and bounded conversions of times to nanoseconds.
+//! Defines `Stamp`, the index and time of an event in a history. It also converts milliseconds to
+//! nanoseconds, clamped so that adding a few times cannot overflow.
 
 /// The position of an event in a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -1,4 +1,4 @@
-//! Writing `history.jsonl`.
+//! Writes events in the format of `history.jsonl`, with one JSON object per line.
 
 use std::io::{self, Write};
 

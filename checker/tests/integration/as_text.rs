@@ -1,5 +1,6 @@
-//! Writes one history in every format and spelling, including Jepsen's store file, and damages it
-//! in many ways. Either the verdict stays the same, or the file is rejected with a line number.
+//! Tests that a verdict does not depend on how a history is written. It writes random histories in
+//! every format and notation, including Jepsen's store file, and damages the files in many ways.
+//! Either the verdict stays the same, or the file is rejected with a line number.
 
 #[path = "store/packed.rs"]
 mod packed;

@@ -1,4 +1,5 @@
-//! Decodes the value of an event into a typed `Body`.
+//! Converts the untyped, JSON-like `value` of a history event into a `Body`, an enum with typed
+//! fields such as the owner and fencing token of a grant. `encode` does the reverse.
 
 use std::sync::Arc;
 

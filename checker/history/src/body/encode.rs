@@ -1,4 +1,5 @@
-//! Encodes a typed `Body` as the value of an event.
+//! Converts a `Body`, the typed contents of a history event, into the JSON-like `value` that is
+//! written to the history file. `decode` does the reverse.
 
 use std::sync::{Arc, LazyLock};
 

@@ -1,7 +1,8 @@
-//! The `output_empty` field of a `lost` event (a worker's report that it gave up a grant): the last
-//! moment at which the controller found no unread output from the worker before it read that event.
+//! Reads and writes the `output_empty` field of a `lost` event, which is a worker's report that it
+//! gave up a lock. The field gives the checker a time at which the worker had not yet freed it.
 //!
-//! A worker writes `lost` before it frees a lock, so it had not freed the lock by that moment.
+//! Its value is the last moment, before the controller read the report, at which the worker had no
+//! unread output. A worker writes `lost` before it frees a lock, so it had not freed the lock yet.
 
 use super::decode::stamp;
 use super::encode::stamp_value;

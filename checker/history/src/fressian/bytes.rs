@@ -1,4 +1,5 @@
-//! Random access to the bytes of a file. The reader tracks its offset for error messages.
+//! Reads byte ranges of a file for the decoder of Fressian, the binary encoding of Jepsen's store
+//! file. It tracks the current offset, so that an error can give its position.
 
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 

@@ -1,4 +1,6 @@
-//! Lookup tables for Fressian's tags, and conversions of numbers and text to their printed form.
+//! Stateless helpers for decoding Fressian, the binary encoding of Jepsen's store file. They look
+//! up type tags, and convert numbers and text to the values that the same history has when it is
+//! printed as EDN. For example, an infinite float becomes the string `Inf`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Decodes tagged Fressian values.
+//! Decodes the values that Fressian, the binary encoding of Jepsen's store file, writes as a type
+//! tag followed by fields. Examples are maps, sets, keywords and Jepsen's operations.
 
 use super::bytes::{Bad, Parsed};
 use super::plain::{clipped, fields_of, hex, pairs, whole};

@@ -1,4 +1,5 @@
-//! Decodes Java's variant of UTF-8, which encodes each half of a surrogate pair separately.
+//! Decodes the strings in Jepsen's binary store file. They use Java's variant of UTF-8, which
+//! encodes a character such as an emoji as two separate UTF-16 surrogates.
 
 /// The text; `None` where the bytes encode none. A half without its other one is U+FFFD, as in
 /// escapes.

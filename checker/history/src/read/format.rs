@@ -1,4 +1,5 @@
-//! The interface of a history format. See docs/internals/adding-a-format.md.
+//! The interface that the reader of a text format for histories implements: it recognises a file by
+//! its first bytes, and then returns the events one by one. See docs/internals/adding-a-format.md.
 
 use super::shape::Shape;
 use super::source::{Source, Stop};

@@ -1,4 +1,6 @@
-//! Assigns each event its index and its rank in real-time order.
+//! Determines the real-time order of the events that are read from a history file. Each event gets
+//! an index and a rank. A lower rank means earlier, and equal ranks mean concurrent, as for events
+//! with the same time in a file without indexes.
 
 use std::sync::Arc;
 

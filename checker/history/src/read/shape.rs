@@ -1,4 +1,5 @@
-//! Renames the fields of events, as `--fields` specifies.
+//! Implements the `--fields` option of `fencepost check`, for histories that use other names than
+//! Fencepost does. For example, `process=client` reads the file's `client` field as `process`.
 
 use std::sync::Arc;
 

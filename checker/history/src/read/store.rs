@@ -1,4 +1,5 @@
-//! Jepsen's store file `test.jepsen`: blocks, found by an index, that hold a test and its history.
+//! Reads the history from `test.jepsen`, the binary store file in which Jepsen saves a test. The
+//! file consists of blocks that are found through an index. Field sizes below are in bytes:
 //!
 //! ```text
 //! JEPSEN | version 4 | offset of the index 8 | block | block | …

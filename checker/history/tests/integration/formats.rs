@@ -1,5 +1,6 @@
-//! Tests Jepsen's formats and pairing, and reads the shared collection of histories if it is
-//! present.
+//! Tests the readers of Jepsen's EDN and text histories, and the matching of invocations with
+//! completions. One test also reads sample histories from `shared/histories`, a folder outside the
+//! repository, if it exists.
 
 use std::path::Path;
 

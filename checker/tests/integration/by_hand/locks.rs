@@ -1,4 +1,5 @@
-//! Tests the verdicts, evidence and messages of the near-linear lock checkers.
+//! Tests the fast linearizability checkers for locks (`checker/src/fast/`) on small, explicitly
+//! written histories: their verdicts, the events that they cite, and their messages.
 
 use fencepost_checker::Engine;
 

@@ -1,4 +1,5 @@
-//! Tests the decoders and the near-linear checkers on small, explicitly written histories.
+//! Tests linearizability checking on small, explicitly written histories: how events are decoded
+//! into operations, and what the fast checkers in `checker/src/fast/` report.
 
 mod intake;
 mod locks;

@@ -1,4 +1,6 @@
-//! A one-line notation for histories, such as `0-1 granted a fence=7, 2- release a`.
+//! Lets tests write a history on one line, and assert its verdict. For example, in
+//! `0-1 granted a fence=7, 2- release a`, owner `a` requests the lock at event 0 and gets token 7
+//! at event 1. Its release at event 2 never returns.
 //!
 //! An operation starts with the indexes of its call and of its response, if it has one. One word
 //! then names both the call and the result. An owner or `field=json` sets its value, and `@k` its

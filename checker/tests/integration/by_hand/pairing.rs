@@ -1,4 +1,6 @@
-//! Tests which events pairing counts, and which it rejects.
+//! Tests the step that pairs invocations with completions before a linearizability check. The
+//! report must count unknown outcomes and skipped events, and an index that is out of range is an
+//! error.
 
 use fencepost_checker::{Engine, Options, check_events};
 use fencepost_history::Process;

@@ -1,4 +1,5 @@
-//! Verdicts and evidence of the near-linear checkers of registers.
+//! Tests the fast linearizability checkers for read/write registers (`checker/src/fast/`) on small,
+//! explicitly written histories: their verdicts, and the events that they cite.
 
 use super::notation::{cites, declined};
 

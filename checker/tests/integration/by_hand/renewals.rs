@@ -1,4 +1,5 @@
-//! Tests that a successful renewal must lie within its hold.
+//! Tests how the linearizability checkers treat lease renewals. A renewal may succeed only while
+//! its client holds the lock: after its grant, and before its release or the next grant.
 
 use fencepost_checker::{Engine, Outcome};
 use fencepost_testkit::Rng;

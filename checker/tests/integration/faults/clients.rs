@@ -1,5 +1,6 @@
-//! Simulates clients of the oracle's objects to produce correct histories, and injects bugs into
-//! those histories.
+//! Generates the histories on which the checker is compared with the brute-force checker in
+//! `oracle.rs`. It simulates clients of registers, queues and other objects to get a correct
+//! history, and then injects a bug, such as a success that is reported as a failure.
 
 use fencepost_history::{Event, EventType, Process, Value};
 use fencepost_testkit::Rng;

@@ -1,4 +1,5 @@
-//! The oracle's specifications of locks.
+//! Specifies how correct locks and semaphores behave, for the brute-force checker in `oracle.rs`
+//! against which the real checker is tested.
 
 use fencepost_history::Value;
 

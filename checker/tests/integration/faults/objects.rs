@@ -1,4 +1,5 @@
-//! The oracle's specifications of registers, key-value stores, queues, sets and transactions.
+//! Specifies how correct registers, key-value stores, queues, sets and transactions behave, for the
+//! brute-force checker in `oracle.rs` against which the real checker is tested.
 
 use fencepost_history::Value;
 

@@ -1,5 +1,6 @@
-//! An oracle that tries every order of a few operations. It has its own pairing and specifications,
-//! and shares no code with the checker.
+//! A brute-force linearizability checker against which tests compare the real one. It tries every
+//! order of a few operations. It shares no code with the real checker, not even the specifications
+//! or the matching of invocations with completions.
 
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -1,5 +1,5 @@
-//! Extends the history builder `Script` with more steps and with assertions on the results, for
-//! tests of the liveness checks and of `Fold`.
+//! Adds helpers to `Script`, the builder with which these tests write histories. Some add steps,
+//! such as a failed acquire or a worker's exit. Others assert a check's verdict and reason.
 
 use fencepost_checker::judge::Live;
 use fencepost_checker::verdict::Verdict;

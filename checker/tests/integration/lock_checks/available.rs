@@ -1,5 +1,5 @@
-//! Tests the boundaries of `available`: what counts as a failure, how many are too many, and how
-//! long recovery may take.
+//! Tests the `available` check, which requires a service to respond while no fault is active. The
+//! tests cover what counts as a failure, how many are too many, and how long recovery may take.
 
 use fencepost_checker::verdict::Verdict::{Unknown, Violated};
 

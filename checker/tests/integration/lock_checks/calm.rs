@@ -1,5 +1,6 @@
-//! Tests what the checks require in fault-free periods, and which requirements do not apply to a
-//! run.
+//! Tests what the checks require while no fault is active: for example, every worker must recover,
+//! and a free lock must not be refused repeatedly. It also tests that a check is waived if it does
+//! not apply, such as a check of fencing tokens for a lock that has none.
 
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::{EventType, Process};

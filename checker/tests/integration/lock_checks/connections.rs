@@ -1,4 +1,5 @@
-//! Tests locks that end with their connection, under faults that may close it.
+//! Tests the checks on locks that the service frees when the holder's connection closes. If a fault
+//! may have closed that connection, a grant to a second client is not blamed on the service.
 
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::EventType;

@@ -1,4 +1,5 @@
-//! Tests when `coverage` finds that a run exercised too little, and the reason that it gives.
+//! Tests the `coverage` check, which reports that a run did too little to be meaningful, for
+//! example because a planned fault never took effect.
 
 use fencepost_checker::verdict::Verdict::{Holds, Unknown};
 

@@ -1,4 +1,6 @@
-//! Tests the boundaries between the classes of `double-holder`, and the message of each.
+//! Tests edge cases of the `double-holder` check, which finds two clients that hold a lock at once.
+//! The tests cover whether it blames the service, the client or an inherent limit of leases, and
+//! the message for each.
 
 use fencepost_history::EventType;
 

@@ -1,4 +1,5 @@
-//! Tests which grants `fence-monotonic` compares.
+//! Tests the `fence-monotonic` check, which requires each grant of a lock to have a higher fencing
+//! token than earlier ones. The tests cover which grants it compares.
 
 use fencepost_history::EventType;
 

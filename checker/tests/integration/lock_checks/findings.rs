@@ -1,5 +1,5 @@
-//! Tests which finding is reported, and its wording. Other tests use the helpers here to read
-//! findings.
+//! Tests which violation a check reports if it finds several, and how it describes it. The file
+//! also has helpers with which other tests read a check's result.
 
 use fencepost_checker::checks::{CHECKS, Finding, Findings, result_names};
 use fencepost_checker::judge::Live;

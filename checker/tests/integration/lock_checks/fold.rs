@@ -1,4 +1,5 @@
-//! Tests the grants, operations and faults that the fold provides to checks and reports.
+//! Tests `Fold`, which replays a history and tracks the state that all checks and reports share:
+//! the grants and their leases, the open operations and the active faults.
 
 use fencepost_checker::fold::{Clients, End, Fold, Grant, Known, Stamp};
 use fencepost_history::Value;

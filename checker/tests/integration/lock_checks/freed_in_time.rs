@@ -1,4 +1,6 @@
-//! Tests the boundaries of `freed-in-time`, with dead holders, dead readers and vacant locks.
+//! Tests the deadlines of the `freed-in-time` check, which requires that a lock can be acquired
+//! once nobody can hold it. The cases include a crashed holder, a crashed holder of a read lock,
+//! and a lock that is refused after its release.
 
 use fencepost_checker::verdict::Verdict::Violated;
 

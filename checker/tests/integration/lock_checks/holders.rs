@@ -1,4 +1,6 @@
-//! Tests `double-holder`, its classes, and the period in which a lock is provably held.
+//! Tests the basic rules of the `double-holder` check, which finds two clients that hold a lock at
+//! once: when a client provably holds a lock, and whether an overlap is blamed on the service, the
+//! client or an inherent limit of leases.
 
 use fencepost_history::EventType;
 

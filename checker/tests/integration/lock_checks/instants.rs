@@ -1,6 +1,6 @@
-//! Tests that the checks consider every instant at which a grant can have been made. The tests
-//! compare them with an enumeration of those instants, and cover cases in which the instant decides
-//! who is to blame.
+//! Tests that the checks allow for a grant taking effect at any instant between its request and its
+//! response. Some tests compare the checks with a brute-force search over those instants. In
+//! others, the instant decides whether the service or a client is to blame.
 
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::EventType;

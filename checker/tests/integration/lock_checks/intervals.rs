@@ -1,5 +1,6 @@
-//! Tests double grants that are provable although there is no single instant at which both are
-//! provably held.
+//! Tests that the checks find two overlapping grants even if the history does not show when they
+//! overlapped. For example, B waits for longer than a lease while A holds and renews the lock. B's
+//! grant then conflicts with A's, at whichever instant of the wait it was made.
 
 use fencepost_history::EventType;
 

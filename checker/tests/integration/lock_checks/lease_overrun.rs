@@ -1,4 +1,5 @@
-//! Tests `lease-overrun`, with evidence from the history's timestamps and from the store's log.
+//! Tests the `lease-overrun` check, which finds a write that reaches the store after its lock has
+//! passed to another client. The proof comes from the history's timestamps or from the store's log.
 
 use fencepost_history::{EventType, Value};
 

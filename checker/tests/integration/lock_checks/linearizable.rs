@@ -1,4 +1,5 @@
-//! Tests the `linearizable` check of a run: its model, its evidence and its picture.
+//! Tests the `linearizable` check of a run: which lock model it chooses for the service's promises,
+//! which events it cites, and that it provides a diagram only for a violation.
 
 use fencepost_checker::Outcome;
 use fencepost_checker::checks::pictured;

@@ -1,5 +1,6 @@
-//! Tests that `freed-in-time`, `fair` and `available` are required only in fault-free periods and
-//! after the heal marker.
+//! Tests the checks that a lock makes progress: `freed-in-time`, `fair`, `herd` and `available`.
+//! The tests cover how active faults excuse a lack of progress, and that recovery is measured from
+//! the event that marks all faults as healed.
 
 use fencepost_checker::verdict::Verdict;
 

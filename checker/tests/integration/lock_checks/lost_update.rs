@@ -1,4 +1,6 @@
-//! Tests when `lost-update` applies, and which writes may be in the final chain.
+//! Tests the `lost-update` check, which finds an acknowledged write that the store lost. The tests
+//! cover which runs it applies to, and which writes the final value may derive from. For example, a
+//! write of unknown outcome may have taken effect, but a rejected one must not have.
 
 use super::findings::{answer, tells, told_live};
 use super::script::{Script, script, with};

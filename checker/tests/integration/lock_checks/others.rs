@@ -1,5 +1,6 @@
-//! Tests `fence-monotonic`, `stale-fence-accepted`, `lost-update`, `unheld-write`, `owner-only` and
-//! `coverage`.
+//! Tests the basic cases of the checks on fencing tokens (`fence-monotonic`,
+//! `stale-fence-accepted`), on writes to the store (`lost-update`, `unheld-write`), on who may
+//! release a lock (`owner-only`), and on whether a run's faults took effect (`coverage`).
 
 use fencepost_checker::verdict::Verdict;
 

@@ -1,5 +1,6 @@
-//! Tests `owner-only` and `unheld-write` with operations under a grant that has ended or was never
-//! made.
+//! Tests the checks that find a client acting on a lock that it does not hold: `owner-only` for
+//! releases and renewals of a grant that has ended or was never made, and `unheld-write` for writes
+//! without a grant.
 
 use fencepost_history::EventType;
 use fencepost_history::json::parse_value;

@@ -1,5 +1,6 @@
-//! Tests the checks under the proxy faults of `fencepost test`. A proxy delays or drops requests
-//! but leaves the client's clock alone, so it does not excuse a claim on an expired lease.
+//! Tests the checks under the faults that `fencepost test` injects through a proxy. A proxy delays
+//! or drops requests, but the client can still read its clock. A client that claims to hold a lock
+//! after its lease expired is therefore still to blame.
 
 use fencepost_checker::checks::{DOUBLE_HOLDER_CLIENT as CLIENT, DOUBLE_HOLDER_LIMIT as LIMIT};
 use fencepost_history::body::Body;

@@ -1,4 +1,6 @@
-//! Tests which two operations `stale-fence-accepted` reports, and which events it cites.
+//! Tests the `stale-fence-accepted` check, which finds a store that accepts a fencing token lower
+//! than one that it has already accepted. The tests cover which two operations it reports, and
+//! which events it cites.
 
 use super::findings::{answer, told_live};
 use super::script::{Script, script, with};

@@ -1,5 +1,5 @@
-//! Tests the record of what a run exercised: the target of each fault, and how much of the lease
-//! had passed.
+//! Tests the `tried` module, which counts the situations in which a run's faults occurred. An
+//! example is a pause of the lock's holder in the first quarter of its lease.
 
 use fencepost_checker::fold::Fold;
 use fencepost_checker::tried::{Count, Hit, Lease, Situation, Tried};

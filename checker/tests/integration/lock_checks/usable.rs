@@ -1,4 +1,6 @@
-//! Tests each symptom of `usable` at its threshold, and the conditions that excuse it.
+//! Tests the `usable` check, which requires a lock to work while no fault is active or recent. Each
+//! kind of failure, such as a waiter that gets a released lock too late, is tested at its time
+//! limit and under the conditions that excuse it.
 
 use fencepost_checker::verdict::Symptom::{
     self, EarlyTimeout, Leak, Lost, Refused, Timeout, Wakeup,

@@ -1,4 +1,5 @@
-//! Tests the checks on waiting clients: `fair`, `herd`, `deadlock` and `reentrant`.
+//! Tests the checks on clients that wait for a lock: `fair` (waiters are served in order), `herd`
+//! (a release wakes only one), `deadlock`, and `reentrant` (a holder may acquire its lock again).
 
 use fencepost_checker::verdict::Verdict::{Holds, Unknown, Violated};
 use fencepost_history::EventType;

@@ -1,4 +1,5 @@
-//! Which operation a row is about, and whether it starts or completes that operation.
+//! Decides which operation a record of an application log describes, and whether the record starts
+//! or completes it. For example, the message "lock acquired" completes an acquire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Pairs entries into operations, and finds the owner of each lock operation.
+//! Groups the events parsed from application logs into operations, by pairing each request with its
+//! response. It also finds the owner of each lock operation, even if the log line names none.
 
 use std::sync::Arc;
 

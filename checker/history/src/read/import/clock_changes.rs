@@ -1,5 +1,6 @@
-//! Detects that a host's clock was set back in places where the lock events alone do not reveal it:
-//! next to an unrelated log line, or between a rotated file and its successor.
+//! Finds the places in an application log where the host's clock was set back, as at the end of
+//! summer time. The lock events alone may not reveal the step, so this compares the times of
+//! unrelated lines too, and those of a rotated file and its successor.
 
 use super::rotation::unrotated;
 use super::settings::Place;

@@ -1,4 +1,5 @@
-//! Dates as loggers and spreadsheets write them.
+//! Parses the text of one date and time in an application log, in the notations that loggers and
+//! spreadsheets use, such as `2026-03-01T07:00:00Z` or `Mar 1 07:00:00`.
 
 use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime};

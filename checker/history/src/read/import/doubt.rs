@@ -1,8 +1,9 @@
-//! The last stage of a log import: finds other plausible interpretations of the logs. The logs are
-//! refused if one of them changes the verdict.
+//! The last stage of importing application logs: lists other plausible interpretations of the logs.
+//! The logs are refused if one of them changes the verdict.
 //!
-//! A role that was inferred from a field's name is only a guess. Anything left unexplained in a
-//! line about a lock may be the lock's name, a result, a lease or part of the client's identity.
+//! The importer guesses what a field means from its name, and may be wrong. Anything left
+//! unexplained in a line about a lock may be the lock's name, a result, a lease or part of the
+//! client's identity.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

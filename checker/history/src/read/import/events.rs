@@ -1,4 +1,6 @@
-//! Turns operations into the events of a history.
+//! Converts the operations found in application logs into the invocation and completion events that
+//! the checker reads. A history's processes are sequential, so a host whose operations overlap gets
+//! several process numbers.
 
 use std::sync::Arc;
 

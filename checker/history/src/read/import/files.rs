@@ -1,4 +1,6 @@
-//! Feeds the rows of each file to the parser, and refuses files that it did not understand.
+//! Reads each application log file, and passes its records to the parser. It refuses a file with no
+//! events or with lock messages that it does not understand, because the verdict would seem to
+//! cover them.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
-//! Follows each hold of a lock from its grant to the last line that shows its holder.
+//! Works out from application logs how long each client held a lock: from its grant to the last
+//! line that shows it as the holder.
 //!
-//! A log may lack any line. A hold without an end therefore gets a release at its last line, and a
-//! release without a grant is marked. [`Source`] lets a check include or leave out both.
+//! A log may lack any line. If no line ends a hold, a release is inserted at that last line. A
+//! release without a grant is marked as unmatched. [`Source`] lets a check include or leave out
+//! both.
 
 use hashbrown::HashMap;
 

@@ -1,4 +1,6 @@
-//! The second stage: finds the field of a row that has each role, and remembers the mapping.
+//! The second stage of importing application logs: decides which field of a record holds the time,
+//! the lock's name, the owner and so on. These meanings are called roles. A role comes from the
+//! `--fields` option, or else is guessed from the field's name.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};

@@ -1,4 +1,5 @@
-//! The names that log rotation gives to the older parts of a file.
+//! Recognises the file names that log rotation produces, so that the importer treats `app.log.2.gz`
+//! and `app.log` as parts of one log.
 
 use std::sync::LazyLock;
 

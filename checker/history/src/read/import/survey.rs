@@ -1,4 +1,6 @@
-//! Decides whether the streaming [`Reader`](crate::Reader) would read a file correctly.
+//! Looks at the first records of a file, so that `fencepost check` can choose how to read it. The
+//! streaming [`Reader`](crate::Reader) needs little memory, but a file with a format or fields that
+//! it would misread must go to the importer for application logs.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Timestamps and durations as logs write them.
+//! Types and parsers for the time values in application logs: units, UTC offsets, numeric
+//! timestamps, and durations such as `1m30s` or `PT30S`. Calendar dates are parsed in `date`.
 
 use super::date::{self, ANY_ORDER};
 use crate::Value;

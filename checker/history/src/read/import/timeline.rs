@@ -1,4 +1,6 @@
-//! Puts the entries of all logs on one time axis, and in order.
+//! Merges the events parsed from several application logs into one sequence. It converts their
+//! times to nanoseconds, sorts them by index or by time, and removes lines that were delivered
+//! twice.
 
 use std::sync::Arc;
 

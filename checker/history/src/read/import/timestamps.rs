@@ -1,4 +1,6 @@
-//! Reads the timestamps of one set of logs, which must agree in their zones and date order.
+//! Interprets the timestamps of all logs in one import consistently. It picks one order of day and
+//! month for dates such as 02/03/2026, and fills in a missing year or date. Times in different
+//! zones are an error unless their UTC offsets are known.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
-//! The third stage: turns the mapped fields of a row into entries.
+//! The third stage of importing application logs: turns each log record, whose fields `mapping` has
+//! identified, into an `Entry` with a time, a process, an operation and a lock. A record with both
+//! `acquired_at` and `released_at` becomes two entries.
 
 mod values;
 

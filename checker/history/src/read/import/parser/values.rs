@@ -1,4 +1,5 @@
-//! The values of an entry: its token, owner, lease and result.
+//! Extracts the values of an operation from a record of an application log, such as its fencing
+//! token, owner, lease and result.
 
 use super::Parser;
 use crate::edn::parse_form;

@@ -1,4 +1,5 @@
-//! Takes records out of the envelopes of collectors, and applies `--pattern` to them.
+//! Extracts an application's own log records from the wrappers that log collectors put around them,
+//! and applies the user's `--pattern` regular expressions to extract more fields.
 //!
 //! Docker, Loki, CloudWatch and Datadog keep the application's line as text in one field. Their
 //! exports may also put many records into one document.

@@ -1,4 +1,5 @@
-//! Logs with one record per line: a JSON object, or text (see `layout`).
+//! Reads application logs that have one record per line. A line is either a JSON object, or plain
+//! text that `layout` splits into fields.
 
 use super::envelope::WHOLE_LINE;
 use super::layout::Layout;

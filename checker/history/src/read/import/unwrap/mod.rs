@@ -1,4 +1,5 @@
-//! The first stage: splits a file into rows, and removes the envelopes of log collectors.
+//! The first stage of importing application logs: splits a file into rows, which are records of
+//! named fields. It also removes the wrappers that log collectors such as Docker or Loki add.
 
 mod envelope;
 mod layout;

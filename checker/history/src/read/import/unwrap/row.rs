@@ -1,4 +1,5 @@
-//! One record of a log, before its fields are interpreted.
+//! Defines `Row`, one record of an application log, such as a CSV row or a JSON line. A row has
+//! field names and values, whose meaning the later stages of the import decide.
 
 use crate::Value;
 use crate::error::Warnings;

@@ -1,4 +1,5 @@
-//! CSV and TSV: a header row, and then one event or operation per row.
+//! Reads application logs in CSV or TSV format: a header row, and then one event or operation per
+//! row.
 
 use std::io::{Read, Take};
 use std::sync::Arc;
