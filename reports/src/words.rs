@@ -1,4 +1,5 @@
-//! Times, counts and outcomes in plain words.
+//! Formats durations, counts, lists and outcomes for the text of reports, such as `2.35 s`,
+//! `12,345` and `a, b and c`.
 
 use fencepost_checker::checks::plural;
 pub use fencepost_checker::checks::seconds;

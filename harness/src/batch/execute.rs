@@ -1,5 +1,6 @@
-//! Executes one run of a batch in a child process, because the local host's namespaces apply to a
-//! whole process.
+//! Executes one run of a batch as a `fencepost` child process, and stops it if it takes too long.
+//! Each run needs its own process, because a run on the local host moves its whole process into new
+//! Linux namespaces.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

@@ -1,4 +1,5 @@
-//! Reads a run folder into one row of a batch's results.
+//! Reads the folder of a finished run, and reduces it to that run's row in the batch's results: its
+//! outcome, its verdicts, and figures such as latency and lost updates.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,6 @@
-//! Combines a batch into one `junit.xml`, with the suite that each run wrote and the results of the
-//! thresholds.
+//! Builds the single `junit.xml` of a batch. Each run becomes a JUnit suite, with the test cases
+//! from its own `junit.xml` and one more for each threshold, such as `p99.acquire < 50ms`. A
+//! comparison with earlier results (`--baseline`) adds another suite.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! Estimates the share of acknowledged updates that were lost, pooled over all runs of one kind.
+//! Estimates, for a batch's summary, what share of the acknowledged updates to the store were lost.
+//! Runs with the same scenario, service, version and settings are pooled into one estimate with a
+//! 95% confidence interval.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! Batches of runs. This module plans them, executes each in its own process, saves results as they
-//! arrive, and summarises them.
+//! Executes a batch: a list of runs that one command, such as `fencepost ci` or `fencepost matrix`,
+//! starts and reports together. This module plans the runs, executes each in its own process, saves
+//! the results as they arrive, and summarises them.
 
 mod execute;
 pub mod folder;

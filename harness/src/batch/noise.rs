@@ -1,12 +1,14 @@
-//! Decides whether new runs differ from earlier ones by more than noise. It does no I/O.
+//! Decides whether a batch's figures, such as latency, differ from those of earlier runs by more
+//! than random noise. `fencepost ci --baseline` and `fencepost compare` use it. It does no I/O.
 //!
-//! Only runs of the same kind are compared. If nothing has changed, every ordering of old and new
-//! runs is equally likely. The probability of a result this bad is computed exactly, for any
-//! distribution: with the Mann-Whitney rank test summed over kinds, or with Fisher's exact test for
-//! yes-or-no results.
+//! Runs are compared in groups that share a scenario and, if possible, a service and settings. If
+//! nothing has changed, every ordering of old and new runs is equally likely. The probability of a
+//! result at least as bad as the observed one is computed exactly, for any distribution: with the
+//! Mann-Whitney rank test summed over the groups, or with Fisher's exact test for yes-or-no
+//! results.
 //!
-//! The runs of one batch share a machine, and these tests cannot detect its effect. To allow for
-//! that, compare with several earlier batches.
+//! The runs of one batch share a machine, and these tests cannot tell a slow machine from a
+//! regression. To allow for that, compare with several earlier batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 

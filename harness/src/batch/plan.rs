@@ -1,4 +1,6 @@
-//! Plans and names the runs of a batch.
+//! Prepares the runs of a batch before any starts. It turns a scenario and a seed into a planned
+//! run, gives each run a unique folder name, and rejects a threshold on a figure that the scenario
+//! never measures.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
-//! `fencepost test` as one run of a batch.
+//! Lets a batch include `fencepost test` alongside its scenarios, under the names `test` and
+//! `test-thorough`. This module plans such a run, and turns its `test.json` into one row of the
+//! batch's results.
 
 use std::path::{Path, PathBuf};
 

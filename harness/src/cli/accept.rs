@@ -1,4 +1,5 @@
-//! `fencepost accept`: adds the findings of a test to a file of known findings.
+//! `fencepost accept`: adds the bugs that `fencepost test` found to a file of known findings. A
+//! later test that is given this file with `--known` fails only on new findings.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

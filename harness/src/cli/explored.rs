@@ -1,5 +1,6 @@
-//! Supports `--explore`: replaces planned runs with variants that have other fault schedules,
-//! writes their scenario files, and prints which situations they exercised.
+//! Implements `--explore` of `fencepost hunt` and `fencepost matrix`, which aims faults at the lock
+//! states that earlier runs hit least often, such as a holder late in its lease. This module writes
+//! the varied scenario file for each run, and prints how often each fault hit each state.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! `fencepost heal`: cleaning up after controllers that were killed.
+//! `fencepost heal`: cleans up after runs whose controller was killed. It removes their processes,
+//! containers, networks and firewall rules, and restores external servers that they had faulted.
 
 use std::process::ExitCode;
 

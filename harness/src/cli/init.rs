@@ -1,7 +1,10 @@
-//! `fencepost init`: writes a worker, its kit, a gate file and a workflow from `templates/init/`.
+//! `fencepost init`: sets up lock testing in a user's project. It writes a working example worker,
+//! the library that the worker needs (its kit), a `gate.toml` for `fencepost ci`, and a GitHub
+//! workflow.
 //!
-//! `LANG/SYSTEM.EXT` there is the worker for a system. The files in `LANG/common/` and
-//! `LANG/SYSTEM/` are written next to it.
+//! The files come from `templates/init/`, where `LANG/SYSTEM.EXT`, such as `python/redis.py`, is
+//! the worker for one lock service. The files in `LANG/common/` and `LANG/SYSTEM/` are written next
+//! to the worker.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

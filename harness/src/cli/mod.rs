@@ -1,4 +1,5 @@
-//! The command line. Each subcommand has its own file, and the hidden ones share `parts.rs`.
+//! Defines the `fencepost` command line, and dispatches to its subcommands. Each has its own
+//! module, except that the internal subcommands, which `--help` hides, share `parts.rs`.
 
 mod accept;
 mod bench;

@@ -1,4 +1,5 @@
-//! The programs that this machine lacks to start a lock service locally.
+//! Finds out which programs, such as `redis-server`, must still be installed before a lock service
+//! can start on this machine. `fencepost init`, `ci` and `matrix` use it before any run starts.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! The hidden subcommands, which a run starts as child processes.
+//! The internal subcommands that `--help` hides, such as `fencepost worker`, `node` and `witness`.
+//! To start a built-in worker, server or store, the controller runs its own binary with one of
+//! them.
 
 use std::fmt::Display;
 use std::net::Ipv4Addr;

@@ -1,5 +1,6 @@
-//! `fencepost risk`: measures how often a paused holder's write arrives too late, for each lease,
-//! pause length and request rate.
+//! `fencepost risk`: measures how often a paused lock holder resumes and overwrites newer data, on
+//! a store that ignores fencing tokens. It runs each combination of lease length, pause length and
+//! request rate.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

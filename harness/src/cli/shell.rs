@@ -1,5 +1,5 @@
-//! `fencepost completions` and `fencepost man`, which print the files that a package installs with
-//! the binary.
+//! `fencepost completions` and `fencepost man`: generate the shell completion scripts and the man
+//! pages from the definition of the command line.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Prints the result of one run, or of many.
+//! Prints results on the terminal for several subcommands: the verdicts and figures of a single
+//! run, or the progress lines and final table of a batch of runs.
 
 use std::path::Path;
 

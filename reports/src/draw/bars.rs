@@ -1,5 +1,5 @@
-//! Draws a violated lock's operations as bars from invocation to completion, up to the point at
-//! which they stop being linearizable.
+//! Draws a linearizability violation as a timeline. Each operation is a bar from its invocation to
+//! its completion, and the picture shows the point after which no valid order of them exists.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,5 +1,6 @@
-//! Finds and draws the shortest cycle of events in which each must precede the next. Such a cycle
-//! shows that no valid order exists.
+//! Shows why the writes or grants of a violation fit no valid order, by finding and drawing the
+//! shortest cycle in which each must precede the next. For example, write A has the lower fencing
+//! token, so it must precede write B, but the store accepted B first.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Draws who led a lock over time: one row for each worker, and rows for the periods with two
-//! leaders and with none.
+//! Draws who was the leader over time, in a run that uses a lock for leader election. There is one
+//! row for each worker, and rows for the periods with two leaders and with none.
 
 use std::collections::BTreeMap;
 

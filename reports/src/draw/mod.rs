@@ -1,4 +1,5 @@
-//! Stage 3: draws diagrams and plots as SVG.
+//! Draws the diagrams and plots that the reports embed, mostly as SVG. This is the third of the
+//! crate's four stages: `read`, `explain`, `draw` and `pages`.
 
 pub(crate) mod bars;
 pub(crate) mod cycle;

@@ -1,4 +1,5 @@
-//! Stage 2: puts the findings of the checker into sentences.
+//! Puts the checker's findings into sentences for the reports: what broke, why, and how to fix it.
+//! This is the second of the crate's four stages: `read`, `explain`, `draw` and `pages`.
 
 pub mod headline;
 pub(crate) mod leadership;

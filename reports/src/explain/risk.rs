@@ -1,4 +1,5 @@
-//! Confidence bounds on a probability, given a number of observations.
+//! Computes the 95% confidence bounds that reports give for a failure rate. For example, if none of
+//! 300 trials failed, the rate is at most about 1%.
 
 /// Of the normal distribution, for 95 % on both sides.
 const Z: f64 = 1.959_963_984_540_054;

@@ -1,4 +1,6 @@
-//! Summarises the runs of a matrix in one line for each service, to help a reader choose a lock.
+//! Summarises the runs of `fencepost matrix` in one line for each service, to help a reader choose
+//! a lock: its latency, the faults under which it kept or broke its guarantees, its longest outage,
+//! and what it needs in order to be safe.
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::judge::NO_TOKEN;

@@ -1,4 +1,5 @@
-//! Writes pages into a folder.
+//! Saves rendered reports to disk, such as the `report.html`, `summary.md` and `junit.xml` of a
+//! run.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! Turns paths into relative links that cannot leave the folder.
+//! Builds the links from an overview page, such as `matrix.html`, to the reports of its runs. Paths
+//! are percent-encoded, and a path that leads out of the page's folder, such as `../x`, gets no
+//! link.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 

@@ -1,5 +1,5 @@
-//! The page of a matrix: a table of services and faults, in which each cell links to a run's
-//! report.
+//! Renders `matrix.html`, the page of `fencepost matrix`: a table of services and faults, in which
+//! each cell links to a run's report.
 //!
 //! `matrix.json` is `{"format":1,"rows":[…]}`, where each row is a [`Row`]. Values that a run did
 //! not measure are null or absent.

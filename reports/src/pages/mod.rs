@@ -1,4 +1,5 @@
-//! Stage 4: lays out the HTML, Markdown and JUnit files.
+//! Lays out what the user sees: the HTML, Markdown and JUnit files, and the text for a terminal.
+//! This is the last of the crate's four stages: `read`, `explain`, `draw` and `pages`.
 
 mod comparison;
 pub(crate) mod files;

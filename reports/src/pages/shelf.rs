@@ -1,4 +1,5 @@
-//! The pages of `fencepost serve`: a list of all runs, and a side-by-side comparison of some.
+//! Renders the pages of `fencepost serve`: the list of saved runs, and a side-by-side comparison of
+//! the runs that the user selects.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! The page of `fencepost selftest`: each seeded bug next to its correct version, with links to
-//! their reports.
+//! Renders the HTML page of `fencepost selftest`, which shows whether the checks detect
+//! deliberately planted bugs. Each row has the runs with one bug and those of the correct version,
+//! with links to their reports.
 
 use askama::Template;
 

@@ -1,5 +1,6 @@
-//! Explains a `freed-in-time` violation by finding the acquire or release after which the lock
-//! stayed unavailable.
+//! Finds the cause of a `freed-in-time` violation, in which a lock stayed unavailable when it
+//! should have been free. The cause is the acquire or release after which the lock was stuck, such
+//! as an acquire whose client then crashed.
 
 use fencepost_checker::checks::FREED_IN_TIME;
 use fencepost_checker::fold::{F, Fault, Naming, Scope, Stamp};

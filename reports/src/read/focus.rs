@@ -1,4 +1,6 @@
-//! Chooses the lock and the period that a report shows first.
+//! Chooses the lock and the time range on which the zoomable timeline of `report.html` opens. It
+//! prefers those of the violation, then the time around the first fault, then the start of the
+//! load.
 
 use crate::read::{Focus, Run};
 use crate::words::list;

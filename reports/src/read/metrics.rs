@@ -1,4 +1,5 @@
-//! The run's rates and latencies.
+//! Computes the performance figures in a run's report: the target and achieved rates of the load,
+//! and each operation's counts and latency percentiles.
 
 use std::collections::BTreeMap;
 

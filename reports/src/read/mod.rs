@@ -1,4 +1,6 @@
-//! Stage 1: reads a run folder into a [`Run`], tolerating missing and truncated files.
+//! Reads a run folder into a [`Run`], the data from which its reports are built. Missing and
+//! truncated files are tolerated. This is the first of the crate's four stages: `read`, `explain`,
+//! `draw` and `pages`.
 
 pub(crate) mod batch;
 pub(crate) mod cause;

@@ -1,5 +1,6 @@
-//! Collects a report's data from `store.jsonl` and the history. If the checker has just read them,
-//! its pass is reused. Otherwise the report reads them itself.
+//! Feeds a run's history and the store's log (`store.jsonl`) to the code that collects data for the
+//! report. If the run is checked first, the data is collected while the checker reads these files,
+//! which saves a pass over them. Otherwise this module reads them itself.
 
 use std::path::Path;
 

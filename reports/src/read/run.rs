@@ -1,4 +1,5 @@
-//! The data of a run, from which all panels are built.
+//! Defines `Run`, which holds everything that was read from one run folder: its settings, verdicts,
+//! figures and evidence. Every section of the run's report is built from it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Gives each client one name throughout a finding.
+//! Shortens client names in the checker's text, so that they match the rest of a report.
 //!
 //! The checker writes `worker 1, client 0`. Headlines and diagrams write `worker 1` if no two
 //! clients of the finding share a worker, and this module applies that rule to the checker's text.

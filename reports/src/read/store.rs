@@ -1,5 +1,5 @@
-//! Reads the store's log to find the writes that arrived after a higher token, and whether the
-//! store accepted them.
+//! Reads the reference store's log (`store.jsonl`) to find late writes, and whether the store
+//! accepted them. A write is late if the store had already accepted a higher fencing token.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,4 +1,6 @@
-//! Merges the traces of the violated checks into the one trace that the report shows.
+//! Builds the list of steps with which a report explains a violation. Each violated check supplies
+//! its own list, called a trace. Several checks often see the same incident, so related traces are
+//! merged into one.
 
 use fencepost_checker::fold::Naming;
 use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};

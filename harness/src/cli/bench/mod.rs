@@ -1,5 +1,5 @@
-//! `fencepost bench`: compares lock services under the same load, with the lock clients that runs
-//! use.
+//! `fencepost bench`: compares the throughput and latency of lock services under the same load. It
+//! uses the same built-in lock clients as `fencepost run`.
 
 mod load;
 mod service;

@@ -1,5 +1,6 @@
-//! Checks a history file. The file is streamed if the history reader knows its format and all its
-//! fields. Otherwise it is imported as an application log.
+//! Reads the input of `fencepost check FILE` and passes it to the checker. A history whose format
+//! and fields are all known is streamed. Any other input, such as an application log or several
+//! files, is first converted into a history.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};

@@ -1,8 +1,9 @@
-//! Checks an application log. Lines may be missing, so an absent release does not prove an overlap.
+//! Checks an application's log for lock violations, for `fencepost check`. A log may lack lines, so
+//! two acquires with no release between them do not prove that two clients held the lock at once.
 //!
-//! The log is first checked as it is written. A violation is reported only if it remains when each
-//! unreleased hold ends at the last line that shows its holder, or if a logged lease was still
-//! running.
+//! The log is first checked as it stands. If that finds a violation, it is checked again, assuming
+//! that each client with no logged release released the lock at the last line that shows it holding
+//! the lock. The violation is reported only if it remains, or if a logged lease was still running.
 
 use std::time::Duration;
 

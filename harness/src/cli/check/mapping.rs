@@ -1,4 +1,6 @@
-//! The options that say how a log is read, and the file that saves them.
+//! The options that tell `fencepost check` how to turn the lines of a log into events, such as
+//! `--fields` and `--pattern`. A set of these options is a mapping. It can be saved as a TOML file
+//! and loaded with `--mapping`, and the mappings for some lock libraries are built in.
 
 use std::ops::ControlFlow;
 use std::path::Path;

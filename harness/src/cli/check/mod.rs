@@ -1,4 +1,5 @@
-//! `fencepost check` repeats the checks of a run folder, or checks a history against a model.
+//! `fencepost check`: repeats the checks of a saved run, or checks a history or log file for
+//! linearizability against a model, such as a mutex or a register.
 
 mod answer;
 mod job;

@@ -1,4 +1,5 @@
-//! Opens the files of a history, and copies a pipe so that it can be read more than once.
+//! Opens the input files of `fencepost check`. The command may read its input more than once, so
+//! standard input or a pipe is first copied to a temporary file.
 
 use std::collections::HashSet;
 use std::fs::File;

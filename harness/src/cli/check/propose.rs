@@ -1,4 +1,5 @@
-//! Suggests a model from the operations and fields of a history.
+//! Suggests a value for `--model` if `fencepost check FILE` is run without one. The suggestion
+//! follows from the operations and fields in the file, such as acquires that carry fencing tokens.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Reports a gate to GitHub Actions: an annotation for each failure, and the job summary.
+//! Reports the results of `fencepost ci` to GitHub Actions: it prints an annotation for each
+//! failure, and appends to the job summary.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,4 +1,6 @@
-//! Plans the runs of a matrix.
+//! Expands the arguments of `fencepost matrix` into a list of runs: one for each service, fault and
+//! seed, or for each scenario and seed. It leaves out combinations that make no sense, such as a
+//! fault that needs several servers on a service that has one.
 
 use std::path::Path;
 

@@ -1,7 +1,8 @@
-//! `fencepost test --thorough`: the proxy cases, followed by scenarios that fault the servers.
+//! `fencepost test --thorough`: runs the usual test cases, in which a proxy disturbs the client's
+//! requests, and then scenarios that fault the servers, such as a crash or a partition.
 //!
-//! Both stages run in child processes. The proxy cases enter a network namespace, and a scenario
-//! started from there could not reach external servers.
+//! Both stages run in child processes. The first stage enters a private network namespace, and a
+//! scenario started from there could not reach external servers.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

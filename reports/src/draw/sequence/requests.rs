@@ -1,4 +1,5 @@
-//! Turns the excerpt of a test case's trace into a sequence diagram.
+//! Builds the sequence diagram of a failed `fencepost test` case, from the requests that led to the
+//! failure. It has a lane for each client process, and one for the lock service.
 
 use fencepost_checker::fold::{Grant, Stamp};
 

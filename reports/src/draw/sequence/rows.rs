@@ -1,4 +1,5 @@
-//! Builds the rows of a sequence diagram from the operations and grants of the violated lock.
+//! Builds the sequence diagram of a run's violation. It turns the operations, grants and faults
+//! around the violation into rows, and drops the least important rows if there are too many.
 
 use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
 use fencepost_checker::verdict::{Culprit, Role};

@@ -1,7 +1,8 @@
-//! The first lines of a report: what broke, when, why, and what would have prevented it.
+//! Writes the headline, the first lines of a run's report: what broke, when, why, and what would
+//! have prevented it.
 //!
-//! A cause is stated only if the finding contains it. Whether the scenario expected the violation
-//! is reported separately.
+//! A cause is stated only if the checker's evidence shows it. Whether the scenario expected the
+//! violation is reported separately.
 
 mod double_grant;
 mod late_write;

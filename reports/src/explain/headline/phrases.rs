@@ -1,4 +1,5 @@
-//! Phrases that several kinds of headline share.
+//! Builds the phrases that the headlines (the first lines of a report) share: the names of clients,
+//! tokens and faults, such as "a pause of worker 0".
 
 use fencepost_checker::fold::{Naming, Who};
 use fencepost_history::{FaultKind, names};

@@ -1,4 +1,6 @@
-//! Shortens generated lock names and random tokens, so that a trace shows which are equal.
+//! Makes the request trace of a `fencepost test` case readable by shortening its generated strings.
+//! The lock's name becomes `lock`, and random IDs become `<id1>`, `<id2>` and so on, so that a
+//! reader can see which are equal.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! Picks the lines of a trace that lead to a violation.
+//! Cuts the request trace of a failed `fencepost test` case down to the few rows that a report
+//! shows. It keeps what led to the failure, joins each result to its request, and merges retries.
 
 use std::collections::HashMap;
 

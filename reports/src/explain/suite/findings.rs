@@ -1,4 +1,6 @@
-//! Groups the failed cases of a test, and states what the test covered.
+//! Groups the cases of `fencepost test` that fail in the same way into one finding. It also writes
+//! the sentences that the test's reports share: the description of each finding, the overall
+//! result, and what the test covered.
 
 use std::collections::BTreeSet;
 use std::path::Path;

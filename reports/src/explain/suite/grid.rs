@@ -1,5 +1,6 @@
-//! Arranges the cases of `fencepost test` as a table, with a row for each request or step, such as
-//! `release/2`, and a column for each way of disturbing a request.
+//! Arranges the cases of `fencepost test` as a table. Each row is a request, such as `release/2`
+//! (the second request of a release), and each column is a way of disturbing it. Cases that disturb
+//! no request have rows and a column of their own.
 
 use super::findings::listed;
 use crate::read::suite::{CaseResult, Results};

@@ -1,5 +1,6 @@
-//! The panel that plots the lock and its servers over time: tokens, queues, leaders, clocks,
-//! overlaps and recoveries.
+//! The "Over time" panel of `report.html`. It plots the fencing tokens granted, the number of
+//! waiting clients, overlapping holders, the time from the end of each fault to the next grant,
+//! clock offsets, and which server was the leader.
 
 use fencepost_history::{FaultKind, Mode, Value};
 

@@ -1,4 +1,5 @@
-//! The panel that shows for how long a lock had two leaders, or none.
+//! The "Leaders" panel of `report.html`, for runs that use a lock for leader election. It shows for
+//! how long two clients were the leader at once, and for how long none was.
 
 use askama::Template;
 

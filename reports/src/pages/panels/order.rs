@@ -1,5 +1,7 @@
-//! The panel that shows why no valid order exists. It draws the cycle of events that must each
-//! precede the next or, for contradictory responses, the longest prefix that can be explained.
+//! The "Ordering conflict" panel of `report.html`, which shows why the operations of a violation
+//! fit no valid sequential order. It draws a cycle of events in which each must precede the next.
+//! If the history is not linearizable, it draws the operations around the point where every order
+//! fails.
 
 use askama::Template;
 use fencepost_checker::Outcome;

@@ -1,4 +1,5 @@
-//! The panel that compares the load before, during and after each fault.
+//! The "Around the faults" panel of `report.html`: a table of the acquires before, during and after
+//! each fault, with how many were granted or refused, their rate and their latency.
 
 use askama::Template;
 

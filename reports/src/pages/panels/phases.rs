@@ -1,4 +1,5 @@
-//! The panel that lists the run's phases and the exits of workers.
+//! The "Phases" panel of `report.html`. It lists when each phase of the run began, such as `setup`,
+//! `load` and `drain`, and when and why workers exited.
 
 use askama::Template;
 

@@ -1,4 +1,5 @@
-//! The panel that shows the run's resolved scenario.
+//! The "Scenario" panel of `report.html`. It shows the scenario that the run used as TOML, with all
+//! settings, including the defaults.
 
 use askama::Template;
 use serde_json::Value;

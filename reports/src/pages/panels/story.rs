@@ -1,4 +1,5 @@
-//! The panel that shows what happened: the steps of the trace, next to its sequence diagram.
+//! The "What happened" panel of `report.html`. It lists the steps that led to the violation, next
+//! to a sequence diagram of them.
 
 use askama::Template;
 

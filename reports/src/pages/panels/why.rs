@@ -1,5 +1,5 @@
-//! The panel with the faults that were active during the violation, their evidence, and the logs of
-//! servers and workers from that time.
+//! The "Faults and logs" panel of `report.html`, which helps to find the cause of a violation. It
+//! lists the faults that were active then, and what the servers and workers logged at that time.
 
 use askama::Template;
 

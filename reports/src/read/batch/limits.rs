@@ -1,5 +1,5 @@
-//! The figures that a batch keeps for each run, and thresholds on them such as `p99.acquire <
-//! 50ms`.
+//! Defines the figures that a batch keeps for each run, such as latency and outage time. It also
+//! parses and evaluates the thresholds that a user sets on them, such as `p99.acquire < 50ms`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,6 @@
-//! Collects every operation and grant of the violated lock, between the first and the last event
-//! that the checks cite.
+//! Collects the part of the history that a report needs to explain and draw a violation: the
+//! operations and grants of the affected lock, between the first and the last event that the checks
+//! cite as evidence.
 
 use std::collections::{BTreeSet, HashMap};
 

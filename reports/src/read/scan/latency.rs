@@ -1,5 +1,6 @@
-//! Latencies and counts over time, in at most [`MAX_BUCKETS`] buckets: the
-//! buckets double in width whenever the run outgrows them.
+//! Collects each operation's latencies and counts over time, for a report's plots and percentiles.
+//! The run is divided into at most [`MAX_BUCKETS`] time buckets, which double in width whenever the
+//! run outgrows them.
 
 use std::collections::BTreeMap;
 

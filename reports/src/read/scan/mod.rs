@@ -1,5 +1,6 @@
-//! Scans a history once, using the checker's fold. It collects counts, latencies, periods of the
-//! load, fault receipts, the details of the violated lock, and the timeline for the page's script.
+//! Collects what a run's report needs from the history, one event at a time: counts, latencies, the
+//! evidence for each fault, the operations around the violation, and the data of the zoomable
+//! timeline. Each event comes with the lock state that the checker derives from it (`Fold`).
 
 pub(crate) mod excerpt;
 pub(crate) mod latency;

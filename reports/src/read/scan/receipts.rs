@@ -1,5 +1,6 @@
-//! Collects the evidence that each fault took effect and was healed. The checker's fold tracks only
-//! when it was active.
+//! Collects each fault's receipts for the report. A receipt is the evidence in the history that a
+//! fault took effect or was healed, such as a measured clock offset. The checker's own state tracks
+//! only when each fault was active.
 
 use std::sync::Arc;
 

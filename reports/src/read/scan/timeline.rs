@@ -1,7 +1,10 @@
-//! Packs every operation and hold of a run into columns of numbers, for the page's script.
+//! Collects the data for the zoomable timeline in `report.html`: every operation of a run, and
+//! every period in which a client held a lock. The data is packed into compressed columns of
+//! numbers, which the page's JavaScript reads.
 //!
-//! If a run is too long for one page, only whole periods nearest to the evidence are kept, and the
-//! page states which. The report's counts are computed elsewhere, and always cover the whole run.
+//! If a run is too long for one page, only the time ranges nearest to the violations are kept, and
+//! the page states which. The report's counts are computed elsewhere, and always cover the whole
+//! run.
 
 use std::collections::HashMap;
 use std::io::Write;

@@ -1,4 +1,5 @@
-//! `evidence.json`: the actions of one case, and what proves that each of them happened.
+//! Defines and reads `evidence.json`, which `fencepost test` writes for each case. It lists the
+//! case's actions, each with the record that proves it happened, such as a client's response.
 
 use std::path::Path;
 

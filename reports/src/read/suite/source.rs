@@ -1,4 +1,6 @@
-//! The place in a client's source code that sent a request.
+//! The place in the source code of the client under test that sent a request: its call stack and
+//! the surrounding lines. `fencepost test` shows it with a finding, as in
+//! `sent from shop/locks.py:41 in release`.
 
 use std::fmt;
 

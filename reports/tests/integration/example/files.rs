@@ -1,4 +1,4 @@
-//! `run.json` and `verdict.json` of the example.
+//! Builds the `run.json` and `verdict.json` of the example run folder that the report tests use.
 
 use serde_json::{Value, json};
 

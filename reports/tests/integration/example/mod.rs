@@ -1,5 +1,7 @@
-//! Generates an example run folder: Kleppmann's pause on an unfenced store, with a background load.
-//! It is small and deterministic, and follows docs/reference/history-format.md.
+//! Generates the example run folder that the report tests use. While a background load runs, a
+//! holder is paused past its lease and then overwrites newer data, because the store ignores
+//! fencing tokens. The folder is small and deterministic, and follows
+//! docs/reference/history-format.md.
 
 #![allow(dead_code, clippy::unwrap_used)]
 
