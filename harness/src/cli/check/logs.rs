@@ -2,8 +2,8 @@
 //! two acquires with no release between them do not prove that two clients held the lock at once.
 //!
 //! The log is first checked as it stands. If that finds a violation, it is checked again, assuming
-//! that each client with no logged release released the lock at the last line that shows it holding
-//! the lock. The violation is reported only if it remains, or if a logged lease was still running.
+//! that each hold without a logged release ended at the last line that shows its client with the
+//! lock. The violation is reported only if it remains, or if a logged lease was still running.
 
 use std::time::Duration;
 
