@@ -1,6 +1,6 @@
-//! Embeds the scenarios, the systems, the self-test cases with the Python kit, the log mappings,
-//! and the templates of `fencepost init`. A file that is added to one of these folders needs no
-//! registration.
+//! Embeds data files in the binary: the scenarios, the system files, the self-test cases, the
+//! Python kit, the mappings that import application logs, and the templates of `fencepost init`. A
+//! file that is added to one of these folders needs no registration.
 //!
 //! Files from outside this package are read through the symlinks in `embedded/`, which
 //! `cargo package` follows.

@@ -1,7 +1,8 @@
-//! The certificate authority of a run, for servers that speak TLS and the proxy in front of them.
+//! Issues the TLS certificates of a run, for servers that use TLS and for the proxy in front of
+//! them.
 //!
-//! It is created on first use and ends with the process. Its certificates are valid at any time,
-//! so a skewed clock does not fail a handshake.
+//! The certificate authority is created on first use and ends with the process. Its certificates
+//! are valid at any time, so a skewed clock does not fail a handshake.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

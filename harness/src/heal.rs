@@ -1,8 +1,10 @@
-//! Cleans up after runs whose controller was killed.
+//! Cleans up after runs whose controller was killed: removes their processes, containers, networks
+//! and firewall rules, and restores the user's own servers. `fencepost heal` does this, and so does
+//! the next run.
 //!
-//! A run's resources are found through the register, through its id in labels and names, and
-//! through a marker in the environment of its processes. Nothing else is touched, and neither is a
-//! run whose controller is alive.
+//! A run's resources are found through the file that the run keeps (`host/register.rs`), through
+//! its id in labels and names, and through a marker in the environment of its processes. Nothing
+//! else is touched, and neither is a run whose controller is alive.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,7 +1,8 @@
-//! The Docker images of lock services. They are built from Debian packages, so no registry is
-//! needed.
+//! Re-exports the functions that build and pull the Docker images of lock services. The images are
+//! built from Debian packages, so no registry is needed.
 //!
-//! The code is in `host/`, because hosts build images and building needs the Docker host's engine.
+//! The code is in `host/`, because hosts build images and building needs their connection to
+//! Docker.
 
 pub(crate) use crate::host::docker::build::remove_leftovers;
 pub use crate::host::docker::build::{agent, ensure, named};

@@ -1,4 +1,5 @@
-//! The harness: hosts, systems, controller and command line.
+//! The library behind the `fencepost` command. It starts a lock service and its clients, injects
+//! faults, records a history and passes it to the checker. ARCHITECTURE.md describes its modules.
 
 #![warn(unreachable_pub)]
 

@@ -1,4 +1,5 @@
-//! Lets a parameter whose name implies a unit take a duration or a size, as in `delay_ms = "1.5s"`.
+//! Converts a parameter that is written with a unit into the number that its name implies. For
+//! example, `delay_ms = "1.5s"` becomes `delay_ms = 1500`. Sizes are converted in the same way.
 
 use fencepost_history::units;
 use serde_json::{Map, Value};

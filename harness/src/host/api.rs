@@ -1,4 +1,5 @@
-//! The `Host` trait, which every kind of host implements.
+//! The `Host` trait, through which the controller starts, kills and restarts the processes of a
+//! run, whether they are local processes, Docker containers or spread over a swarm.
 
 use std::path::PathBuf;
 use std::sync::Arc;

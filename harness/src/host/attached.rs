@@ -1,7 +1,7 @@
 //! A host whose nodes are the user's existing containers. Workers are connected to their network.
 //!
-//! The containers are faulted and restored, but never removed. The register records them, so the
-//! next run can restore them if the controller is killed.
+//! The containers are faulted and restored, but never removed. They are recorded on disk
+//! (`register.rs`), so the next run can restore them if the controller is killed.
 
 use std::collections::HashMap;
 use std::path::PathBuf;

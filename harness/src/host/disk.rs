@@ -1,5 +1,6 @@
-//! Mounts special file systems under a node's data: a small one that a fault can fill, and a FUSE
-//! layer that faults can slow down, fail, or make lose synced writes.
+//! Mounts the file systems that disk faults need on a node's data directory. One is a small tmpfs
+//! that a fault can fill. The other is a FUSE file system that faults can slow down, fail, or make
+//! lose synced writes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

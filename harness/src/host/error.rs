@@ -1,4 +1,5 @@
-//! The errors of a host.
+//! The errors that occur while a host starts or manages a run's processes and network, such as a
+//! missing program or a failed Docker request.
 
 use std::fmt;
 

@@ -1,5 +1,8 @@
-//! Records the host names and IP addresses of the user's own servers. A run reaches such a server
-//! through the forwarder in `relay.rs`, but the server still announces one of these names.
+//! Remembers the host names and IP addresses of the user's own servers, so that the proxy can
+//! recognise them in responses.
+//!
+//! A run reaches such a server at another address, through the forwarder in `relay.rs`. The server
+//! still uses its real name when it tells a client where to connect, and the proxy must replace it.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 

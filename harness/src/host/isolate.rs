@@ -1,4 +1,5 @@
-//! The system calls that move a process into new namespaces, and a trial of them in a child.
+//! Moves a process into new Linux namespaces, which give a run its private network. The same system
+//! calls can first be tried in a child process, to learn whether this machine allows them.
 //!
 //! A successful `unshare` proves little. AppArmor on Ubuntu 24.04 allows it, and then refuses
 //! everything that needs a capability, starting with the id maps. The child runs after `fork` in a

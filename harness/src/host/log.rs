@@ -1,4 +1,5 @@
-//! The lines of a log that are quoted in messages.
+//! Picks the few lines of a server's or worker's log that an error message quotes, for example to
+//! show why the process did not start.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Starts and kills local processes in their own network namespaces. The hosts share this code.
+//! Starts, tracks and kills the processes that a run has on this machine, each in its own network
+//! namespace. All kinds of host share this code.
 
 use std::path::PathBuf;
 use std::sync::Arc;

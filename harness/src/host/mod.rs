@@ -1,9 +1,10 @@
-//! Hosts, which run the processes of a run on one shared network. A host starts the nodes of the
-//! lock service. Workers and the reference store are local processes, except that on a swarm the
-//! agents start the workers.
+//! Runs the processes of a run on one shared network. A *host* is one way to do that: it starts the
+//! nodes of the lock service as local processes, in Docker containers or on a swarm, or it connects
+//! to servers that already run. Workers and the reference store are local processes, except that on
+//! a swarm the agents start the workers.
 //!
-//! A host knows nothing about particular systems or faults. It returns [`Unit`]s, and a fault acts
-//! on a unit's processes and network namespace.
+//! A host knows nothing about particular systems or faults. It returns a [`Unit`] for each node,
+//! worker or store, and a fault acts on that unit's processes and network namespace.
 
 use std::sync::Arc;
 

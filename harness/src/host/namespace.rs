@@ -1,6 +1,8 @@
-//! Network namespaces. The controller enters the run's namespace before it starts any thread, and
-//! each unit gets its own. A namespace exists only while a descriptor or a process holds it, so
-//! none is left after `kill -9`.
+//! Creates and enters the network namespaces that let faults partition processes on one machine.
+//!
+//! On the local host, the controller enters a namespace for the whole run before it starts any
+//! thread. Each node, each worker and the reference store then gets its own. A namespace exists
+//! only while a descriptor or a process holds it, so none is left after `kill -9`.
 
 use std::fs::File;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};

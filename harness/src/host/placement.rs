@@ -1,4 +1,5 @@
-//! Assigns nodes and workers to the engines of a swarm.
+//! Decides on which machine of a swarm each node and worker runs. It follows the scenario's
+//! `[placement]` table, and by default uses all machines in turn.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The result and output of a finished command.
+//! The exit status and output of a helper command that a host has run, such as a readiness check.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! A helper process that stays in the machine's network after the controller has entered the run's
-//! namespace. It forwards connections to external servers, and runs the commands that must reach
-//! them. It exits with the controller.
+//! Lets a run reach the user's external servers from inside its private network namespace.
+//!
+//! The relay is a helper process that stays in the machine's own network. It forwards connections
+//! to those servers, and runs the commands that must reach them. It exits with the controller.
 
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::net::TcpListener;

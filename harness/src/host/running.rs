@@ -1,4 +1,6 @@
-//! Describes servers that are already running, and finds the Docker network that they share.
+//! Describes servers that the user started, either as Docker containers or as `host:port`
+//! addresses. For containers, it also finds the Docker network that they share, and free addresses
+//! in it for the workers.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,6 @@
-//! The addresses in a run's network, and the capabilities of its host.
+//! The layout of a run's network (`Site`): the IP address of each process, each node's data
+//! directory, and whether network faults are possible. It is known before any process starts, so a
+//! system can write the addresses into its servers' configuration.
 
 use std::net::Ipv4Addr;
 

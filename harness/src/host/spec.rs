@@ -1,4 +1,5 @@
-//! Specifications of the nodes and other processes that a host starts.
+//! Describes how to start a node, a worker or the reference store: its program, arguments,
+//! environment and files. A description does not depend on the host that starts the process.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

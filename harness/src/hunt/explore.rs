@@ -1,5 +1,6 @@
-//! Generates fault schedules that aim at the situations which earlier runs exercised least,
-//! according to the counts in their verdicts.
+//! Chooses the faults of the next run for `--explore`, aiming at the situations that earlier runs
+//! exercised least, according to the counts in their verdicts. An example of a situation is a pause
+//! that hits the holder of a lock late in its lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Derives scenarios from other scenarios: variants that search for a violation, and smaller ones
-//! that still show it. It runs nothing itself.
+//! Generates the scenarios that `fencepost hunt`, `shrink` and `risk` run. `hunt` tries variants of
+//! a scenario to find a violation, `shrink` tries smaller ones that may still show it, and `risk`
+//! pauses a lock's holder for various times. This module runs nothing itself.
 
 mod explore;
 mod risk;

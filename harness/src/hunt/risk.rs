@@ -1,5 +1,6 @@
-//! Builds the scenarios of `fencepost risk`. A holder is paused between its deadline check and its
-//! write, while another client requests the same lock at a given rate.
+//! Builds the scenarios of `fencepost risk`, which measures how often a paused holder's write
+//! arrives too late. The holder is paused after it has checked its lease deadline and before it
+//! writes, while another client requests the same lock at a given rate.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Generates the scenarios that are one step smaller than a given one. Each omits something that
-//! the violation may not need.
+//! Generates the candidates that `fencepost shrink` tries when it reduces a failing scenario. Each
+//! differs from that scenario by one step, such as one fault less, fewer workers or a shorter load.
 
 use std::fmt;
 use std::time::Duration;

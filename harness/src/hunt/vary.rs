@@ -1,4 +1,5 @@
-//! Randomly varies the timing, targets and length of a scenario's faults.
+//! Randomly varies the timing, targets and length of a scenario's faults, so that `fencepost hunt`
+//! can search for a schedule that causes a violation.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The secrets in this process's inputs: its arguments, its environment and its TOML files.
+//! Collects the secrets in this process's arguments, environment and TOML files, so that they can
+//! be hidden wherever their values appear later.
 //!
 //! A saved command has a reference such as `{secret:DB_PASSWORD}` in place of each secret.
 //! Fencepost replaces a reference by the environment variable of that name.

@@ -1,7 +1,7 @@
 //! Keeps secrets out of what is printed or saved, because CI systems publish both.
 //!
-//! [`patterns`] recognises a credential by its surroundings. [`known`] collects those in the user's
-//! inputs, so that they are also found by their value.
+//! [`patterns`] recognises a credential by the text around it, as in `password=…`. [`known`]
+//! collects the credentials in the user's inputs, so that they are also found without such a hint.
 
 mod known;
 mod patterns;

@@ -1,4 +1,5 @@
-//! Recognises credentials by their surroundings: URLs, assignments, fields, options and directives.
+//! Finds credentials in text by what surrounds them, so that they can be masked. Examples are
+//! `redis://app:SECRET@db`, `password=SECRET`, `redis-cli -a SECRET` and `requirepass SECRET`.
 
 use std::ops::Range;
 

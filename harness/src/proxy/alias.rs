@@ -1,9 +1,10 @@
-//! The addresses on which a proxy listens.
+//! Chooses the addresses on which a proxy listens, and substitutes them for the servers' own in
+//! responses, so that a client cannot be redirected past the proxy.
 //!
 //! Some servers tell their clients where to connect: Redis Sentinel names the primary, and a
-//! follower redirects to its leader. To keep such clients on the proxy, each server gets a loopback
-//! alias whose text is as long as its real address, on the same port. The proxy can then replace
-//! the address in any plaintext response without knowing the protocol or changing a length field.
+//! follower redirects to its leader. Each server therefore gets a loopback alias whose text is as
+//! long as its real address, on the same port. The proxy can then replace the address in any
+//! plaintext response without knowing the protocol or changing a length field.
 //!
 //! The user's own servers announce names such as `localhost`, which may also occur in a lock's
 //! data. Those are replaced only in the responses that `decode/announce.rs` knows.

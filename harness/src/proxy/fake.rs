@@ -1,4 +1,5 @@
-//! Passes a request through a proxy without any socket, so that tests can run on a paused clock.
+//! Simulates a request that passes through the proxy, without any socket, so that the unit tests of
+//! `suite/driver` can run on Tokio's paused clock.
 
 use super::capture::StopAt;
 use super::connection::Gate;

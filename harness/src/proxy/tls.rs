@@ -1,4 +1,5 @@
-//! Terminates a client's TLS session with the run's certificate, and opens another to the server.
+//! Lets the proxy read encrypted traffic. It accepts the client's TLS session with a certificate
+//! from the run's own authority, and opens a second session to the server.
 
 use std::io;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! The folder of one run.
+//! Creates the folder in which a run saves its history, logs and reports, and gives the paths of
+//! its files. It refuses a folder that already holds a run.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

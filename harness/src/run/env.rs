@@ -1,5 +1,5 @@
-//! Implements the nemesis's `Env` for a run, which gives faults access to its processes and to the
-//! capabilities of its system.
+//! Gives faults access to a run, by implementing the `Env` trait of the `nemesis` crate. A fault
+//! uses it to find the run's processes and a lock's holder, or to restart a server, for example.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,5 +1,6 @@
-//! Rejects a scenario that the service cannot run, and waives the expectations that do not apply to
-//! the service.
+//! Checks a scenario against what the lock service offers. It rejects a scenario that the service
+//! cannot run, such as one that needs shared locks if there are none. It also waives the expected
+//! verdicts that do not apply to the service.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Installs and heals the faults that the schedule requests, and reports each step to the core.
+//! The task that installs and heals faults during a run, as the fault schedule requests. It reports
+//! the start and the result of each step to the event loop, which records them in the history.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The options of a run, and its result.
+//! The input and output of one run: `Options` has its scenario, seed and command-line settings, and
+//! `Report` has its verdict and statistics.
 
 use std::path::PathBuf;
 

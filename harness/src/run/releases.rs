@@ -1,4 +1,5 @@
-//! Resolves the other server releases to which a scenario's faults upgrade or downgrade nodes.
+//! Supports faults that upgrade or downgrade a server, for example from etcd 3.4 to 3.5. It finds
+//! the image of each release that the scenario needs, or explains why the change is impossible.
 
 use fencepost_nemesis::release::{Release, is_release};
 use fencepost_nemesis::schedule::Plan;

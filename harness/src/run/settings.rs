@@ -1,4 +1,5 @@
-//! Derives the core's settings from a scenario.
+//! Converts a scenario into the settings of a run's event loop (`core`). It fills in defaults, and
+//! resolves times that are relative to the lease, such as `2 ttl`.
 
 use std::path::Path;
 use std::sync::Arc;

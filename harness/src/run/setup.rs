@@ -1,4 +1,5 @@
-//! Prepares a run before its load begins: the folder, the service, the store and the core.
+//! Prepares a run before its load begins: creates the run folder, starts the lock service and the
+//! store, and builds the event loop. It also stops those processes when the run ends.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Validates and summarises `[[load.mix]]`, the kinds of lock cycle in a load.
+//! Validates and summarises a scenario's `[[load.mix]]` tables. Each describes one kind of lock use
+//! and its share of the load, for example shared locks for 80% of the cycles.
 
 use std::time::Duration;
 

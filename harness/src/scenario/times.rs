@@ -1,4 +1,5 @@
-//! Rejects times that parse but make no sense where they are used.
+//! Validates the durations in a scenario or on the command line. It rejects those that parse but
+//! make no sense, such as a range that ends before it starts, or `lease.ttl = "2 ttl"`.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The self-test of the checks. Each case has a bug that must be detected, and a correct version
-//! that must pass.
+//! Implements `fencepost selftest`, which verifies that the checks detect known lock bugs. Each
+//! case has a bug that must be detected, and a correct version that must pass.
 //!
 //! `scenarios/controls/controls.toml` lists the cases. Each becomes two runs whose scenarios state
 //! the expected verdicts, so the self-test runs and reports as an ordinary batch.

@@ -1,4 +1,5 @@
-//! Plans the runs of each self-test case.
+//! Turns the selected cases of `fencepost selftest` into a list of runs: for each seed, one with
+//! the bug and one with the correct version. Cases that need the same run share it.
 
 use std::collections::HashMap;
 use std::path::Path;

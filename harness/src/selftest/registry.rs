@@ -1,4 +1,5 @@
-//! The list of self-test cases, and the files that their runs need.
+//! Reads the cases of `fencepost selftest` from the embedded `scenarios/controls/controls.toml`,
+//! and writes the scenarios and Python programs that their runs need into a folder.
 
 use std::fs;
 use std::path::Path;

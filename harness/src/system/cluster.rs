@@ -1,4 +1,5 @@
-//! Maps the names by which faults refer to a running service's servers to their addresses.
+//! Converts between the id by which a fault names a server, such as `node:1`, and that server's
+//! address. The built-in systems use it to carry out faults such as a leader transfer.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The systems of `scenarios/systems/`, embedded in the binary with the workers that they bring.
+//! The lock services that are defined in `scenarios/systems/`. Their TOML files and the source
+//! files of their workers are embedded in the binary, so that they can be used by name.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Merges the promises of a service, a worker and a scenario.
+//! Determines which guarantees (promises) the lock under test makes, such as leases or fencing
+//! tokens. A worker's declarations override those of the service, and a scenario's override both.
 
 use fencepost_workloads::protocol::Promises;
 

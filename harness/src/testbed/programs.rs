@@ -1,4 +1,4 @@
-//! The command lines of the processes that a testbed runs beside its servers.
+//! Builds the command lines that start the workers and the reference store.
 
 use std::path::Path;
 

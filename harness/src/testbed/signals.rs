@@ -1,4 +1,5 @@
-//! Ctrl-C, SIGTERM and SIGHUP end a run in order, with a verdict.
+//! Catches Ctrl-C, SIGTERM and SIGHUP, so that an interrupted run can shut down cleanly and still
+//! produce a verdict.
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, Stream};

@@ -1,7 +1,9 @@
-//! The worker for a lock that is a command, such as `flock FILE PROGRAM`.
+//! The worker that tests a command-line lock tool, which holds a lock while it runs another
+//! program, as `flock FILE PROGRAM` does.
 //!
-//! The command is given `{hold}`, which is this program. It connects to the worker, and runs until
-//! the worker hangs up. The lock counts as held for that long.
+//! The user writes the placeholder `{hold}` for that program, and it is replaced by the path of
+//! `fencepost`. That process connects to the worker, and runs until the worker closes the
+//! connection. The lock counts as held for that long.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::Shutdown;

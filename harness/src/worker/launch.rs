@@ -1,5 +1,6 @@
-//! A worker's command line. Leading `NAME=VALUE` words set its environment, as in a shell, and a
-//! command with `{hold}` is itself the lock.
+//! Validates a worker's command line, and builds the command that starts it. Leading `NAME=VALUE`
+//! words set its environment, as in a shell. A line with the placeholder `{hold}` names a lock tool
+//! such as `flock` instead of a worker, and `command_lock.rs` runs it.
 
 use std::path::Path;
 

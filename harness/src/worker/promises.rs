@@ -1,5 +1,6 @@
-//! Reads the promises that only `fencepost test` uses. The released type `Promises` cannot get
-//! another field, so they are removed from a worker's response to `init` before it is parsed.
+//! Reads two promises that a worker can declare only for `fencepost test`: `synchronised_clocks`
+//! and `waits`. A new field would break users of the public type `Promises`, so these two are
+//! removed from the worker's response to `init` before it is parsed.
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TestPromises {

@@ -1,5 +1,8 @@
-//! The protocol state of one worker. It numbers the requests, pairs them with responses, and
-//! converts an `after` field into the time of the request that it names.
+//! The controller's side of the protocol with one worker. It numbers the requests, and pairs them
+//! with responses.
+//!
+//! A worker dates an event by the id of the last request that it had read (the `after` field). The
+//! session converts that id into the time of the request, so no worker's clock is needed.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;

@@ -1,4 +1,5 @@
-//! The optional operation `stack`, with which a worker reports where its threads are waiting.
+//! Parses a worker's response to the optional `stack` request, which has the call stacks of its
+//! threads. `fencepost test` uses them to find the code that sent a request.
 
 use fencepost_reports::suite::Frame;
 use serde::Deserialize;

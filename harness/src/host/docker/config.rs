@@ -1,4 +1,5 @@
-//! The Docker CLI's configuration folder: contexts and saved logins.
+//! Reads the Docker CLI's configuration (`~/.docker`), so that Fencepost uses the same engine and
+//! the same registry logins as the `docker` command.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,5 +1,6 @@
-//! Connects the controller to an overlay network. An overlay has no bridge to join, so the
-//! controller takes over the interface of an idle container.
+//! Connects the controller to the overlay network of a run on a Docker Swarm. A local process
+//! cannot join an overlay directly, so the controller starts an idle container on it and takes over
+//! that container's network interface.
 
 use bollard::Docker;
 

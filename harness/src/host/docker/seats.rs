@@ -1,5 +1,6 @@
-//! Makes a user's container restart with its old address. Docker assigns the lowest free address,
-//! so idle containers occupy the lower ones during the restart.
+//! Keeps the IP address of a user's container the same when a fault restarts it. Docker assigns the
+//! lowest free address, so idle placeholder containers ("seats") occupy the lower ones during the
+//! restart.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;

@@ -1,5 +1,5 @@
-//! Describes the Docker images of lock services. Every host uses these recipes and types, but only
-//! `docker/build` talks to an engine.
+//! Describes the Docker images of lock services: which packages each contains, and what `run.json`
+//! records about it. Every host uses these descriptions, but only `docker/build` builds images.
 
 use serde::{Deserialize, Serialize};
 

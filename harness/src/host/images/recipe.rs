@@ -1,4 +1,5 @@
-//! The recipes that list the Debian packages of each image.
+//! The recipes from which Fencepost builds its Docker images. A recipe names a Debian release and
+//! the packages to install on it, such as `etcd-server` for etcd.
 
 /// How the image of a service is made. A new service is one line in `RECIPES`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

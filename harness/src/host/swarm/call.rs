@@ -1,4 +1,5 @@
-//! The protocol between the controller and its agents.
+//! The requests that the controller sends to the agent on each machine of a swarm, and the settings
+//! with which an agent is started.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};

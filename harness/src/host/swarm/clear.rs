@@ -1,7 +1,9 @@
-//! Removes a run from a swarm.
+//! Removes everything that a run created on a swarm, when the run ends or after its controller was
+//! killed.
 //!
-//! The run's network serves as its record. It is created first, lists the run's engines, and is
-//! removed only when all of them are clean. Any manager can therefore finish the cleanup later.
+//! The run's Docker network records what is left to clean up. It is created first, its labels list
+//! the run's machines, and it is removed only when all of them are clean. Any swarm manager can
+//! therefore finish the cleanup later.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};

@@ -1,8 +1,9 @@
-//! The swarm host: nodes and workers run on the engines of a Docker Swarm, on an overlay network
+//! Runs nodes and workers on the machines of a Docker Swarm (`--on swarm`), on an overlay network
 //! that belongs to the run (docs/guides/many-machines.md).
 //!
-//! Each engine has an [`agent`], which is an ordinary Docker host. This host only forwards each
-//! call to the right agent. The controller and the reference store stay on this machine.
+//! Each machine's Docker engine has an [`agent`], a Fencepost process that manages containers there
+//! as `--on docker` does. This module only forwards each call to the right agent. The controller
+//! and the reference store stay on this machine.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

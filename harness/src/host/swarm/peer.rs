@@ -1,5 +1,5 @@
-//! The controller's view of one agent: whether it is alive, which processes it runs, and their
-//! logs.
+//! The controller's connection to the agent on one machine of a swarm. It sends requests, tracks
+//! the processes there, and fetches their logs with a heartbeat that also detects a lost agent.
 
 use std::collections::BTreeMap;
 use std::fs::File;

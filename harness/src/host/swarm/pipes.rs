@@ -1,4 +1,5 @@
-//! Forwards a worker's standard input and output over a connection.
+//! Forwards the standard input and output of a worker on a swarm over a network connection, so that
+//! the controller can talk to it as to a local child process.
 
 use std::io;
 use std::os::fd::OwnedFd;

@@ -1,4 +1,5 @@
-//! Requests to the swarm's manager: listing the engines, and starting a Fencepost task on each.
+//! Wraps the Docker Swarm API: lists the swarm's machines, and creates the swarm service that
+//! starts `fencepost agent` on each.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Starts an agent on every engine, and waits until each one responds.
+//! Starts a run's agent on every machine of a swarm, and waits until each one responds.
 
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,8 @@
-//! The task that the swarm runs on each engine. A swarm service cannot see the machine's pids, so
-//! the task starts the agent in a container that can. When the agent exits, the task removes the
-//! run's resources from the engine.
+//! Starts the agent on one machine of a swarm, and removes the run's resources from that machine
+//! when the agent exits.
+//!
+//! This code runs as a task of a swarm service. Such a task cannot see the machine's process ids,
+//! which faults need, so it starts the agent in a separate container that can.
 
 use std::net::Ipv4Addr;
 

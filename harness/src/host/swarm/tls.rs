@@ -1,5 +1,5 @@
-//! Mutual TLS with a certificate that is generated for one run. Both ends present it, and trust no
-//! other.
+//! Secures the connections between the controller and the agents of a swarm with mutual TLS. One
+//! certificate is generated for each run. Both ends present it, and trust no other.
 
 use std::error::Error;
 use std::io;

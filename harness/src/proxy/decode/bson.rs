@@ -1,4 +1,5 @@
-//! Summarises and edits BSON documents.
+//! Reads and edits BSON, the document format of MongoDB. The proxy uses it to summarise a message
+//! in one line, and to replace the server addresses in a response.
 
 use super::input::Fields;
 use super::text;

@@ -1,4 +1,5 @@
-//! The fallback for any protocol: a request is what the client sends before the server next speaks.
+//! The fallback decoder, for a connection whose protocol is unknown. It treats everything that the
+//! client sends before the server's next bytes as one request.
 //!
 //! The contents are not shown, because an unknown protocol may carry credentials anywhere.
 

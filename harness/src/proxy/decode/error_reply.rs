@@ -1,4 +1,6 @@
-//! Error replies that a real server sends, for a request that it has not applied.
+//! Builds the error with which the proxy rejects a request in the `error-reply` cases of
+//! `fencepost test`. Each is an error that a real server sends for a request that it has not
+//! applied, such as Redis's `READONLY`.
 //!
 //! If the protocol allows it, the request is replaced by one that makes the server itself raise the
 //! error. That keeps the replies in order, and aborts an open transaction.

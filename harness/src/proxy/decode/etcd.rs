@@ -1,4 +1,5 @@
-//! Names the fields of etcd's gRPC messages.
+//! Summarises etcd's gRPC messages with field names, such as `lease` and `ttl`, in place of
+//! protobuf's field numbers.
 
 use super::protobuf::{describe, integer, nested};
 

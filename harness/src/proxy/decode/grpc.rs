@@ -1,4 +1,5 @@
-//! gRPC over plaintext HTTP/2. Each message that the client sends on a stream is one request.
+//! Decodes gRPC over plaintext HTTP/2. Each message that the client sends on a stream is one
+//! request.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -1,4 +1,5 @@
-//! HTTP/1.1, up to an upgrade to WebSocket.
+//! Decodes HTTP/1.1 requests and responses. If the connection is upgraded to WebSocket,
+//! `websocket.rs` decodes the rest.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The frames of one direction of an HTTP/2 connection.
+//! Parses the HTTP/2 frames in one direction of a connection, for the gRPC decoder.
 
 use super::input::{Input, KEPT, Stop, big_endian, require};
 

@@ -1,4 +1,5 @@
-//! Cuts a byte stream into lines and blocks, whatever the boundaries of its reads.
+//! Lets a decoder consume a byte stream as whole lines and fixed-length blocks, even if one of them
+//! arrives in several socket reads.
 
 /// Bytes that are kept of a line, block or message. The rest is skipped.
 pub(super) const KEPT: usize = 16 << 10;

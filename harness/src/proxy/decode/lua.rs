@@ -1,4 +1,5 @@
-//! Shows a Redis script as the commands that it calls.
+//! Summarises a Redis Lua script by the commands that it calls, such as `{get,del}`, so that an
+//! `EVAL` or `EVALSHA` request is readable in a trace.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! What a decoder reports, and its interface.
+//! The `Decoder` trait, through which the proxy finds the requests and responses in a connection's
+//! bytes, and the `Request` and `Response` types that it returns.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! The MongoDB wire protocol.
+//! Decodes the MongoDB wire protocol.
 
 use std::collections::HashMap;
 

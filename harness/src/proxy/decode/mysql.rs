@@ -1,4 +1,4 @@
-//! The client protocol of MySQL and MariaDB.
+//! Decodes the client protocol of MySQL and MariaDB.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! The PostgreSQL protocol, version 3.
+//! Decodes the PostgreSQL protocol, version 3.
 
 use std::collections::{HashMap, VecDeque};
 

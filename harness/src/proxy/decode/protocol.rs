@@ -1,4 +1,5 @@
-//! The interface of a known protocol.
+//! The `Protocol` trait, which the parser of each wire protocol implements (Redis, HTTP and so on),
+//! and the `Output` to which a parser reports the requests and responses that it finds.
 
 use super::error_reply::ErrorReply;
 use super::input::{Input, Stop};

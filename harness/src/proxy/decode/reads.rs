@@ -1,7 +1,8 @@
-//! The requests that are known to change nothing on a server.
+//! Lists the requests that are known to be read-only, such as Redis's `GET`. `fencepost test` uses
+//! this to choose and order the cases for a request.
 //!
-//! SQL and other HTTP requests are never listed, because a `SELECT` or a `GET` can take a lock.
-//! A watch does not count as a change, because it ends with its connection.
+//! SQL is never listed, and HTTP only for etcd's and Consul's key reads, because a `SELECT` or an
+//! HTTP `GET` can take a lock. A watch counts as read-only, because it ends with its connection.
 
 const REDIS: [&str; 7] = ["GET", "HGET", "EXISTS", "TTL", "PTTL", "WATCH", "UNWATCH"];
 const ZOOKEEPER: [&str; 4] = ["exists", "getData", "getChildren", "sync"];

@@ -1,4 +1,4 @@
-//! The Redis protocol, RESP2 and RESP3.
+//! Decodes the Redis protocol, RESP2 and RESP3.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Makes short, single-line texts from the bytes of a message.
+//! Helps the decoders turn a message's bytes into one short line for a trace. It escapes control
+//! characters, hides credentials, and shortens the text without cutting out the lock's name.
 
 use std::fmt::Write as _;
 use std::ops::Range;

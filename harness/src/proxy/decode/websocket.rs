@@ -1,4 +1,5 @@
-//! WebSocket messages that are JSON objects, matched by their `id` field or else in order.
+//! Decodes WebSocket messages that are JSON objects. A response is paired with the request that has
+//! the same `id` field, or in order if there are no ids.
 //!
 //! A binary, compressed or other message makes the connection undecodable.
 

@@ -1,4 +1,4 @@
-//! The ZooKeeper client protocol.
+//! Decodes the ZooKeeper client protocol.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,5 @@
-//! The interface of the core: its settings, the commands that it accepts, and its results. The rest
-//! of a run needs only this file.
+//! The types through which the rest of `fencepost run` uses its event loop (the core): the loop's
+//! settings, the commands that it accepts, and its results.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, mpsc};

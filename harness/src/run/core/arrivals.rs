@@ -1,5 +1,5 @@
-//! Schedules the open-loop load. The seed alone decides when lock cycles arrive, however the
-//! service responds.
+//! Decides when each lock cycle (acquire, work, release) is due to start. The load is open-loop:
+//! the seed alone decides these times, however slowly the service responds.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Rates and latencies of a run, in constant memory.
+//! Counts a run's operations and measures their latencies, for the progress display and for
+//! `latency.json`. Its memory use does not grow with the length of the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The `jobs` workload. Each lock stands for a job, which is offered repeatedly until it is known
-//! to be done.
+//! Chooses the lock that a client requests next in the `jobs` workload. Each lock there stands for
+//! a job, which is offered to clients repeatedly until its result has been stored.
 
 use std::sync::Arc;
 

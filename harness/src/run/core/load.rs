@@ -1,6 +1,6 @@
-//! Drives the load: assigns due cycles to idle clients, and chooses the next operation after each
-//! response. It does no I/O, and returns what must be sent, recorded or passed to the fault
-//! schedule.
+//! Drives the load of a run: gives each lock cycle (acquire, work, release) to an idle client when
+//! it is due, and chooses the client's next operation after each response. It does no I/O, and
+//! returns what must be sent, recorded or passed to the fault schedule.
 
 use std::sync::Arc;
 

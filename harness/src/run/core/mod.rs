@@ -1,4 +1,5 @@
-//! The controller's core: one thread that owns the clock, the history and all pipes to workers.
+//! The event loop of `fencepost run`, called the core. It is one thread that owns the clock, the
+//! history and all pipes to workers.
 //!
 //! Every event is recorded on this thread, so indexes and timestamps need no lock. A request is
 //! sent only after the events before it have been written to the OS.

@@ -1,4 +1,5 @@
-//! The phases of a run, and the condition that ends each. It does no I/O.
+//! Decides when a run moves to its next phase. The phases are setup, load with faults, healing,
+//! load without faults, waiting for open operations, and closing the workers. It does no I/O.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Writes the core's events to the history, and passes them to an observer.
+//! Writes a run's events to the history. With `fail_fast`, it also passes each event to the thread
+//! that checks the run while it is in progress.
 
 use std::sync::mpsc::Sender;
 

@@ -1,5 +1,9 @@
-//! Passes values between the parts of the core, which know nothing of each other. An event is
-//! recorded before the fault schedule sees it, and before any request that results from it is sent.
+//! Connects the parts of a run's event loop, which know nothing of each other: the load, the
+//! workers, the history and the fault schedule. For example, it records a worker's response, passes
+//! it to the load, and sends that client's next request.
+//!
+//! An event is recorded before the fault schedule sees it, and before any request that results from
+//! it is sent.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Connects the fault schedule to the core. It feeds events to the schedule, passes the resulting
-//! actions to the nemesis, and appends them to `schedule.jsonl`.
+//! Drives the fault schedule from a run's event loop. It passes events to the schedule, sends the
+//! resulting actions to the task that installs and heals faults (`run/nemesis.rs`), and appends
+//! them to `schedule.jsonl`.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};

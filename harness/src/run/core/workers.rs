@@ -1,4 +1,5 @@
-//! The core's session with each worker, and the state of each.
+//! Manages all workers for a run's event loop. It sends their requests and pings, reads their
+//! output, and tracks whether each is starting, ready, paused, hung or gone.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Validates a system file beyond its types, for example its placeholders and conflicting keys.
+//! Reads a system file (a lock service defined in TOML), and rejects the errors that parsing alone
+//! misses, such as an unknown placeholder or two keys that exclude each other.
 
 use fencepost_workloads::locks;
 

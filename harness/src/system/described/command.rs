@@ -1,4 +1,5 @@
-//! The commands in a system file: their syntax, where they run, and how much output is kept.
+//! Parses and runs the commands in a system file, such as a readiness check. A command runs either
+//! next to a server or on the controller's machine, and its output is saved in `logs/commands.log`.
 
 use std::fmt;
 use std::io::Write;

@@ -1,5 +1,5 @@
-//! Implements the capabilities that faults need, such as finding the leader, by running a system
-//! file's hooks.
+//! Runs the commands in a system file's `[hooks]` table. Faults use them for steps that differ
+//! between services, such as finding the leader or transferring leadership.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Runs a system file's readiness check on one node.
+//! Tests whether one server of a system file is ready for clients. Depending on the file, it tries
+//! a TCP connection, an HTTP request, a command, or a search of the server's log.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Implements [`System`] for a system file.
+//! Turns a system file (a lock service defined in TOML) into a [`System`], so that a run can start
+//! and use it like a built-in service.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Checks how a worker starts and exits. Each check needs a new process.
+//! The steps of `fencepost worker-check` that test how a worker starts and exits, for example that
+//! `close` releases its locks. Each needs a new worker process.
 
 use fencepost_workloads::protocol::{Acquire, Answer, Init, Op};
 

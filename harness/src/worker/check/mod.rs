@@ -1,5 +1,6 @@
-//! Checks that a worker follows docs/reference/worker-protocol.md. It sends each request as a run
-//! would, and also tries situations that are rare in a run.
+//! Implements `fencepost worker-check`, which tests that a worker follows
+//! docs/reference/worker-protocol.md. It sends each request as a run would, and also tries
+//! situations that are rare in a run.
 
 mod life;
 mod modes;

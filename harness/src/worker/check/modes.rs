@@ -1,4 +1,5 @@
-//! Checks the modes that a lock promises besides exclusive locking.
+//! The steps of `fencepost worker-check` that test optional features: shared locks, semaphores,
+//! re-entrant locks and cancelling an acquire. A feature that is not declared is skipped.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Checks a worker's operations between `init` and `close`. Each step uses its own lock.
+//! The steps of `fencepost worker-check` that test a worker's ordinary operations, such as acquire,
+//! renew, write and release. Each step uses its own lock.
 
 use std::sync::Arc;
 use std::time::Duration;

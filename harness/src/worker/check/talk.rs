@@ -1,5 +1,5 @@
-//! A conversation with one worker. It uses the same session as a run, so both reject the same
-//! lines.
+//! Sends the requests of `fencepost worker-check` to one worker, and waits for the responses. It
+//! parses them with the same code as a run (`worker/session.rs`), so both reject the same lines.
 
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! The settings that a checked worker is given and is checked against, and the start of each
-//! conversation.
+//! What the steps of `fencepost worker-check` share: the worker's settings, the lock's promises,
+//! the type of a step's result, and the `init` request that starts each session.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Provides a minimal Debian image. It is pulled if a registry is reachable, and otherwise built
-//! with debootstrap.
+//! Provides the minimal Debian image on which the images of lock services are built. It is pulled
+//! if a registry is reachable, and otherwise built with debootstrap.
 
 use std::path::Path;
 use std::process::Stdio;

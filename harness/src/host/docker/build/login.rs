@@ -1,4 +1,5 @@
-//! The credentials that `docker login` saved for a registry.
+//! Finds the credentials that `docker login` saved for a registry, so that Fencepost can pull
+//! private images.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,4 +1,7 @@
-//! Builds an image by installing packages on a minimal Debian. Its tag changes with its recipe.
+//! Builds the Docker image of a lock service by installing its packages on a minimal Debian. The
+//! tag is a hash of the image's recipe (`host/images/recipe.rs`), so a changed recipe is built
+//! again. This module also builds the image of the swarm's agents, and pulls images that the user
+//! names.
 
 use std::collections::HashMap;
 

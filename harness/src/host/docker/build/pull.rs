@@ -1,4 +1,4 @@
-//! Pulling an image from a registry.
+//! Pulls an image from a registry, with the user's saved login if there is one.
 
 use std::time::Duration;
 
