@@ -1,4 +1,6 @@
-//! `fencepost test`: disturbs every request of every lock operation in turn.
+//! Implements `fencepost test`, which tests a lock client with many short cases. It records the
+//! requests that each lock operation sends, and then disturbs each request in turn, for example by
+//! delaying or dropping it. Other cases run fixed orders of operations and faults.
 //!
 //! | part | job |
 //! |---|---|

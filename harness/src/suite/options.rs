@@ -1,4 +1,6 @@
-//! What `fencepost test` is asked to do.
+//! The options of one `fencepost test`, such as the lock service, the worker and the selected
+//! cases. This module also turns them back into the command line that repeats the test or some of
+//! its cases.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tests the CI gate, and runs the commands in the README and docs/guides/ci.md exactly as written.
+//! Tests `fencepost ci`, which turns a file of runs and thresholds (a gate) into one result. It
+//! also runs the commands in the README and docs/guides/ci.md exactly as written.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;

@@ -1,5 +1,6 @@
-//! Kubernetes, S3 and Consul on their real servers. Each test runs single cases of `fencepost
-//! test`, and `.ci/long systems` runs all of them.
+//! Tests lock services that a TOML file in `scenarios/systems/` describes (Kubernetes, S3 and
+//! Consul) on their real servers. The tests run only single cases of `fencepost test`, and
+//! `.ci/long systems` runs all cases.
 
 use std::process::Output;
 

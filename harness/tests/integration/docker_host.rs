@@ -1,4 +1,5 @@
-//! Tests the Docker host with a real Redis (`.ci/e2e`).
+//! Tests the code that starts, kills and removes servers in Docker containers, by calling it
+//! directly with a real Redis. The tests need root and Docker, and `.ci/e2e` runs them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Tests runs against external servers. The test starts a server, and gives the run only its
-//! address.
+//! Tests `fencepost run` against servers that Fencepost did not start. The test starts a server
+//! itself, and gives the run only its address.
 
 use std::net::TcpStream;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `fencepost explain` and `fencepost list`, run in a folder that has no copy of the docs.
+//! Tests `fencepost explain` and `fencepost list`. They run in a folder without a copy of the docs,
+//! so everything that they print must be embedded in the binary.
 
 use std::fs;
 

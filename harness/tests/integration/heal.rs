@@ -1,5 +1,6 @@
-//! Kills a controller with SIGKILL while a node and a worker are paused. `heal` must then remove
-//! everything that belongs to the run, and nothing else.
+//! Tests `fencepost heal`, which cleans up after a crashed run. Each test kills a controller with
+//! SIGKILL while a node and a worker are paused. `heal` must then remove everything that belongs to
+//! the run, and nothing else.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};

@@ -1,5 +1,5 @@
-//! Tests the worker kit of each language, mostly against the built-in raftlock or Redis. The tests
-//! download nothing.
+//! Tests each language's kit, the library that turns a lock client into a worker. Most tests use
+//! the built-in raftlock or Redis, and none downloads anything.
 
 use std::path::Path;
 use std::process::Command;

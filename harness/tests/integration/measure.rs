@@ -1,5 +1,5 @@
-//! Tests the independent measurements in `common/measure.rs`, on small explicit histories and on
-//! any folders that `FENCEPOST_FOLDERS` names.
+//! Tests `common/measure.rs`, the helper that cross-checks the checker, on small example histories.
+//! If `FENCEPOST_FOLDERS` names run folders, the helper must also agree with their verdicts.
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
-//! Replaces members of real clusters under load. For raftlock, it also adds members, moves buckets
-//! and upgrades the servers.
+//! Tests the `member-replace` fault, which replaces one server of a real cluster under load. For
+//! raftlock, it also tests the faults that add servers, move locks between Raft groups, and upgrade
+//! the data format.
 
 use crate::common::*;
 

@@ -1,5 +1,6 @@
-//! Tests that every kit tolerates a lock that prints to standard output and grants re-entries. Each
-//! worker in `tests/workers/noisy/` replaces the one that `init` writes.
+//! Tests that each language's worker kit tolerates an awkward lock client. The client prints to
+//! standard output, which the worker protocol also uses, and lets a holder acquire its lock again.
+//! Each such test replaces the worker of `fencepost init` with one from `tests/workers/noisy/`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,4 @@
-//! No command replaces or deletes a file that Fencepost did not write.
+//! Tests that no command replaces or deletes a file that Fencepost did not write.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,6 @@
-//! Tests the patterns that are built on locks (docs/guides/patterns.md). Each run is verified
-//! twice: by the checks, and here from the store's log.
+//! Tests the scenarios for designs that rely on a lock, such as a job queue or a log with one
+//! writer (docs/guides/patterns.md). Each run must get its expected verdict, and the test then
+//! confirms the result from the reference store's log.
 
 use std::collections::BTreeSet;
 

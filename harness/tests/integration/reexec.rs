@@ -1,8 +1,9 @@
-//! Runs a test in a process of its own, by starting this binary again.
+//! A helper that runs a test in a process of its own, by starting the test binary again.
 //!
-//! A process can enter a user namespace only while it has one thread, and a host starts its own
-//! executable to serve a layered disk. libtest's `main` supports neither, so a constructor does
-//! both before `main` begins.
+//! Two things must happen before libtest's `main` begins, so a constructor function does them. It
+//! enters a user namespace, which a process can do only while it has one thread. It also handles
+//! the `disk` subcommand, because the harness starts its own executable, here the test binary, to
+//! serve the FUSE file system for disk faults.
 
 use std::process::{Command, ExitCode};
 

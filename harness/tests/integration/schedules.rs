@@ -1,4 +1,6 @@
-//! Tests every way of timing a fault plan in one run, and then replays that run's schedule.
+//! Tests that faults start when the scenario says: at a fixed time, repeatedly, or after an event
+//! such as a grant. One run uses every kind of timing, and a replay must then repeat that run's
+//! schedule.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! No secret of any input is printed or saved, and the saved commands still work.
+//! Tests that Fencepost neither prints nor saves the secrets in its inputs, such as a password in a
+//! system file or an environment variable. The commands that it saves for repeating a run must
+//! still work.
 
 use std::fs;
 use std::path::Path;

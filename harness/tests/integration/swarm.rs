@@ -1,5 +1,6 @@
-//! Tests runs on the swarm of `.ci/two-engines`, one at a time. `TWO_ENGINES` names that swarm's
-//! folder.
+//! Tests `fencepost run --on swarm` on a swarm of two Docker engines, which `.ci/two-engines` sets
+//! up on one machine. `.ci/long swarm` runs these tests one at a time, with the swarm's data folder
+//! in `TWO_ENGINES`.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,5 @@
-//! `fencepost test`, from the command line.
+//! Tests `fencepost test` from the command line. A lock with a deliberate bug must fail the case
+//! that targets that bug, and a correct lock must pass.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,6 @@
-//! A case of `fencepost test` passes only with evidence that it took place.
+//! Tests that `fencepost test` passes a case only if it has evidence that each step really took
+//! place. For example, a client that is slow, or that bypasses the proxy, must not pass without
+//! being tested.
 
 use std::fs;
 use std::net::TcpListener;

@@ -1,4 +1,5 @@
-//! `fencepost test` in a gate and in the GitHub action, and the server cases of `--thorough`.
+//! Tests `fencepost test` when `fencepost ci` or the GitHub action runs it. It also tests the cases
+//! that `--thorough` adds to inject faults into the servers, such as killing the leader.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,5 @@
-//! Follows docs/guides/testing-a-lock.md, one fenced block after another, and runs the examples of
+//! Tests that the tutorial in docs/guides/testing-a-lock.md works, by following its code blocks in
+//! order and comparing the output. It also runs the pytest and `cargo test` examples in
 //! docs/guides/kits.md.
 
 use std::fs;

@@ -1,7 +1,9 @@
-//! The actions of which cases consist.
+//! Defines `Action`, one step of a test case, such as "client B acquires the lock" or "the proxy
+//! holds a request back". A case is a list of actions, which the driver performs in order.
 //!
-//! An action is complete when the driver has recorded its evidence, which each variant's comment
-//! states. For example, `release/2/delay-past-lease` is:
+//! An action is complete when the driver has recorded evidence that it took place. Each variant's
+//! comment states that evidence. For example, the case `release/2/delay-past-lease` delays the
+//! second request of a release until client B has taken the lock. Its actions are:
 //!
 //! ```text
 //! Regain, Start(Release), Hold(request 2), TakeOver(B), Deliver, Finish, Probe, …

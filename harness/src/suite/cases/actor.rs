@@ -1,4 +1,5 @@
-//! The clients of a case.
+//! Names the clients that take part in a test case, and maps each to its worker process. For
+//! example, A is the client under test, and B and C compete with it for the lock.
 
 use std::fmt;
 

@@ -1,4 +1,6 @@
-//! One case of `fencepost test`: its name, its actions, and how it relates to other cases.
+//! Defines `Case`, one case of `fencepost test`, and derives its name, its actions and its
+//! priority. It also says whether a case includes all of a smaller one, and would only repeat that
+//! one's failure.
 
 use std::cmp::Reverse;
 

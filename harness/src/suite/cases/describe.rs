@@ -1,4 +1,5 @@
-//! Describes each action in a sentence, for the evidence that a case saves.
+//! Describes each action of a test case in an English sentence. A case saves these sentences with
+//! its evidence, so that a user can see which steps took place.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! The actions that end every case. They use the lock again, to expose bad state that the case has
-//! left on the servers or in A, the client under test.
+//! Builds the actions that are appended to every test case, called its ending. They acquire and
+//! release the lock again, to expose bad state that the case has left on the servers or in A, the
+//! client under test.
 
 use fencepost_history::Mode;
 

@@ -1,7 +1,8 @@
-//! Generates a case for every valid list of moves up to a length, as CrashMonkey does for file
-//! systems. A move is one step of one client, such as `A.acquire`.
+//! Generates test cases by enumerating every valid list of moves up to a maximum length, as
+//! CrashMonkey does for file systems. A move is one step of one client, such as `A.acquire`.
 //!
-//! A list is skipped if it only swaps A and B in another, or if its moves cannot affect each other.
+//! A list is skipped if it equals another list with clients A and B swapped, or if its moves cannot
+//! affect each other.
 
 use fencepost_history::Mode;
 

@@ -1,4 +1,5 @@
-//! The notation of generated cases, in which a name spells its list of moves.
+//! Parses and prints the names of generated test cases. Such a case is a list of moves, each of
+//! which is one step of one client, and its name spells out that list.
 //!
 //! Moves are joined by `+`. Each is `WHO.WHAT`, followed by options. In
 //! `A.acquire.shared+B.wait+A.kill`, A acquires a read lock, B waits for a write lock, and A is

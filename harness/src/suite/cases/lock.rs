@@ -1,4 +1,6 @@
-//! What the lock under test offers, and which cases therefore apply to it.
+//! Describes the lock under test: its features, such as renewal or waiting, and its measured
+//! timing. This description decides which test cases apply. For example, a lock without a lease
+//! skips the cases about expiry.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,14 @@
-//! What a test does: its cases, each of which is a list of [`Action`]s.
+//! Defines the cases of `fencepost test`, each of which is a list of [`Action`]s. Nothing here runs
+//! a process or reads a clock.
 //!
-//! Nothing here runs a process or reads a clock. A [`Case`] consists of a [`List`] of moves that
-//! was generated or written by a user, of hand-written [`sequences`], or of one [`Operation`] whose
-//! requests meet [`disturbances`]. The common [`ending`] follows it. The [`plan`] derives the cases
-//! from what a lock promises and from the requests that it sends.
+//! There are three kinds of [`Case`]:
+//!
+//! - A [`List`] of client steps, such as `A.acquire+B.wait`, which is generated or given by a user.
+//! - Hand-written [`sequences`] of actions.
+//! - One lock [`Operation`], whose requests are hit by faults called [`disturbances`].
+//!
+//! Every case closes with the same [`ending`], which tests that the lock still works. The [`plan`]
+//! derives the cases from what a lock promises and from the requests that it sends.
 
 mod action;
 mod actor;

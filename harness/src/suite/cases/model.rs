@@ -1,5 +1,6 @@
-//! A small model of a lock. It says which moves of a [`List`] are valid, and what their actions
-//! are.
+//! Simulates who holds and who waits for a lock during a [`List`] of client steps (moves), such as
+//! `A.acquire+B.wait`. The simulation rejects impossible moves, such as one by a killed client, and
+//! translates the others into the actions of a test case.
 
 use fencepost_history::Mode;
 

@@ -1,4 +1,6 @@
-//! The actions that lead up to each operation, and that run it undisturbed.
+//! Builds the actions that set up and start the lock operation that a case tests. For example,
+//! client B first acquires the lock if the case tests how client A waits. This module also builds
+//! the actions that run the operation to its end without a fault.
 
 use super::action::{Action, Target};
 use super::actor::Actor::{A, B, C, D};

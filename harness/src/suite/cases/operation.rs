@@ -1,4 +1,6 @@
-//! The lock operations whose requests are disturbed.
+//! Lists the lock operations into whose requests `fencepost test` injects faults. Each includes the
+//! state that it starts from: `acquire` takes a free lock, and `takeover` takes the lock of a
+//! crashed holder.
 
 use std::time::Duration;
 

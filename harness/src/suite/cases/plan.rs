@@ -1,4 +1,6 @@
-//! Derives the cases of a test from the requests that each operation makes.
+//! Decides which cases a test has. Hand-written cases, generated cases and a fault-free run of each
+//! lock operation are known from the start. The fault-free runs show which requests each operation
+//! sends, and each request then gets one case for each fault that applies to it.
 
 use fencepost_history::Mode;
 

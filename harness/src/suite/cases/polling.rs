@@ -1,7 +1,8 @@
-//! Removes the repeated requests of a polling loop from a recording.
+//! Removes the repeats of a polling loop from the requests that were recorded for an acquire of a
+//! held lock, so that test cases disturb only the loop's first round.
 //!
 //! How often a waiter polls depends on timing. If the later rounds counted, the names of cases
-//! would change from run to run, and the cases for those rounds would often not be reached.
+//! would change from run to run, and a case would often wait for a request that is never sent.
 
 use super::operation::Operation;
 use crate::proxy::{RequestId, UNDECODED};

@@ -1,4 +1,5 @@
-//! The names and patterns of `--case`.
+//! Parses the values of `fencepost test --case`, and decides which cases they select. A value is a
+//! case's name, a glob such as `release/*`, or a list of client steps such as `A.acquire+B.wait`.
 
 use glob::Pattern;
 

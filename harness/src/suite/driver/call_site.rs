@@ -1,4 +1,6 @@
-//! Finds the code that sent the request which the proxy is holding.
+//! Finds the line of the lock client's source code that sent a request, so that a failed case can
+//! point to it. While the proxy holds the request back, this module asks the worker for its stack
+//! traces, picks the sending thread, and drops the frames of database drivers and HTTP clients.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! Starts a client's call, and finds out whether it has returned or waits.
+//! Sends a lock call, such as an acquire, to one client of a test case, and finds out whether the
+//! call has returned or is blocked. A blocked client often reports nothing, so blocking is also
+//! inferred from how long the client has sent no new command.
 
 use std::collections::HashSet;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! The actions with which a client acquires, waits for or releases a lock.
+//! Implements the actions of a test case in which a client acquires, tries, waits for or renews a
+//! lock. The actions that release a lock are in `releases.rs`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! The servers and the store that all cases of a test share, and the workers that connect to them.
+//! Starts the lock servers and the reference store that all cases of a test share, and starts the
+//! workers that connect to them.
 //!
 //! Workers run in the controller's own network, and reach the servers through a proxy on loopback.
 //! No case needs a namespace or a firewall rule.

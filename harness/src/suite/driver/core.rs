@@ -1,5 +1,6 @@
-//! The `Driver` type, which holds the state of a running case. Its `wait` method is the only way to
-//! wait for the evidence that an action took place.
+//! Defines `Driver`, which performs the actions of one test case and holds that case's state. The
+//! other files in this folder add the actions as methods. All of them use `Driver::wait` to wait
+//! for the evidence that an action took place, such as a client's response.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! A worker and a server in memory, for the driver's tests on tokio's paused clock.
+//! A fake worker and lock server in memory, so that the driver's unit tests need no process and can
+//! run on tokio's paused clock.
 //!
-//! The lock is a key with an expiry. Its release sends `GET` and then `DEL`, so a late `DEL` frees
-//! the next holder's lock.
+//! The fake lock is a key with an expiry, and has a deliberate bug. Its release sends `GET` and
+//! then `DEL`, so a late `DEL` frees the next holder's lock.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;

@@ -1,13 +1,14 @@
-//! Does one action at a time, and waits for its evidence.
+//! Performs the actions of a test case one at a time. After each, it waits for evidence that the
+//! action took place, such as a client's response or the proxy's record of a dropped request.
 //!
-//! A [`Driver`] owns the state of one case. Workers send it reports through a channel, and it
-//! turns them into the case's history. It has one way to wait, [`Driver::wait`], whose timeout is
-//! an error. An action therefore either ends with a proof, or stops its case.
+//! A [`Driver`] owns the state of one case. Workers send it reports through a channel, and it turns
+//! them into the case's history. It has one way to wait, [`Driver::wait`], whose timeout is an
+//! error. An action therefore either ends with its evidence, or stops its case.
 //!
 //! | file | actions |
 //! |---|---|
 //! | `clients`, `releases`, `writes` | acquire, wait, release and write |
-//! | `probes` | probes, takeovers and the end of leases |
+//! | `probes` | other clients try for a held lock or take it over, and leases run out |
 //! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
 //! | `races` | loops whose order is left to chance |

@@ -1,4 +1,5 @@
-//! The actions that start the operation under test, and lead it to its end.
+//! Implements the actions that start the lock operation that a case tests, such as a release, and
+//! wait for it to end. What the proxy does to its requests in between is in `traffic.rs`.
 
 use std::time::Duration;
 

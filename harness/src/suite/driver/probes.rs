@@ -1,4 +1,6 @@
-//! The actions in which rivals test who holds a lock, or in which a lease runs out.
+//! Implements the actions in which other clients try to acquire a held lock, either to test that
+//! they are refused (a probe) or to take it over when it expires. It also has the actions that let
+//! time pass, for example until a lease has run out.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

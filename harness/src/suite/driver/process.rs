@@ -1,4 +1,6 @@
-//! The driver's interface to a worker process, and the reports that a worker sends back.
+//! Defines the `Process` trait, through which a test case controls a worker process, and the
+//! reports that a worker sends back. `worker.rs` implements it for real workers, and `fake.rs` for
+//! unit tests.
 
 use std::sync::Arc;
 use std::time::Instant;

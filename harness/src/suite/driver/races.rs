@@ -1,4 +1,6 @@
-//! Races that no proxy can order. Each is a loop of actions, and reports who won how often.
+//! Implements the actions in which clients race, such as a timeout against a release. The proxy
+//! cannot force the order of such events, so each race is repeated many times, and reports how
+//! often each side won.
 
 use std::time::Duration;
 

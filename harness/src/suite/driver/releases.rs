@@ -1,4 +1,4 @@
-//! The actions with which clients release their locks.
+//! Implements the actions of a test case in which one client, or every client, releases its locks.
 
 use std::sync::Arc;
 use std::time::Duration;

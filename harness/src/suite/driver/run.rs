@@ -1,4 +1,6 @@
-//! Runs a list of actions, and records the evidence of each.
+//! The main loop of a test case. It passes each action to the method that implements it, and
+//! records the evidence that the action took place. It also warms up the client's connections
+//! before the case, and releases the remaining locks afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Attributes each line of a case's trace to one of the two clients in a worker process.
+//! Decides which client to name on a line of a case's trace (`trace.jsonl`), when two clients, such
+//! as A and A2, share a worker process.
 //!
-//! The proxy and the worker's events name only the process. A line is attributed to the second
-//! client if only that client was in a call or held a lock.
+//! The proxy and the worker's events identify only the process. A line names the second client if
+//! only that client was in a call or held a lock at the time, and otherwise names the first.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The history of one case, and what it says about the calls and grants of its clients.
+//! Records the history of a running test case from the workers' reports, and tracks which calls are
+//! open and which client holds which lock. The actions read this state to decide what to do next.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! The driver against fake workers, whose responses are late, missing or out of order.
+//! Unit tests of the driver, which performs a case's actions. They use the fake workers of
+//! `fake.rs`, whose responses can be late, missing or out of order.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

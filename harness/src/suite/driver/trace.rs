@@ -1,4 +1,5 @@
-//! Merges what the proxies saw with the history of a case, into the lines of `trace.jsonl`.
+//! Builds a case's `trace.jsonl`, the timeline that a report shows for a failure. It merges the
+//! network requests that the proxies saw with the lock calls and faults in the case's history.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

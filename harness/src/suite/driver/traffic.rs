@@ -1,5 +1,6 @@
-//! The actions with which the proxy holds, delivers or drops the traffic of A, the client under
-//! test. The proxy's own record is the evidence that they took place.
+//! Implements the actions in which the proxy holds back, delivers or drops the traffic of A, the
+//! client under test. Each action is complete only when the proxy's own record shows that it took
+//! place.
 
 use std::ops::Range;
 use std::time::Instant;

@@ -1,5 +1,6 @@
-//! A worker process behind its own proxy. It may serve several cases at once, and sends each of
-//! them the reports about its own locks.
+//! Manages one real worker process of `fencepost test`, with the proxy through which it reaches the
+//! servers. A worker may serve several cases at once, so this module routes each of its reports to
+//! the case that the report concerns.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The actions with which a holder writes to the reference store.
+//! Implements the actions of a test case in which a lock holder writes to the reference store.
 
 use fencepost_reports::suite::ProofKind;
 use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Item, Op, Write};

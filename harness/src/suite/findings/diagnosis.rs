@@ -1,5 +1,6 @@
-//! One diagnosis of a failed case, as a pure function of its folder: the symptom, the operation
-//! that did the damage, and the circumstances on which a fix depends.
+//! Diagnoses a failed test case from its saved folder alone. A diagnosis names the symptom, such as
+//! two holders, and the operation that caused it, such as a release. It also has the circumstances
+//! from which `fixes.rs` chooses a fix, such as the last fault before the failure.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! The one table of likely fixes. If a diagnosis fits no row, no fix is printed.
+//! Chooses the fix that `fencepost test` suggests for a failed case, such as "check the owner and
+//! release the lock in one atomic step". All fixes are in one table, and the first row that fits
+//! the case's diagnosis applies. If no row fits, no fix is printed.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Role;

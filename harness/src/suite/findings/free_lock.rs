@@ -1,5 +1,6 @@
-//! Decides whether an acquire was refused because the lock stayed taken, or because that one client
-//! could not get a free lock.
+//! Tells apart two causes of an acquire that was wrongly refused in a failed case. Either the lock
+//! stayed taken, or it was free and only this client could not get it, for example because the
+//! client refused without sending a request.
 
 use std::path::Path;
 

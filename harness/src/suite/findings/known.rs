@@ -1,4 +1,6 @@
-//! Known findings: failures that a team has accepted, and that do not fail a test.
+//! Matches failed cases against known findings: failures that a team has accepted in a file, so
+//! that they do not fail `fencepost test`. It also builds the entries that `fencepost accept`
+//! writes to that file.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Reads a file of known findings, and refuses entries that could never match.
+//! Reads the file of known findings, which lists the test failures that a team has accepted. An
+//! entry that could never match a failure, such as one with a misspelt symptom, is an error.
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
-//! From saved folders to findings: the verdict of a case, its diagnosis and likely fix, its source
-//! line, and whether a team has accepted it. Nothing here needs a running worker or server.
+//! Derives the result of each test case from its saved folder: whether it passed and, for a
+//! failure, the cause, the likely fix, the client's source line, and whether a team has accepted it
+//! as known. Nothing here needs a running worker or server.
 
 mod diagnosis;
 mod fixes;

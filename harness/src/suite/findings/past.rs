@@ -1,4 +1,6 @@
-//! Reads the calls and faults of a case up to its failure, to find the operation that caused it.
+//! Reads a failed case's history up to the moment of the failure, and answers questions about its
+//! calls and faults. `diagnosis.rs` uses the answers to decide whether an acquire, a renewal or a
+//! release caused the failure.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! Adds the source code to the call sites of failed cases, so that a report needs only its folder.
+//! Copies into a failed case's result the lines of the client's source code around the call that
+//! sent the disturbed request. A report can then show them without the source files. This module
+//! also finds the name and version of the lock library.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
-//! Turns the verdict and the evidence in a case's folder into its result.
+//! Decides the status of one test case, such as passed or failed, from its saved folder. It runs
+//! the checker on the history, and looks for actions without evidence that they took place. A
+//! failed case also gets its diagnosis, and a suggested fix if one fits.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Runs one attempt of a case: starts its processes, plays its actions, and saves its folder.
+//! Runs a test case once: gets its worker processes, performs its actions, and saves its folder. A
+//! case gets a further attempt if one of its actions could not be shown to have taken place.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,6 @@
-//! Measures how the undisturbed client behaves. This runs beside the first cases.
+//! Measures the lock's normal timing while the first test cases run: how long a waiter takes to get
+//! a released lock, and how long a crashed holder's lock stays taken. The checks and the cases
+//! derive their time limits from these measurements.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,8 @@
-//! Decides whether the machine has room for another case.
+//! Decides whether `fencepost test` can start another case without overloading the machine.
 //!
-//! Cases mostly sleep, so their number follows the processor time and the memory that are free.
+//! Cases mostly sleep, so many more can run at once than there are cores. The limit follows the
+//! free memory and processor time. Late responses from workers or servers show that the processors
+//! are busy.
 
 use std::time::{Duration, Instant};
 

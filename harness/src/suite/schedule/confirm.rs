@@ -1,7 +1,7 @@
-//! Decides which results count.
+//! Decides which failed test cases must run again before their failure is reported.
 //!
-//! A safety violation stands at once. Any other failure counts only if it recurs in fresh processes
-//! while no other case runs, because a busy machine can cause it.
+//! A safety violation, such as two holders, counts at once. A busy machine can cause any other
+//! failure, which therefore counts only if it recurs in fresh processes while no other case runs.
 
 use fencepost_checker::checks;
 use fencepost_reports::suite::{CaseResult, CaseStatus};

@@ -1,4 +1,5 @@
-//! What all cases of a test share.
+//! Defines `Context`, the state that all cases of one `fencepost test` share: the options, the
+//! servers, the description of the lock, and the worker processes that can be reused.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! Explains why a worker cannot be tested, and what to change.
+//! Writes the error messages for a worker that `fencepost test` cannot test at all, for example
+//! because its login is refused or it bypasses the proxy. Each message says what the user should
+//! change.
 
 use crate::suite::cases::Lock;
 use crate::suite::driver::{Cluster, Driver, Worker};

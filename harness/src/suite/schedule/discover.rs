@@ -1,4 +1,6 @@
-//! Learns what the lock offers and how fast it is, and chooses the lease of the test.
+//! Tries the lock out before any test case runs, to learn its features, such as renewal, and how
+//! long its operations take. It then chooses a lease that is long enough for this client, unless
+//! the user or the lock has fixed one.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Saves a case as an ordinary run folder.
+//! Saves a finished test case in the folder format of `fencepost run`, so that the same checker can
+//! read it. This module also lists the checks whose violations are only notes in a test.
 
 use std::io;
 use std::path::Path;

@@ -1,9 +1,11 @@
-//! Which case runs when, in which processes, and what is repeated.
+//! Schedules the cases of `fencepost test`: decides when each runs, in which worker processes, and
+//! whether it must run again.
 //!
-//! [`discover`] learns what the lock offers, and [`calibrate`] measures its normal timing. The
-//! [`queue`] then runs as many cases at once as the [`capacity`] allows. A case can reveal
-//! requests, and with them further cases. Each [`attempt`] leaves a [`folder`], and [`confirm`]
-//! decides which failures must recur alone before they count.
+//! [`discover`] learns the lock's features, and [`calibrate`] measures its normal timing. The
+//! [`queue`] then runs as many cases at once as the machine's [`capacity`] allows. The queue grows
+//! during the test, because each request that an operation is seen to send gets cases of its own.
+//! Each [`attempt`] at a case is saved as a [`folder`], and [`confirm`] decides which failures
+//! count only if they recur while no other case runs.
 
 mod attempt;
 mod calibrate;

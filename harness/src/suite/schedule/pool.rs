@@ -1,8 +1,9 @@
-//! A pool of idle worker processes for A, the client under test, which later cases reuse.
+//! Keeps idle worker processes of A, the client under test, so that later cases can reuse them.
 //!
-//! Starting a worker costs far more processor time than a case does. The ending of a passed case
-//! has shown that its clients work, so they can go on with a new lock. A retry, a recording and the
-//! confirmation of a failure always get fresh processes.
+//! Starting a worker costs far more processor time than a case does. The last actions of a passed
+//! case show that its clients still work, so they can go on with a new lock. A fresh process is
+//! always used to retry a case, to confirm a failure, or to record which requests an operation
+//! sends.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};

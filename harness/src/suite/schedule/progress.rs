@@ -1,4 +1,4 @@
-//! Reports on standard error how a test is going.
+//! Reports the progress of `fencepost test` on standard error.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
-//! Runs the cases side by side, and repeats those that were not reached or must be confirmed.
+//! The main loop of `fencepost test`, which runs the cases concurrently and collects their results.
+//! It runs a case again if one of its actions could not be shown to have taken place, or if its
+//! failure must be confirmed while no other case runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;

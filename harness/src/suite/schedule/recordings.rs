@@ -1,5 +1,6 @@
-//! Stores the requests that each operation sends when it is not disturbed. The cases that disturb
-//! one request are derived from them.
+//! Stores the requests that each lock operation sends without a fault, such as `GET` and `DEL` for
+//! a release. Each such recording yields new test cases, which inject a fault into one of its
+//! requests.
 
 use fencepost_history::Mode;
 use fencepost_reports::suite::Recorded;

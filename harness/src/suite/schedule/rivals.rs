@@ -1,4 +1,6 @@
-//! The processes of the rivals B and C. They are never disturbed, so several cases share them.
+//! Starts and shares the worker processes of B and C, the clients that compete with the client
+//! under test. No fault hits these processes, so several cases use them at once, each with its own
+//! clients.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! Starts or reuses the worker processes of a case, and registers their clients with its driver.
+//! Gives a test case its clients before it starts. This module starts or reuses worker processes,
+//! and tells the case's driver which client of which process plays each role, such as A, the client
+//! under test.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! One test, from the start of its servers to its results.
+//! Runs one whole `fencepost test`: starts the servers, learns the lock's features, runs the cases,
+//! and assembles the results.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! A second set of servers, on which the case that restarts them can run beside the others.
+//! Starts a second set of lock servers for the `server-restart` case. That case kills its servers,
+//! so on the shared ones it would have to run while no other case does.
 
 use std::path::Path;
 use std::sync::Arc;

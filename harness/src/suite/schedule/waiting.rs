@@ -1,4 +1,5 @@
-//! The cases that have not started yet, ordered by priority.
+//! Keeps the test cases that are waiting to run, in order of priority. All first attempts come
+//! before any retry.
 
 use super::attempt::Round;
 use crate::suite::cases::{Case, Lock};

@@ -1,6 +1,6 @@
-//! Measures a run folder independently of the checker, from plain JSON. It finds grants that
-//! provably overlap, refusals of a provably free lock, and faults during which a service stopped
-//! although it had to keep serving.
+//! A second implementation of some checks, with which tests cross-check the checker's verdicts. It
+//! reads a run folder as plain JSON. It finds grants that provably overlap, refusals of a provably
+//! free lock, and faults during which a service stopped although it had to keep serving.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;

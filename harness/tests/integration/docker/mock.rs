@@ -1,4 +1,5 @@
-//! Helpers that the tests of engines, registries and layouts share.
+//! Helpers for the Docker tests in this folder. They serve mock HTTP APIs, run `fencepost` with a
+//! given Docker `config.json`, and call the Docker CLI.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

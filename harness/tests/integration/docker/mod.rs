@@ -1,4 +1,5 @@
-//! Runs on Docker. Tests that need a real engine are opt-in.
+//! Tests `fencepost run` with its servers in Docker containers. Tests that need a real Docker
+//! engine are marked `#[ignore]`, so they run only on request.
 
 mod engines;
 mod layouts;

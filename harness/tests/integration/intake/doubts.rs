@@ -1,4 +1,6 @@
-//! Application logs in which a guess would give a false pass or a false positive.
+//! Tests `fencepost check` on ambiguous application logs, where a wrong guess would hide a
+//! violation or report a false one. For example, an acquire line that also has an error must not
+//! count as a certain grant.
 
 use super::{NO_HANDOFF, expect, expect_files, log, resolved_by, with_handoff};
 

@@ -1,5 +1,6 @@
-//! Tests logs whose lines are missing, repeated, out of order or truncated. A violation is reported
-//! only if lines show it, and a log passes only if some lock changed owners.
+//! Tests `fencepost check` on application logs whose lines are missing, repeated, out of order or
+//! truncated. It must report a violation only if the remaining lines prove it, and pass a log only
+//! if some lock changed owners.
 
 use std::io::Write;
 

@@ -1,4 +1,5 @@
-//! Histories that have times and leases.
+//! Tests `fencepost check` on history files whose locks have leases. For example, a second grant is
+//! a violation during the first holder's lease, but not after it.
 
 use super::{expect, resolved_by};
 

@@ -1,4 +1,6 @@
-//! The built-in mappings read the default logs of their libraries without options.
+//! Tests that `fencepost check` recognises the default log messages of programs such as client-go
+//! and Patroni. It has a built-in mapping from each program's messages to lock events, and must
+//! pick the right one by itself.
 
 use super::{check_files, expect};
 

@@ -1,4 +1,5 @@
-//! Application logs: their times, fields and formats.
+//! Tests how `fencepost check` reads application logs: their timestamps and clock skew, their field
+//! names and messages, their file formats, and the merging of several files.
 
 use super::{STALE, events, expect, resolved_by, with_handoff};
 use crate::common::check::of_file;

@@ -1,7 +1,9 @@
-//! A property test: lines that are deleted, repeated, rotated or cut never give a wrong verdict.
+//! A property test of `fencepost check` on damaged application logs. It generates random logs,
+//! deletes, repeats or truncates lines, and rotates the files. The verdict must never be wrong.
 //!
-//! If a log loses a release and also its owner's next grant, the rest is the log of one long hold,
-//! and no check can tell the two apart. That pair is only deleted if tokens tell the holds apart.
+//! One kind of damage is excluded. If a log loses a release and also its owner's next grant, the
+//! rest looks like one long hold to any check. The test therefore deletes both lines only if
+//! fencing tokens tell the two holds apart.
 
 use fencepost_testkit::Rng;
 

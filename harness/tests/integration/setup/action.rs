@@ -1,4 +1,5 @@
-//! The steps of the GitHub action and of the GitLab job.
+//! Tests the GitHub action and the GitLab job that users add to their CI, by running their shell
+//! steps locally.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

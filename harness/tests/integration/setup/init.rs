@@ -1,4 +1,4 @@
-//! `fencepost init`, and the projects that it writes.
+//! Tests `fencepost init`, and that the starter projects that it writes pass without changes.
 
 use std::fs;
 use std::os::unix::fs::symlink;

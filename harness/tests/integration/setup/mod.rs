@@ -1,4 +1,5 @@
-//! Setting Fencepost up outside its checkout: `init`, the CI jobs, and users other than root.
+//! Tests the ways in which users set Fencepost up in their own projects: with `fencepost init`, in
+//! a CI job, and as a user other than root.
 
 mod action;
 mod init;

@@ -1,4 +1,5 @@
-//! Runs the shell steps of a GitHub workflow or action as a runner does.
+//! Test helpers that imitate a GitHub Actions runner. They extract the shell steps of a workflow or
+//! action, and run them locally.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

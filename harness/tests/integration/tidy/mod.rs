@@ -1,4 +1,5 @@
-//! Reads Rust source for the rules of ARCHITECTURE.md.
+//! Helpers that parse Rust source for the tests in `architecture.rs`. This file measures the length
+//! of each function, and its submodules find the imports between files.
 
 mod imports;
 pub mod modules;

@@ -1,5 +1,6 @@
-//! The `Disturbance` trait: a fault that hits one request of A, the client under test. Each
-//! disturbance imports this whole module, including its helpers.
+//! Defines the `Disturbance` trait. A disturbance is a fault, such as a delay, that hits one
+//! request of A, the client under test. Each file in this folder implements the trait, and imports
+//! this whole module for its types and helpers.
 
 pub(super) use crate::proxy::StopAt;
 pub(super) use crate::suite::cases::action::Action::{self, *};

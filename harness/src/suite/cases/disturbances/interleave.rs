@@ -1,5 +1,5 @@
-//! Holds a request back while a rival tries to acquire the lock or releases it. This exposes a
-//! check and a write that are not atomic, and lost wake-ups.
+//! Holds a request back while another client tries to acquire the lock or releases it. This exposes
+//! a check and a write that are not atomic, and a waiter that misses the release.
 
 use super::api::*;
 

@@ -1,5 +1,5 @@
-//! Holds a request back while a rival acquires and releases the lock. This exposes an acquire that
-//! relies on an earlier read, which is now stale although the lock is free again.
+//! Holds a request back while another client acquires and releases the lock. This exposes an
+//! acquire that relies on an earlier read, which is stale although the lock is free again.
 
 use super::api::*;
 

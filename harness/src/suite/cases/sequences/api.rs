@@ -1,4 +1,5 @@
-//! The `Sequence` type: a hand-written case. Each file of sequences imports this whole module.
+//! Defines `Sequence`, a test case whose actions are written by hand. Each file in this folder
+//! lists some sequences, and imports this whole module for the types that they need.
 
 pub(super) use fencepost_history::Mode;
 

@@ -1,4 +1,5 @@
-//! Sequences in which A's wall clock is wrong, or the servers restart.
+//! Hand-written test cases in which the wall clock of A, the client under test, is wrong, or in
+//! which the servers restart.
 
 use fencepost_checker::checks;
 

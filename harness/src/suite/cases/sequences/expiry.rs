@@ -1,4 +1,6 @@
-//! Sequences in which A's hold has ended, or A has died, and A or its waiters must cope with that.
+//! Hand-written test cases in which A, the client under test, goes on after its lease has expired
+//! or it has released the lock. For example, A is paused until B takes the lock, and then sends a
+//! release, which must not free B's lock.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! The hand-written cases. See docs/internals/adding-a-disturbance.md.
+//! Collects the hand-written cases of `fencepost test`, which are called sequences. To add one, see
+//! docs/internals/adding-a-disturbance.md.
 
 mod api;
 mod environment;

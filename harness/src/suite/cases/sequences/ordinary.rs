@@ -1,4 +1,6 @@
-//! Sequences without a fault. They find state that a client shares between names, callers or holds.
+//! Hand-written test cases without a fault, such as holding two locks at once or waiting for longer
+//! than a lease. They expose state that a client wrongly shares between lock names, between callers
+//! in one process, or between one hold and the next.
 
 use super::api::*;
 

@@ -1,4 +1,5 @@
-//! Operations during which A can reach only some of the servers.
+//! Hand-written test cases in which A, the client under test, acquires, renews or releases a lock
+//! while it can reach only a minority, or only a bare majority, of the servers.
 
 use super::api::*;
 

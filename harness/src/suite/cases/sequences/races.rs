@@ -1,4 +1,5 @@
-//! Sequences whose order no proxy can control, so that only repetition finds their bugs.
+//! Hand-written test cases in which clients race, such as a wait that times out just as the lock is
+//! released. The proxy cannot force the order of such events, so only repetition finds these bugs.
 
 use super::api::*;
 

@@ -1,5 +1,6 @@
-//! Sequences in which a crash, an outage or a release follows or overlaps a renewal, or in which a
-//! second caller acquires the lock before the response to a release arrives.
+//! Hand-written test cases in which a crash, an outage or a release follows or overlaps a lease
+//! renewal. In one further case, a second caller in the same process acquires the lock before the
+//! response to the first caller's release arrives.
 
 use super::api::*;
 use crate::proxy::StopAt;
