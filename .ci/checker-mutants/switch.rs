@@ -1,5 +1,9 @@
-//! Activates the mutant whose number is in the variable `MUTANT`. Each switch that the tests reach
-//! is recorded in the file that `REACHED` names.
+//! The run-time switch for mutation testing of the checker. `build.py` adds this file to a copy of
+//! the code that contains all mutants (small deliberate bugs), so that one build serves them all.
+//!
+//! Only the mutant whose number is in the environment variable `MUTANT` is active. The numbers of
+//! the others that a test reaches are appended to the file that `REACHED` names, which shows the
+//! tests that are worth running for each mutant.
 
 use std::io::Write;
 use std::sync::LazyLock;

@@ -1,6 +1,7 @@
-//! Benchmarks for `cargo bench -p fencepost-checker`. They measure the near-linear checkers and the
-//! search on generated histories (including decoding and pairing), the JSON lines reader, and the
-//! lock-safety checks during a run. Throughput is in events.
+//! Benchmarks for `cargo bench -p fencepost-checker`, in events per second. They measure the
+//! linearizability checkers (`fast/` and `search/`) on generated histories, including the time to
+//! turn events into operations. They also measure the JSON lines reader, and the lock-safety checks
+//! that are applied while a run is in progress.
 
 use std::hint::black_box;
 

@@ -1,7 +1,8 @@
-//! A brute-force oracle that tries every order. It is practical for about a dozen operations.
+//! A brute-force linearizability checker that tries every order of the operations, as an oracle for
+//! tests. It is practical for about a dozen operations.
 //!
-//! It shares no code with the engines. Tests compare the engines with it, and use it to confirm
-//! that a counterexample is illegal on its own.
+//! It shares no code with the real checkers in `fast/` and `search/`. Tests compare their verdicts
+//! with its verdict, and use it to confirm that a counterexample is illegal on its own.
 
 use std::collections::HashSet;
 use std::hash::Hash;

@@ -1,4 +1,6 @@
-//! The structured facts of a violation. Reports display them, and derive nothing themselves.
+//! The machine-readable `details` of a violation in `verdict.json`: the grants involved, the
+//! operation that caused it, and the faults that were active. Reports display these facts instead
+//! of deriving them from the history again.
 
 use fencepost_history::{FaultKind, Stamp, words};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! The names and parameters of the built-in models.
+//! Lists the built-in models, such as `mutex` and `register`, against which a history can be
+//! checked for linearizability, and parses their names and parameters.
 
 use crate::error::CheckError;
 

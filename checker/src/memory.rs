@@ -1,4 +1,5 @@
-//! Estimates how much memory a table is about to allocate as it grows.
+//! Estimates how much memory a nearly full hash table will allocate when it next grows. The checker
+//! uses this while it reads a large history, to stop before it exceeds its memory limit.
 
 use std::hash::{BuildHasher, Hash};
 

@@ -1,4 +1,6 @@
-//! The sequential specification of an object.
+//! The `Model` trait, which describes how an object such as a lock or a register behaves when its
+//! operations run one at a time. A history is linearizable if its operations can be put in an order
+//! that respects real time and that the model accepts.
 
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -1,4 +1,6 @@
-//! Models whose operations may have several effects.
+//! Supports linearizability checks of objects in which one operation can lead to several states,
+//! such as a counter that may lose an increment. `PowerSet` turns such a model into an ordinary
+//! `Model` by tracking the set of all possible states.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -1,4 +1,5 @@
-//! An operation with its call and return stamps, which is the input of every engine.
+//! `Timed` is one operation together with the times, or event positions, of its call and its
+//! return. Every linearizability checker takes a list of these as its input.
 
 /// The return stamp of an operation whose outcome is unknown. It may take effect at any time after
 /// its call, or never.

@@ -1,4 +1,5 @@
-//! The options of a linearizability check: the engine and its limits.
+//! The options of a linearizability check, such as which algorithm to use and how much time and
+//! memory it may take.
 
 use std::time::Duration;
 

@@ -1,8 +1,10 @@
-//! Pairs invocations with completions into operations, one event at a time.
+//! Turns the events of a history into operations for the linearizability checkers, by pairing each
+//! invocation with its completion. Only the decoded operation is kept in memory, not its two
+//! events.
 //!
-//! Only the events of clients are operations. Those of named processes are just counted. An
-//! operation that the model does not know is an error, because skipping it could hide a violation
-//! or cause a false one. Only the decoded operation is kept in memory, not its two events.
+//! Only the events of clients are operations. Those of named processes, such as the nemesis, are
+//! just counted. An operation that the model does not know is an error, because skipping it could
+//! hide a violation or cause a false one.
 
 use std::sync::Arc;
 

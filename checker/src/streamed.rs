@@ -1,5 +1,7 @@
-//! Checks a history against a built-in model in one pass, while a `Reader` reads it. For
-//! `fenced-mutex-leased`, it also reports whether the history has leases.
+//! Checks a history file for linearizability against a built-in model while the file is read, so
+//! that `fencepost check` need not hold all its events in memory. For the model
+//! `fenced-mutex-leased`, it also reports whether the events mention leases, which need a second
+//! pass (`leases/`).
 
 use std::cell::Cell;
 

@@ -1,5 +1,6 @@
-//! Counts the situations that a run has exercised: each fault, with its target and the state of the
-//! locks when its installation began.
+//! Counts the situations in which a run's faults struck, such as "a pause hit the holder in the
+//! first quarter of its lease while others waited". The counts are the `tried` field of
+//! `verdict.json`. `--explore` uses them to look for situations that no run has exercised yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 

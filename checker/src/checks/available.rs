@@ -1,6 +1,6 @@
-//! `available`: the lock can be acquired. The check is violated if operations fail in a fault-free
-//! period, or if the service or one worker takes longer to recover after the heal marker than the
-//! scenario allows.
+//! The `available` check: the lock can be acquired. The check is violated if operations fail in a
+//! fault-free period, or if, once all faults are healed, the service or one worker takes longer to
+//! recover than the scenario allows.
 //!
 //! A period is fault-free before the first fault, and once the allowed recovery time has passed
 //! after every fault. `busy` and a waiter's expired session are valid responses, not failures.

@@ -1,6 +1,7 @@
-//! `coverage`: the run exercised enough for the other verdicts to be meaningful. The planned faults
-//! must have taken effect, and there must be enough grants. Takeovers from a live holder are
-//! reported, but not required.
+//! The `coverage` check: the run exercised enough for the other verdicts to be meaningful. The
+//! planned faults must have taken effect, and there must be enough grants. Otherwise its verdict is
+//! unknown. Takeovers, in which a lease expires and another client gets the lock, are counted but
+//! not required.
 
 use fencepost_history::RunFile;
 

@@ -1,4 +1,5 @@
-//! Finds the shortest cycle among three orders that should agree:
+//! Finds the shortest cycle in a graph of "must come before" edges. Reports use it to show that
+//! grants and writes contradict each other. The edges come from three orders that should agree:
 //! - Fencing tokens: an operation with a lower token precedes one with a higher token.
 //! - The store's log: the order in which the store applied the operations.
 //! - Real time: a grant that was returned before another was requested precedes it.

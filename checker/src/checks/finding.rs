@@ -1,4 +1,6 @@
-//! A violation with its evidence, and its conversion into a check's result.
+//! `Finding` is what a check builds when it detects a violation: a one-line reason, the events that
+//! prove it, and a step-by-step trace for the reader. This module also collects the findings of a
+//! check and turns them into its result in `verdict.json`.
 
 use crate::fold::{Faults, Grant, Scope, Stamp};
 use crate::verdict::{CheckResult, Culprit, Details, Expected, FaultRecord, Step, Verdict};

@@ -1,4 +1,5 @@
-//! Runs all checks together over one stream of events.
+//! Runs all checks of a lock's history in one pass. `Lineup` updates the shared state of the locks
+//! for each event, and then shows every check that event and that state.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! The order in which violations are reported.
+//! Sorts the violated checks of a run, so that the terminal and the reports all lead with the same
+//! one. Unexpected violations come first, and a cause comes before the damage that it does: for
+//! example, `double-holder.service` before `lost-update`.
 
 use super::registry::*;
 use crate::verdict::{CheckResult, Expected, Verdict};

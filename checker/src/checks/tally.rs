@@ -1,4 +1,6 @@
-//! Counts the failed operations of one kind, and decides whether they are too many.
+//! Counts requests and their failures for the `available` check, and decides whether too many
+//! failed. The threshold is more than 1% and more than two, so that a brief stall of the machine is
+//! not a violation.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Checks operations against a caller's own model.
+//! The entry points for checking linearizability against a `Model` that a user of this crate has
+//! implemented, rather than a built-in one.
 
 use std::time::Instant;
 

@@ -1,4 +1,6 @@
-//! Checks the history of one key: chooses an engine, runs it, and collects the evidence.
+//! Decides whether the operations on one key (one lock or register) are linearizable, and collects
+//! the evidence if they are not. By default it tries the model's specialised checker in `fast/`,
+//! and falls back on the general one in `search/`.
 
 use std::time::{Duration, Instant};
 

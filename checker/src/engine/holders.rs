@@ -1,5 +1,6 @@
-//! The clients that already hold a lock when a history begins. They are represented as grants
-//! before the first event.
+//! Lets a linearizability check start with locks that are already held. The caller names the
+//! holders in the model's initial value, such as `{"owner": "a", "fence": 7}`. Each becomes a
+//! successful acquire before the first event of the history.
 
 use fencepost_history::Value;
 

@@ -1,4 +1,5 @@
-//! Checks all keys in parallel, and combines their results into one report.
+//! Checks a history for linearizability key by key, in parallel, and combines the results into one
+//! report. Each key is an independent object, such as one lock or one register.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};

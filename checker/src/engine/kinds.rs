@@ -1,4 +1,6 @@
-//! Connects each built-in model to its decoder, its specification and its near-linear checker.
+//! Sets up the linearizability check for the built-in model that the caller named, such as `mutex`
+//! or `register`. For each model it selects the decoder that turns events into operations, the
+//! `Model` implementation, and the specialised checker in `fast/` if there is one.
 
 use std::time::Instant;
 

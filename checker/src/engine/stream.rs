@@ -1,6 +1,8 @@
-//! Gives each event a distinct *stamp*, its position in real-time order. If events are simultaneous
-//! (of equal `rank`), invocations come first, so that their operations stay concurrent. The events
-//! of one process always keep their order.
+//! Puts the events of a history into one strict order for the linearizability checkers, by giving
+//! each event a distinct number, its *stamp*.
+//!
+//! If events are simultaneous (of equal `rank`), invocations come before completions, so that their
+//! operations stay concurrent. The events of one process always keep their order.
 
 use std::borrow::Borrow;
 

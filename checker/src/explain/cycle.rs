@@ -1,10 +1,12 @@
-//! Finds the shortest ordering cycle in a register history, as evidence of a violation.
+//! Explains why a register's history is not linearizable, by finding the shortest cycle of
+//! operations in which each must come before the next. The written values must be distinct.
 //!
-//! Vertices are operations on a register whose written values are distinct;
-//! edges say "must come before": in real time; a write before the reads of its
-//! value; a read of the initial value before every write; and, where an
-//! operation on value u precedes one on value v in real time, every operation
-//! on u before every one on v, since the operations on one value are contiguous.
+//! One operation must come before another in these cases:
+//! - It returned before the other was called.
+//! - It wrote the value that the other read.
+//! - It read the initial value, and the other is a write.
+//! - It is on value u, the other is on value v, and some operation on u returned before one on v
+//!   was called. In a legal order, the operations on one value are contiguous.
 
 use petgraph::graph::{DiGraph, NodeIndex};
 use petgraph::visit::{Bfs, EdgeRef, Walker};

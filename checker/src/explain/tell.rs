@@ -1,4 +1,6 @@
-//! Describes operations in words, and model states as JSON.
+//! Formats the operations and states of the built-in models for the explanation of a
+//! linearizability violation. An operation becomes words, such as "acquire" with the response
+//! "granted, fence 7", and a state becomes JSON.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Reduces a failed search to a small window of operations that shows the violation.
+//! Shortens a counterexample. When the general linearizability search (`search/`) finds no legal
+//! order, this module picks a small window of operations that is enough to show the violation.
 //!
 //! The history is illegal up to the return at which the search got stuck. The window starts shortly
 //! before that, at a moment when no known operation was pending, if there is one. The states that

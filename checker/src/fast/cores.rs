@@ -1,6 +1,11 @@
-//! The near-linear checker for owner-aware locks: mutex, shared/exclusive and weighted semaphore.
+//! Checks linearizability in near-linear time for locks that know their owners: mutex,
+//! shared/exclusive and weighted semaphore.
 //!
-//! It is sound and complete for the holds that `sessions` derives. Every hold covers at least its
+//! The `sessions` module first pairs acquires with releases into *holds*. The *core* of a hold is
+//! the time in which the lock is certainly held: from the successful response ("ok") to its acquire
+//! until the invocation of its release. For example, two cores of a mutex must not overlap.
+//!
+//! The check is sound and complete for the holds that it is given. Every hold covers at least its
 //! core, so cores whose weights exceed the capacity at some instant are a violation. If the cores
 //! fit, there is a legal order: linearize each acquire at its ok and each release at its
 //! invocation, which are distinct stamps. A ghost (an unknown acquire that its release proves) or

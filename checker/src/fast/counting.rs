@@ -1,4 +1,6 @@
-//! The near-linear checker for a mutex or semaphore without owners.
+//! Checks linearizability in near-linear time for a mutex or semaphore without owners, whose state
+//! is only the number of permits taken. It lets each operation take effect as late as possible, and
+//! the rest of this comment shows why no other order needs to be tried.
 //!
 //! Let a(t) and r(t) be the acquires and releases linearized by time t. An
 //! operation is interchangeable with any other of its kind, so a history is

@@ -1,4 +1,5 @@
-//! The near-linear checker for a fenced mutex, either strict or with leases that may expire.
+//! Checks linearizability in near-linear time for a mutex whose grants carry fencing tokens. In the
+//! *strict* model only a release ends a grant. With leases, a grant may also expire at any time.
 //!
 //! Tokens increase with each grant, so they fix a total order of the known grants. A total order of
 //! intervals can be linearized iff no operation returned before one of its predecessors was called.
@@ -8,13 +9,15 @@
 //! lock held. A release that returns "not held" is then always possible, except inside a hold that
 //! is later found held.
 //!
-//! A ghost (see `sessions`) uses a token that no client saw, so it must lie in the gap between two
-//! neighbouring grants k and k+1. Its instant comes after everything up to k was called, and before
-//! anything from k+1 on returned. The gap has fence(k+1) − fence(k) − 1 places. Both time bounds
-//! increase with k, so the gaps that a ghost can use are consecutive. Giving each gap's places to
-//! the ghosts that run out of gaps first finds a complete assignment if one exists (Glover 1967).
-//! If the assignment of two ghosts contradicts real time, they can be swapped, because both gaps
-//! then suit both. The unknown grant takes the lowest token left, which allows the most orders.
+//! A *ghost* is a grant whose acquire has an unknown outcome, but whose successful release proves
+//! that it was made (see `sessions`). It uses a token that no client saw, so it must lie in the gap
+//! between two neighbouring grants k and k+1. Its instant comes after everything up to k was
+//! called, and before anything from k+1 on returned. The gap has fence(k+1) − fence(k) − 1 places.
+//! Both time bounds increase with k, so the gaps that a ghost can use are consecutive. Giving each
+//! gap's places to the ghosts that run out of gaps first finds a complete assignment if one exists
+//! (Glover 1967). If the assignment of two ghosts contradicts real time, they can be swapped,
+//! because both gaps then suit both. The unknown grant takes the lowest token left, which allows
+//! the most orders.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

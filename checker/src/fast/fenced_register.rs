@@ -1,6 +1,11 @@
-//! The near-linear checker for a fenced register whose written values are distinct.
+//! Checks linearizability in near-linear time for a fenced register, which rejects a write whose
+//! fencing token ("fence") is lower than one that it has accepted. Written values must be distinct.
 //!
-//! Accepted fences never fall, so clusters (see `zones`) come in order of
+//! The argument extends the one for a plain register in `zones`, and uses its terms. A *cluster* is
+//! a write together with the reads of its value. For a cluster u, f_u is the earliest return and
+//! s_u the latest call among its operations.
+//!
+//! Accepted fences never fall, so clusters come in order of
 //! fence, the initial value's before all. Clusters of one fence are ordered
 //! among themselves as for a plain register, and no cluster of a lower fence
 //! may have an operation that must follow one of a higher: no u, v with

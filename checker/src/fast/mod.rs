@@ -1,4 +1,6 @@
-//! The near-linear checkers. Each has one file, which starts with its correctness argument.
+//! Linearizability checkers that are specialised for particular models, such as a mutex or a
+//! register. They run in near-linear time, whereas the general search in `search/` can take
+//! exponential time. Each has one file, which starts with its correctness argument.
 //!
 //! A checker may decline a history that its argument does not cover. The search then decides.
 

@@ -1,4 +1,5 @@
-//! Finds the longest linearizable prefix of a history with a near-linear checker.
+//! Locates the point at which a history stops being linearizable, for the report of a violation. It
+//! runs one of the near-linear checkers on prefixes of the history to find the longest legal one.
 //!
 //! If a history is cut after a return, the pending operations get an unknown outcome.
 //! Linearizability is prefix-closed (Guerraoui & Ruppert 2014), so bisection finds the first return

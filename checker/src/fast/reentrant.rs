@@ -1,18 +1,19 @@
-//! The near-linear checker for a re-entrant mutex, with or without fencing tokens.
+//! Checks linearizability in near-linear time for a re-entrant mutex, which its holder may acquire
+//! again, with or without fencing tokens.
 //!
-//! An owner's calls are sequential, so the depth after each one is known. A hold's core runs from
-//! the ok of the outermost acquire to the invocation of the release that brings the depth to zero.
-//! Cores are checked as for any owner-aware lock (`cores`), and the calls inside one need no
-//! capacity.
+//! An owner's calls are sequential, so the nesting depth after each one is known. The owner
+//! certainly holds the lock from the response to the outermost acquire until the invocation of the
+//! release that brings the depth to zero. These periods are checked as for any lock with owners
+//! (see `cores`), and the calls inside one need no capacity.
 //!
-//! A call of unknown outcome makes the depth unknown. The search decides if an unknown release
-//! precedes another call of its owner, or an unknown acquire precedes a successful release.
+//! A call of unknown outcome makes the depth unknown. The general search decides if an unknown
+//! release precedes another call of its owner, or an unknown acquire precedes a successful release.
 //! Otherwise an unknown acquire is left out, which allows the most orders, and a hold of depth d
 //! can have ended once d unknown releases were called.
 //!
 //! The tokens of outermost grants must increase as in `fenced`. A re-entrant grant keeps its token
-//! or, with `raise`, gets one above the owner's last. No other owner's token may lie between those
-//! of one hold.
+//! or, with the model's option `raise`, gets one above the owner's last. No other owner's token may
+//! lie between those of one hold.
 
 use super::sessions::{Hold, Holds};
 use super::{Fast, cores, fenced};

@@ -1,4 +1,6 @@
-//! Derives each owner's holds from its calls.
+//! Pairs each owner's acquires with its releases, to find the periods in which it held the lock
+//! (its *holds*). The near-linear linearizability checkers for locks with owners work on these
+//! holds. Below, the "ok" of a call is its successful response.
 //!
 //! An owner's grants and successful releases are sequential, so their order shows which release
 //! ended which grant. The *core* of a hold is the part that is certain: from the ok of its acquire

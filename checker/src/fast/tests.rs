@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
-//! The near-linear checkers against the oracle, on small histories of every
-//! kind. `FENCEPOST_CASES` sets the number per model (see README).
+//! Tests that the near-linear linearizability checkers agree with the brute-force one (`brute.rs`)
+//! on small random histories. The variable `FENCEPOST_CASES` sets the number of histories per
+//! model.
 
 use super::prefix::{NearLinear, Pending, cut};
 use super::{Fast, Finding, cores, counting, fenced, fenced_register, reentrant, zones};

@@ -1,5 +1,6 @@
-//! The near-linear checker for a register whose written values are distinct (Gibbons & Korach
-//! 1997).
+//! Checks linearizability in near-linear time for a read/write register whose written values are
+//! distinct, so that each read identifies its write. The method (Gibbons & Korach 1997) gives each
+//! value an interval of time, its *zone*, and looks for zones that conflict.
 //!
 //! Group each write with the reads of its value: a cluster. In any legal order
 //! a cluster is contiguous. With f = least return and s = greatest call in it,

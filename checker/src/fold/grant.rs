@@ -1,4 +1,6 @@
-//! A grant, identified by its key, owner and token, and the period in which it is provably held.
+//! `Grant` records one successful acquire, identified by its lock, owner and fencing token,
+//! together with its later renewals, release or loss. Checks use it to ask whether a client
+//! provably held the lock at a given moment.
 
 use std::sync::Arc;
 

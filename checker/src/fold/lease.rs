@@ -1,4 +1,5 @@
-//! When a lease ends. [`LeaseBounds`] is the only code that computes it.
+//! Computes the earliest and the latest time at which a lease can expire. All other code gets these
+//! times from [`LeaseBounds`].
 //!
 //! A history does not show the moment at which a service expires a lease. It shows when a request
 //! was sent and when its response arrived, and the lease began somewhere in between. So a lease has

@@ -1,6 +1,6 @@
-//! Folds a history into the state of its locks: open operations, grants and their lease bounds, the
-//! grants that workers provably believe they hold, and active faults. All checks and the report use
-//! this one state.
+//! Replays a history event by event, and keeps track of the state of its locks in a `Fold`: the
+//! open operations, the grants and when their leases may end, the grants that workers provably
+//! believe they hold, and the active faults. All checks and the report use this one state.
 //!
 //! Pass the events to [`Fold::step`] in history order. It updates the state, and returns a [`Seen`]
 //! that describes the event. A caller that needs the past as well, for example to draw it, can

@@ -1,4 +1,5 @@
-//! How long a service takes to grant a lock again after a fault.
+//! Measures a service's recovery time: from the healing of a fault to the first grant after it. The
+//! `available` check and the reports share this definition.
 
 /// The recovery time: from the healing to the first grant after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,6 @@
-//! Remembers, in bounded memory, each (key, owner, token) that an acquire has returned.
+//! Remembers which grants (lock, owner and token) acquires have returned, so that a check can
+//! detect a release or write under a grant that was never made. Memory is bounded: once old grants
+//! have been dropped, a grant that is not found counts as unknown.
 
 use std::hash::{BuildHasher, Hasher};
 

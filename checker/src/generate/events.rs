@@ -1,4 +1,5 @@
-//! Converts generated operations into history events.
+//! Converts the synthetic operations that `generate` makes into invocation and completion events,
+//! so that tests and benchmarks can use them like a recorded history.
 
 use fencepost_history::{Event, EventType, Process, Value};
 

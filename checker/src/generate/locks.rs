@@ -1,6 +1,6 @@
-//! Generates the calls of lock clients. They acquire, work and release. Occasionally they try
-//! without waiting, query the lock, release a lock that they do not hold, or revoke another
-//! client's hold.
+//! Simulates lock clients, to generate synthetic histories for tests and benchmarks. The clients
+//! acquire, work and release. Occasionally they try without waiting, query the lock, release a lock
+//! that they do not hold, or revoke another client's hold.
 
 use super::{Rng, Workload};
 use crate::Model;

@@ -1,6 +1,6 @@
-//! Seeded histories that are linearizable by construction, for tests and benchmarks. Clients call
-//! an object that follows its model, and each operation takes effect at one instant of its
-//! interval.
+//! Generates random linearizable histories from a seed, for tests and benchmarks of the checker.
+//! Simulated clients call an object that follows its model, and each operation takes effect at one
+//! instant between its call and its return, so the history is correct by construction.
 
 pub mod events;
 pub mod locks;

@@ -1,4 +1,5 @@
-//! Generates the calls of key-value, queue and set clients.
+//! Simulates clients of a key-value store, a queue or a set, to generate synthetic histories for
+//! tests and benchmarks.
 
 use std::sync::Arc;
 

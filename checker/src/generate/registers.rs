@@ -1,5 +1,5 @@
-//! Generates the calls of register clients: read, write and compare-and-set, with or without
-//! tokens.
+//! Simulates clients of a register, to generate synthetic histories for tests and benchmarks. They
+//! read, write and compare-and-set, with or without fencing tokens.
 
 use super::{Rng, Workload};
 use crate::Model;

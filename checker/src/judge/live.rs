@@ -1,4 +1,5 @@
-//! Runs the lock-safety checks while a run is in progress.
+//! Checks a run's events as they are recorded, so that `--fail-fast` can stop the run at the first
+//! certain violation. The final verdict is still computed from the run folder afterwards.
 
 use std::collections::{HashSet, VecDeque};
 

@@ -1,8 +1,9 @@
-//! What is required of a user's lock that returns no fencing token.
+//! Detects that a user's lock returns no fencing tokens, and then waives `lost-update` in scenarios
+//! that depend on them.
 //!
-//! Most Redis locks have no token, although the built-in client of the same server has one. A
-//! fenced store cannot reject a late write that carries no token. A scenario that relies on the
-//! store to survive its faults therefore cannot require `lost-update` to hold.
+//! Such a scenario expects the store to reject a late write by its stale token, which is impossible
+//! if the write carries none. For example, most Redis lock libraries have no token, although
+//! Fencepost's built-in Redis client has one.
 
 use fencepost_history::RunFile;
 

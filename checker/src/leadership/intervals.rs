@@ -1,4 +1,5 @@
-//! Arithmetic on intervals of time.
+//! Arithmetic on intervals of time, such as finding where two of them overlap or where none
+//! applies. It is used to measure for how long an election had two leaders, or none.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Measures for how long a lock had two leaders, or none (docs/reference/checks.md has the method).
+//! Measures a lock that is used for leader election, in which the holder is the leader: for how
+//! long were there two leaders, or none? docs/reference/checks.md has the method.
 //!
-//! A history shows a leader's belief only at its claims and operations, so every figure has a lower
-//! and an upper bound.
+//! A history shows that a client believes it leads only when the client reports or uses its grant,
+//! so every figure has a lower and an upper bound.
 
 mod intervals;
 

@@ -1,4 +1,6 @@
-//! Decodes lock operations together with their times and leases.
+//! Reads lock operations from the events of an external history, for the lease checks. It keeps
+//! what the linearizability models discard: when each operation was sent and returned, and its
+//! lease duration (`ttl_ms` or `ttl`).
 
 use fencepost_history::{Event, Value};
 

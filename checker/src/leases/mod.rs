@@ -1,8 +1,10 @@
-//! Applies the lease and token checks of a run to a history from elsewhere.
+//! Takes lease times into account when `fencepost check` checks a lock history that Fencepost did
+//! not record, such as a Jepsen history or an application log.
 //!
-//! The models know no time. `fenced-mutex-leased` lets a lease expire at any moment, so it misses
-//! a second grant within a lease. `mutex` and `owner-mutex` never let one expire, so they report a
-//! correct takeover. If the history has times and leases, this pass corrects both.
+//! The linearizability models ignore durations. `fenced-mutex-leased` lets a lease expire at any
+//! moment, so it misses a second grant within a lease. `mutex` and `owner-mutex` never let one
+//! expire, so they report a correct takeover as a violation. If the history has times and leases,
+//! this module corrects both verdicts with the lease and token checks of `fencepost run`.
 
 mod decode;
 mod replay;

@@ -1,7 +1,8 @@
-//! Rewrites the operations on one lock as the events that a run would have recorded.
+//! Translates the operations on one lock of an external history into the events that
+//! `fencepost run` would have recorded, so that `replay.rs` can apply a run's checks to them.
 //!
-//! In a run, every grant has an owner of its own, and a client names that owner when it releases
-//! or renews. Here the position of the acquire serves as the owner.
+//! In a run, every grant has an owner of its own, and a client names that owner when it releases or
+//! renews. Here the position of the acquire in the list of operations serves as the owner.
 
 use fencepost_history::{EventType, F};
 use hashbrown::{HashMap, HashSet};

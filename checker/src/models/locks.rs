@@ -1,4 +1,5 @@
-//! Sequential specifications of locks.
+//! The built-in lock models for linearizability checks: mutexes, semaphores, and shared, re-entrant
+//! and fenced locks. Each defines which responses are legal when operations run one at a time.
 
 use smallvec::SmallVec;
 

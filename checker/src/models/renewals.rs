@@ -1,7 +1,8 @@
-//! Renewals that return a fencing token.
+//! Lets the lock models handle services that issue a new fencing token when a grant is renewed.
 //!
-//! Some services give a grant a new token when it is renewed. The models know a grant by one token,
-//! so the later ones are replaced by the first, and are checked separately.
+//! The models identify a grant by one token. If a grant with token 7 is renewed as 9 and released
+//! as 9, this module rewrites both operations to use 7. The new tokens are checked separately, in
+//! `leases/`.
 
 use hashbrown::HashMap;
 

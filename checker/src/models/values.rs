@@ -1,4 +1,5 @@
-//! Interns values as numbers, so that the models can compare them cheaply.
+//! Gives each distinct value in a history a number, so that the models can compare values cheaply.
+//! It also formats and shortens values for messages.
 
 use fencepost_history::Value;
 use hashbrown::HashMap;

@@ -1,4 +1,5 @@
-//! Records the operations of a lock, and applies the safety checks of a run to them.
+//! `LockRecorder` lets a user's own Rust test record the acquires and releases of a lock. It then
+//! applies the same safety checks as `fencepost run`, without the harness.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Recorders for the operations of a test's threads or tasks.
+//! Lets a user's own Rust test record a history from its threads or tasks, and check it in the same
+//! process. `LockRecorder` is for locks, and `Recorder` is for any other model.
 
 mod locks;
 mod operations;

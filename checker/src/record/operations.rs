@@ -1,4 +1,5 @@
-//! Records the operations of a custom model.
+//! `Recorder` lets a user's own Rust test record the calls and returns of concurrent operations, to
+//! check them for linearizability against the user's `Model`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,5 @@
-//! The limits of a search, and the reasons for which it can stop early.
+//! The limits on the time, memory and explored states of the linearizability search, and the
+//! reasons for which it can stop without a verdict.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,6 @@
-//! A configuration of the search: the model's state, and the pending operations that have taken
-//! effect.
+//! Defines a *configuration*: one candidate that the linearizability search keeps for how the
+//! history so far may have happened. It consists of the model's state, and of which unfinished
+//! operations have already taken effect.
 
 /// One bit a slot.
 pub(crate) type Mask<const W: usize> = [u64; W];

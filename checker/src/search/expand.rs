@@ -1,5 +1,6 @@
-//! One step of the search: advances the frontier (the configurations that explain the history so
-//! far) past the next return of an operation.
+//! One step of the linearizability search. An operation must have taken effect by the time it
+//! returns. So at each return, this module extends every candidate order (a *configuration*) with
+//! pending operations until it includes the returning one, and drops those for which that fails.
 
 use rayon::prelude::*;
 

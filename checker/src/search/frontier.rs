@@ -1,5 +1,6 @@
-//! Sets of configurations. A configuration is dropped if another one covers it, that is, allows
-//! everything that it allows.
+//! Keeps the *frontier* of the linearizability search small. The frontier is the set of candidates
+//! (*configurations*) that explain the history so far. A candidate is dropped if another one covers
+//! it, that is, allows every continuation that it allows.
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;

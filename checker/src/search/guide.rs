@@ -1,4 +1,6 @@
-//! Prunes states by looking ahead to future reads.
+//! Speeds up the linearizability search by dropping states that cannot lead to the result of a
+//! later read. For example, if a string can only be appended to and a later read returns "ab", the
+//! state "b" is a dead end.
 //!
 //! Some parts of a state only grow (see `Model::part`). A state from which a future read's result
 //! is unreachable is then a dead end, unless a *reset*, an operation that makes the result

@@ -1,4 +1,5 @@
-//! The general engine, a frontier search that works for any model and any history.
+//! The general linearizability checker. It searches for a legal order of the operations, and works
+//! for any model and any history, unlike the specialised checkers in `fast/`.
 //!
 //! Events are processed in order. The frontier is the set of all configurations that explain the
 //! history so far. A configuration is a state, plus the pending and optional (unknown) operations

@@ -1,5 +1,6 @@
-//! Prepares a history for the search: orders the events, assigns a slot to each pending operation,
-//! and groups equal operations into classes.
+//! Prepares a history for the linearizability search, as a list of calls and returns in time order.
+//! Each operation gets a *slot*, its position in the search's bit masks while it is pending. Equal
+//! operations are grouped into a *class*, so that they share cached results.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

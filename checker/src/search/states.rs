@@ -1,6 +1,6 @@
-//! Numbers the states of a model and caches its transitions, so that its step function runs once
-//! for each state and class. Only [`Named`] is generic over the model, so the search itself is
-//! compiled only once.
+//! Caches a model's transitions for the linearizability search. States are numbered, and the
+//! model's step function runs once for each state and distinct operation. Only [`Named`] is generic
+//! over the model, so the search itself is compiled only once.
 
 use std::hash::BuildHasher;
 

@@ -1,4 +1,6 @@
-//! Computes the configurations that are one operation away from a given one.
+//! Generates the possible next moves of the linearizability search. Given one candidate (a model
+//! state and the operations that have taken effect), it returns the candidates that result if one
+//! more pending operation, or one of unknown outcome, takes effect.
 
 use std::sync::Arc;
 

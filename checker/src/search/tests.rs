@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
-//! The search against the oracle, for models with every hint and with none.
+//! Tests that the linearizability search agrees with the brute-force checker (`brute.rs`) on small
+//! random histories of locks, registers and other objects. Their models differ in which optional
+//! `Model` methods they implement to speed up the search.
 
 mod frontiers;
 mod steps;

@@ -1,4 +1,4 @@
-//! Small models and histories for the unit tests of the search.
+//! Small models and histories for the unit tests of the linearizability search.
 
 use super::bounds::Bounds;
 use super::config::Config;

@@ -1,4 +1,6 @@
-//! Interns the sets of optional operations (those of unknown outcome) that have taken effect.
+//! Tracks which operations of unknown outcome a candidate order in the linearizability search has
+//! used. Each may take effect at most once, or never. Every distinct set of them is stored once and
+//! gets a number, so that a candidate stays small and is cheap to compare.
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;

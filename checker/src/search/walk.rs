@@ -1,6 +1,7 @@
-//! The main loop of the search. At each return it keeps only a limited number of the configurations
-//! that explain the history so far. If none of those can explain a later return, it backtracks and
-//! keeps more. It reports a violation only if it has omitted none.
+//! The main loop of the linearizability search, which goes through the history in time order. For
+//! speed, it keeps only a limited number of the candidate orders that explain the history so far.
+//! If none of those can explain a later response, it backtracks and keeps more. It reports a
+//! violation only if it has omitted none.
 
 use super::bounds::{Bounds, Stop};
 use super::config::{Config, set};

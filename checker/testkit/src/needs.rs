@@ -1,7 +1,7 @@
-//! Prerequisites of opt-in tests.
+//! Lets a test assert that the external programs that it needs are installed.
 //!
-//! A test that needs more than Rust and a C compiler has the attribute `#[ignore = "needs …"]`. If
-//! it is run without its prerequisite, it fails.
+//! A test that needs more than Rust and a C compiler is opt-in: it has the attribute
+//! `#[ignore = "needs …"]`. If it is run without its prerequisite, it fails instead of skipping.
 
 /// Asserts that these programs are on `PATH`.
 ///

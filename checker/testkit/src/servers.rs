@@ -1,4 +1,5 @@
-//! Helpers for tests that start servers.
+//! Helpers for tests that start servers: finding a free loopback address, and polling until a
+//! condition holds.
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,6 @@
-//! When the current fault-free period of a lock began. Liveness is required only in such a period.
+//! Tracks when each lock's current fault-free period began: the time since a fault last affected
+//! the servers or a worker that uses the lock. A fault can excuse a lock that stays taken, so the
+//! `freed-in-time` check measures delays only within such a period.
 
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::names::worker_gone;

@@ -1,6 +1,10 @@
-//! `freed-in-time`: a lock that nobody can still hold must be granted. A violation's class says
-//! whether the lock outlived its holder or an operation of unknown outcome (`orphan`), was refused
-//! after its release (`leak`), or reached a waiter too late (`wakeup`).
+//! The `freed-in-time` check: once no client can still hold a lock, the service must grant it
+//! again. There are three classes of violation:
+//!
+//! - `orphan`: the lock stayed taken for too long after its holder died or lost it, or after an
+//!   operation of unknown outcome.
+//! - `leak`: the lock was refused although its last holder had released it.
+//! - `wakeup`: a waiting client got the lock too long after its release.
 
 use fencepost_history::{F, RunFile};
 

@@ -1,7 +1,10 @@
-//! Decides which refusals of one vacant lock prove that it was not freed.
+//! Decides, for the `freed-in-time` check, when `busy` responses prove that the service failed to
+//! free a lock that no client holds.
 //!
-//! A refusal counts only after every acquire that overlapped it has failed, because any of them may
-//! turn out to have held the lock. Refusals that count form a streak, which a handoff ends.
+//! Such a refusal counts only after every acquire that overlapped it has failed, because any of
+//! them may turn out to have held the lock. Refusals that count form a *streak*, which ends when
+//! the lock passes to another client or a fault intervenes. A streak is a violation if it lasts too
+//! long.
 
 use std::collections::VecDeque;
 

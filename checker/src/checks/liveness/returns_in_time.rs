@@ -1,8 +1,9 @@
-//! `returns-in-time`: an acquire, renewal or release must return.
+//! The `returns-in-time` check: an acquire, renewal or release must not hang.
 //!
-//! The controller gives up on an operation long after its wait is over, and records that with the
-//! error [`OVERDUE`]. If the worker answered a ping that was sent after the wait was over, the
-//! worker was running, so the call into the lock library is what hung.
+//! If an operation is still open long after the time that it was allowed to wait, the controller
+//! gives up on it and records the error [`OVERDUE`]. That is a violation if the worker answered a
+//! ping that was sent after that time: the worker was running, so the call into the lock library is
+//! what hung.
 
 use fencepost_history::body::{Body, worker_named};
 use fencepost_history::names::OVERDUE;

@@ -1,5 +1,5 @@
-//! Checks that the service keeps serving during a fault, if the fault's plan requires it with
-//! `serves`.
+//! The part of the `available` check that applies while a fault is active. A scenario sets `serves`
+//! on a fault that the service should tolerate, such as the loss of one server out of three.
 //!
 //! Acquires by workers that no fault affects must get a response. Some of them must be granted once
 //! every lease from before the fault has expired.

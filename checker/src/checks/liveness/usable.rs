@@ -1,7 +1,9 @@
-//! `usable`: while no fault is active or recent, a lock must not be lost, stay taken after its
-//! release, be refused while it is free, or keep a waiter too long.
+//! The `usable` check: a lock works normally while no fault is active or recent. A holder must not
+//! lose it, it must not stay taken after its release or be refused while it is free, and a waiter
+//! must not wait too long.
 //!
-//! Polling is not a bug, so the time limits come from the client's own [`Baseline`].
+//! A client that polls is slower but not wrong, so the time limits come from its [`Baseline`]: the
+//! timings that `fencepost test` measures without faults. A history without one is not checked.
 
 use fencepost_history::body::Body;
 use fencepost_history::stamp::millis;

@@ -1,8 +1,9 @@
-//! The one definition of "nobody can hold this lock".
+//! Tracks when no client holds a lock, and by when the service must therefore grant it again. The
+//! `freed-in-time` check compares refusals and late grants with that deadline.
 //!
-//! A lock is vacant if no live client holds it and no fault affects it. The service may still keep
-//! it for a while: for a holder that died or lost it, after an operation of unknown outcome, or
-//! after a fault. Once that time has passed, the lock is provably free.
+//! A lock is *vacant* if no live client holds it and no fault affects it. The service may still
+//! keep it for a while: for a holder that died or lost it, after an operation of unknown outcome,
+//! or after a fault. Once that time has passed, the lock is provably free.
 
 use fencepost_history::stamp::{millis, nanos};
 use fencepost_history::{EventType, F, FaultKind, RunFile};

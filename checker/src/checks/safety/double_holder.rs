@@ -1,9 +1,11 @@
-//! More clients hold, claim or use a lock at once than its mode allows.
+//! The `double-holder` check: a lock must not have more holders at once than its mode allows, such
+//! as two for a mutex. A client also counts as a holder if it reports that it holds the lock, or
+//! acts under it. The class of a violation names the cause:
 //!
 //! - `service`: the service granted the lock before the earlier grant could have expired.
 //! - `client`: a client claimed or used a grant that had ended, and no fault hid that from it.
-//! - `limit`: the same, but a fault hid the expiry, or the server ended an idle session. No lease
-//!   can prevent this.
+//! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
+//!   session. This is a limitation of all leases.
 
 use fencepost_history::{FaultKind, RunFile};
 use hashbrown::HashSet;

@@ -1,7 +1,9 @@
-//! Releases and renewals by clients that may no longer have held the lock.
+//! Remembers recent releases and renewals by clients that may no longer have held the lock, so that
+//! a double grant can be traced to its cause.
 //!
-//! If a service does not check the owner, such an operation ends or shortens another client's
-//! grant. It is evidence for the cause of a double grant, and never a violation by itself.
+//! For example, A's lease expires and B acquires the lock. If the service does not check the owner,
+//! A's late release frees B's lock, and C acquires it too. Such an operation is only evidence, and
+//! never a violation by itself.
 
 use std::collections::VecDeque;
 

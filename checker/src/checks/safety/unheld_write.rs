@@ -1,5 +1,6 @@
-//! `unheld-write`: a write names an owner or token that no acquire returned, and that no acquire of
-//! unknown outcome could have been granted.
+//! The `unheld-write` check: a client must not write to the store under a grant that was never
+//! made. The check is violated if a write carries an owner or fencing token that no acquire
+//! returned, and that no acquire of unknown outcome could have been granted.
 
 use std::hash::BuildHasher;
 

@@ -1,5 +1,8 @@
-//! Defers findings about an operation that names a grant which no acquire has returned. An acquire
-//! that is still open may yet return that grant, so the finding waits for it.
+//! Holds back a suspected violation of `owner-only` or `unheld-write` until it is certain.
+//!
+//! Both checks look for operations that use a grant which no acquire has returned. An acquire that
+//! is still in progress may yet return that grant, so the violation is reported only after all such
+//! acquires have ended without it.
 
 use fencepost_history::{EventType, Value};
 

@@ -1,8 +1,10 @@
-//! The leases of a library that renews them without reporting it.
+//! Decides when a lease ends if the lock library renews it in the background, so that the history
+//! shows no renewals.
 //!
-//! The earliest expiry of such a lease stays where it was granted. Its latest expiry moves on with
-//! every claim or use, until another client is granted the lock. For example, a leader with a lease
-//! of 1 s may claim the lock for an hour, but not after its successor is elected.
+//! The earliest expiry of such a lease stays as it was when the lock was granted. Its latest expiry
+//! moves on whenever the holder claims or uses the lock, until another client is granted it. For
+//! example, a leader with a lease of 1 s may claim the lock for an hour, but not after its
+//! successor is elected.
 
 use crate::fold::{Fold, Grant, GrantId, Stamp};
 

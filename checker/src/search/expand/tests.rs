@@ -1,5 +1,5 @@
-//! Tests the expansion at one return: what it omits, how it counts work and memory, and its
-//! parallelism.
+//! Tests one step of the linearizability search, the handling of one operation's return: which
+//! candidates it omits, how it counts work and memory, and how it uses several cores.
 
 use std::time::{Duration, Instant};
 

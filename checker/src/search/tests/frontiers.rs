@@ -1,4 +1,5 @@
-//! Tests which configurations a frontier keeps.
+//! Tests which candidates the linearizability search keeps, and which it drops because they are
+//! redundant or too many (`frontier.rs`).
 
 use crate::search::config::Config;
 use crate::search::frontier::{Visited, prune, thin};

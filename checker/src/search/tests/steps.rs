@@ -1,4 +1,5 @@
-//! Tests the successors of a configuration, and how future reads prune them.
+//! Tests which operations the linearizability search tries next (`successors.rs`), and how it uses
+//! later reads to drop dead ends (`guide.rs`).
 
 use crate::search::config::Config;
 use crate::search::guide::{Guides, Touch};

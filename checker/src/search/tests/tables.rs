@@ -1,4 +1,4 @@
-//! Tests the caches of the search, and how their memory is counted.
+//! Tests the caches of the linearizability search, and how they count towards its memory limit.
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;

@@ -1,4 +1,5 @@
-//! Tests how far the search backtracks, and what it reports at the end.
+//! Tests the main loop of the linearizability search: how far it backtracks from a dead end, and
+//! what it reports when it stops.
 
 use super::{Around, Bounds, Plan, Point, Stop, Walk};
 use crate::search::states::Named;
