@@ -1,4 +1,5 @@
-//! Compiles the small subset of etcd's API without an installed protoc.
+//! Generates the gRPC client for etcd from `proto/`, which has the small part of etcd's API that
+//! this crate uses. The files are compiled with `protox`, so protoc need not be installed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");

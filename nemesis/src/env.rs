@@ -1,7 +1,9 @@
-//! The interface through which faults reach a run's processes and its system.
+//! `Env`, the interface through which a fault finds a run's processes and controls the lock
+//! service. The harness implements it, so faults do not depend on a particular service or host.
 //!
-//! `Env` has three required methods. Everything else is an optional capability, with its own trait
-//! that a system implements if it can.
+//! `Env` has three required methods. Everything else is optional. Each capability of a service,
+//! such as restarting a node or naming the leader, has its own trait that a system implements if it
+//! can.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The trait that every fault implements.
+//! The `Fault` trait, which every fault implements to check that it can run, take effect on its
+//! targets, and verify that effect. Installing a fault returns a `Handle`, which heals it later.
 
 use std::time::{Duration, Instant};
 

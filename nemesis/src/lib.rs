@@ -1,9 +1,11 @@
-//! Injects faults into processes and network namespaces, and returns evidence of their effect.
+//! Injects faults, such as pauses, partitions and clock skew, into a run's nodes and workers, and
+//! returns evidence that each took effect. "Nemesis" is Jepsen's name for this component.
 //!
-//! The controller feeds a scenario's `[[faults]]` ([`schedule::Plan`]) to a pure
-//! [`schedule::Scheduler`]. It passes the resulting actions to a [`Nemesis`], and records each
-//! [`Report`] in the history. A fault works with processes ([`Proc`]) and capabilities
-//! ([`env`](mod@env)), and never with a particular lock service or host.
+//! The controller feeds a scenario's `[[faults]]` ([`schedule::Plan`]) to a
+//! [`schedule::Scheduler`], which decides when to install and heal each fault. A [`Nemesis`] does
+//! so, and the controller records each [`Report`] in the history. A fault works with processes
+//! ([`Proc`]) and capability traits ([`env`](mod@env)), and never with a particular lock service or
+//! host.
 //!
 //! To add a fault, add a file in `faults/` and a line in [`registry`].
 

@@ -1,5 +1,6 @@
-//! Undoes faults after their controller was killed and their handles were lost. This matters for
-//! processes and namespaces that outlive the run.
+//! Undoes the faults that a killed controller left active: resumes stopped processes, restores
+//! their clocks, and removes the run's firewall rules. This matters for servers that outlive the
+//! run, such as a user's own containers.
 
 use std::fs::File;
 use std::path::Path;

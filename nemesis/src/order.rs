@@ -1,4 +1,5 @@
-//! An order from the schedule to install one fault on some targets.
+//! `Order`, the fault scheduler's instruction to inject one fault, such as "pause the leader". It
+//! has the fault's name, targets and parameters, and the seed for its random choices.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Receipts, which record the evidence that a fault was installed or healed. A receipt claims only
-//! what was verified.
+//! `Receipt`, the result of installing or healing a fault: a status, and evidence such as process
+//! states or probe results. It is recorded in the history, and claims only what was verified.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! Compares a requested release of a service, such as `3.4`, with the version that a server
-//! reports, such as `3.4.23`.
+//! Compares versions of a lock service, for the upgrade and downgrade faults. For example, a server
+//! that reports version `3.4.23` matches the requested release `3.4`, but `3.40.1` does not.
 
 use std::cmp::Ordering;
 

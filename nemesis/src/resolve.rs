@@ -1,5 +1,5 @@
-//! Resolves an order's targets, such as `leader` or `holder`, to the processes that they currently
-//! mean.
+//! Finds the processes that a fault's targets refer to at the moment of injection. For example,
+//! `leader` may resolve to `node:2`, and `holder` to the worker that holds the lock.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

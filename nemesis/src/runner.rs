@@ -1,4 +1,6 @@
-//! Executes the schedule's orders, and keeps the handles of the active faults.
+//! `Nemesis`, which installs and heals faults when the scheduler asks for it, and reports each
+//! result for the history. It tracks the active faults, and heals any that remain when it is
+//! dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The words that select a fault's targets, such as `leader`, `minority` and `holder`.
+//! Parses a fault's `target` in a scenario, which selects the nodes or workers that the fault acts
+//! on. Examples are `leader`, `minority` and `holder`.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,6 +1,9 @@
-//! Lock clients, fenced stores, and the worker that runs them. `docs/reference/worker-protocol.md`
-//! specifies the worker. The open-loop load that drives it is in the controller (crate `fencepost`,
-//! `run/core`).
+//! The built-in worker (`fencepost worker`), the lock clients that it runs, and the stores that
+//! those locks protect. `docs/reference/worker-protocol.md` specifies how the worker talks to the
+//! controller.
+//!
+//! The load is not generated here: the controller decides when each operation starts (crate
+//! `fencepost`, `run/core`).
 
 #![warn(unreachable_pub)]
 

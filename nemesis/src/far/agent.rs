@@ -1,4 +1,5 @@
-//! Connections to an agent. They carry JSON lines, with one conversation at a time on each.
+//! Connects to an agent, the `fencepost agent` process that injects faults on one machine of a
+//! multi-machine run. A connection carries JSON lines, and serves one conversation at a time.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

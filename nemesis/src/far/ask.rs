@@ -1,4 +1,5 @@
-//! The messages between a fault and an agent. None contains a timestamp, because only the
+//! The messages exchanged with a machine's `fencepost agent` process to inject a fault, change
+//! firewall rules or test a network link there. No message contains a timestamp, because only the
 //! controller's clock is used.
 
 use std::net::{IpAddr, SocketAddr};

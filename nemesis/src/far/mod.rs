@@ -1,5 +1,6 @@
-//! Injects faults into processes on other machines. An agent on each machine runs the same fault
-//! code, and lets the probes of other machines use its network namespaces.
+//! Injects faults into processes on other machines, for runs with `--on swarm`. Each machine has an
+//! agent (`fencepost agent`), which runs the same fault code as a local run. It also sends and
+//! receives test traffic for other machines, so that they can verify network faults.
 //!
 //! `agent` has the connection and `ask` the messages. `shares` is the controller's side of a fault,
 //! and `station` is the agent's side. The harness opens and authenticates connections through

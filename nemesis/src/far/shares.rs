@@ -1,5 +1,6 @@
-//! Splits one fault across several machines. Each agent gets the targets on its machine, and their
-//! receipts are merged.
+//! The controller's side of a fault whose targets are on other machines. It asks each machine's
+//! `fencepost agent` to apply the fault to the targets there (that machine's *share*), and merges
+//! the agents' evidence into one result.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

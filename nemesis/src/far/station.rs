@@ -1,5 +1,6 @@
-//! The agent's side of a remote fault. It applies the fault to its own targets, and lets probes use
-//! its network namespaces.
+//! Serves the fault requests that `fencepost agent` receives in a multi-machine run. It installs
+//! and heals faults on this machine's processes. It also opens sockets in their network namespaces,
+//! so that other machines can test the links to them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

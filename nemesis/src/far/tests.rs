@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! Two agents in this process, each of which knows only its own processes.
+//! Tests fault injection across machines. Two agents in this process stand in for two machines, and
+//! each knows only its own processes.
 
 use std::io;
 use std::net::SocketAddr;

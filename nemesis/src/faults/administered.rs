@@ -1,4 +1,6 @@
-//! Shared code for faults that reconfigure a service through its [`Admin`] capability.
+//! Shared code for faults that ask the lock service to reconfigure itself, such as `member-add` and
+//! `bucket-move`. They send their requests through the [`Admin`] trait. The change is permanent, so
+//! healing does not undo it.
 
 use std::time::Duration;
 

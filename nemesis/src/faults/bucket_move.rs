@@ -1,7 +1,8 @@
-//! Moves buckets of lock names between the groups of a sharded service. It moves all buckets to one
-//! random group or, if a group is empty, spreads them evenly again.
+//! The `bucket-move` fault, which moves locks between the shards of a service such as raftlock.
+//! Each lock name belongs to a *bucket*, and each bucket to one shard (a Raft group). The fault
+//! moves all buckets to one random shard or, if a shard is empty, spreads them evenly again.
 //!
-//! Verified by counting each group's buckets before the move and after it has finished.
+//! Verified by counting each shard's buckets before the move and after it has finished.
 
 use async_trait::async_trait;
 use rand::RngExt;

@@ -1,9 +1,9 @@
-//! Skews the wall clock, the monotonic clock or both of a process, with a jump, a drift or a
-//! strobe.
+//! The `clock` fault, which skews a process's wall clock, its monotonic clock or both. A clock can
+//! jump, run at a different rate, or jump back and forth repeatedly (a strobe).
 //!
-//! The fault rewrites the vDSO of each process ([`crate::vdso`]), and healing restores the original
-//! bytes. It is verified by making each process read its own clock. If the service can report its
-//! server's time, that is checked too.
+//! The fault rewrites each process's vDSO, the kernel-provided code that reads the time
+//! ([`crate::vdso`]), and healing restores the original bytes. It is verified by making each
+//! process read its own clock. If the service can report its server's time, that is checked too.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! Clocks of real programs: what they say themselves, and that they live through it.
+//! Tests the `clock` fault on real programs, such as Redis, ZooKeeper and programs in Go and Java.
+//! Each must keep running, and those that can report their time must report the skewed one.
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

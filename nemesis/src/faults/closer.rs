@@ -1,11 +1,12 @@
-//! Decides which of a target's TCP connections are closed, and when. The peer is notified at once,
-//! and the target after `Rule::lag` or when the fault is healed. The decisions are a pure function
-//! of packets and their times.
+//! The packet logic of the `connection-close` fault: decides which of a target's TCP connections
+//! are closed and when, and builds the packets that close them. The peer is notified at once, and
+//! the target after `Rule::lag` or when the fault is healed. The decisions are a pure function of
+//! packets and their times.
 //!
-//! A closed connection carries no more data. Once an end is due to be notified, it gets a reset for
-//! anything that it sends. A reset is accepted only with the exact sequence number that its
-//! receiver expects. A silent end is therefore sent a SYN, and its mandatory acknowledgement (RFC
-//! 5961, section 4) reveals that number.
+//! A closed connection carries no more data. Once an endpoint is due to be notified, it gets a
+//! reset for anything that it sends. A reset is accepted only with the exact sequence number that
+//! its receiver expects. A silent endpoint is therefore sent a SYN, and its mandatory
+//! acknowledgement (RFC 5961, section 4) reveals that number.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;

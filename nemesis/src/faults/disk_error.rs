@@ -1,7 +1,7 @@
 //! Makes a node's reads, writes or fsyncs fail with EIO, either once or until the fault is healed.
 //!
-//! Verified by probe operations that fail on the same disk. A single failure is verified by waiting
-//! until the node has hit it.
+//! Verified by trying those operations on a test file on the same disk, where they must fail too. A
+//! one-time failure is instead verified by waiting until the node has hit it.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,7 @@
-//! Pauses and kills servers that are not local processes, by running commands that their owner
-//! provides. Verified by whether the servers respond.
+//! Implements the `pause` and `kill` faults for external servers, which Fencepost cannot signal. It
+//! runs the commands that the user configured in `[hooks]` instead.
+//!
+//! Verified when the servers stop responding, and respond again after healing.
 
 use std::time::{Duration, Instant};
 

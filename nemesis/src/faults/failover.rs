@@ -1,5 +1,5 @@
-//! Transfers leadership gracefully, or promotes a replica to primary, through the system's own
-//! capability.
+//! The `failover` fault, which asks the lock service to change its leader: it transfers leadership
+//! gracefully, or promotes a replica to primary.
 //!
 //! Verified when the service reports a different leader. There is nothing to undo, so healing only
 //! checks that some node leads.

@@ -1,5 +1,6 @@
-//! Helpers for disk faults: find a target's data directory, and add or remove a rule on its layered
-//! disk ([`crate::layer`]).
+//! Helpers that the disk faults share. They find a target's data directory, and add or remove a
+//! rule such as "fail every write" on the FUSE file system that serves it (the *layered disk*,
+//! [`crate::layer`]).
 
 use std::fs::{self, File};
 use std::io;

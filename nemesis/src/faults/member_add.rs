@@ -1,6 +1,7 @@
-//! Grows a cluster by adding its standby servers as members, all in one change.
+//! Grows a cluster by adding standby servers, which are running but are not yet members. All
+//! targets are added in one membership change.
 //!
-//! Verified if they were not voters before, and each lists itself as a voter afterwards.
+//! Verified if they were not voting members before, and each lists itself as one afterwards.
 
 use async_trait::async_trait;
 use serde::Deserialize;

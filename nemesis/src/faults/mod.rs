@@ -1,10 +1,12 @@
-//! The faults, one in each file. These files are helpers instead:
-//! - `cuts` serves `partition`, `shape` and `shown` serve `packets`, and `closer` serves
-//!   `connection-close`. `dual_stack` serves all three.
-//! - `layered` serves the `disk_…` faults.
-//! - `rolling` serves faults that change one node after another.
-//! - `administered` serves faults that ask a service to reconfigure itself.
-//! - `elsewhere` implements `pause` and `kill` with hooks.
+//! The faults that a scenario can inject, one in each file. These files hold supporting code:
+//! - `cuts` computes which links `partition` cuts.
+//! - `shape` decides what `packets` does to each packet, and `shown` verifies the effect.
+//! - `closer` decides which connections `connection-close` closes.
+//! - `dual_stack` applies those three network faults to both IPv4 and IPv6.
+//! - `layered` gives the `disk_…` faults access to a node's disk.
+//! - `rolling` changes one node after another, as in an upgrade.
+//! - `administered` asks a service to reconfigure itself.
+//! - `elsewhere` pauses and kills external servers with commands that the user provides.
 
 mod administered;
 pub(crate) mod bucket_move;

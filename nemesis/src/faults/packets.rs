@@ -1,8 +1,9 @@
-//! Delays, drops, duplicates, reorders or rate-limits packets, or drops the replies to requests
-//! that were applied. iptables rules send the packets to an NFQUEUE in each target's namespace.
+//! The `packets` fault, which delays, drops, duplicates, reorders or rate-limits packets. It can
+//! also let requests through and drop only their replies. iptables rules in each target's network
+//! namespace pass the packets to Fencepost through an NFQUEUE.
 //!
-//! Verified with probe packets on one link of each target, before, during and after the fault. The
-//! queue treats probes deterministically, so the verification does not depend on chance.
+//! Verified with test packets on one link of each target, before, during and after the fault. Test
+//! packets are treated deterministically, so the verification does not depend on chance.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
-//! Applies a permanent change to one node at a time, and waits until it serves again before it
-//! changes the next.
+//! Shared code for faults that change a cluster permanently, such as `node-upgrade` and
+//! `member-replace`. It changes one node at a time, and waits until that node responds again before
+//! it changes the next.
 //!
-//! There is nothing to undo, so healing only checks that each node still serves.
+//! There is nothing to undo, so healing only checks that each node still responds.
 
 use std::time::Duration;
 

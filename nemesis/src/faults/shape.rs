@@ -1,5 +1,6 @@
-//! Decides whether each packet is delayed, dropped, duplicated or reordered, as a pure, seeded
-//! function of its time and length.
+//! Traffic shaping for the `packets` fault. A `Shape` holds the settings, such as 50 ms of delay
+//! and 10% loss. This module applies them to decide whether each packet is delayed, dropped,
+//! duplicated or reordered. It does no I/O, and its random choices are seeded.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Verifies that a link behaves as its [`Shape`] specifies. It chooses the probe traffic and
-//! evaluates the measurements, but does no I/O.
+//! Verifies that the `packets` fault took effect: a link must show the configured delay, loss,
+//! duplication, reordering or rate limit ([`Shape`]). This module chooses the test traffic and
+//! compares the measurements with those from before the fault, but does no I/O.
 
 use std::time::Duration;
 

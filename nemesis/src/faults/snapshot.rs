@@ -1,6 +1,7 @@
-//! Copies the targets' data, for a later `kill` with `data = "snapshot"`.
+//! The `snapshot` fault, which saves a copy of each target node's data. A later `kill` fault with
+//! `data = "snapshot"` restarts the node from that copy, as if an old backup had been restored.
 //!
-//! It disturbs nothing, so there is nothing to heal.
+//! Taking the copy disturbs nothing, so there is nothing to heal.
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;

@@ -1,5 +1,6 @@
-//! The control file through which faults send commands to a layered disk. It is on the disk itself,
-//! so it is reachable wherever the node's data is.
+//! Lets a disk fault send commands, such as "fail every write", to the FUSE file system that serves
+//! a node's data. The commands go through a hidden control file in that file system, so they work
+//! wherever the node's data is reachable.
 
 use std::fs::File;
 use std::io;

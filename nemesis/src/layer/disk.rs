@@ -1,5 +1,6 @@
-//! The layered file system. It applies [`Rules`] to each operation, and then performs it on the
-//! underlying directory.
+//! The state and I/O of the FUSE file system that injects disk faults. It checks each read, write
+//! and fsync against the active fault [`Rules`], which may delay or fail it, and performs it on the
+//! underlying directory unless it is to fail.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes, Permissions};

@@ -1,4 +1,5 @@
-//! Handles the kernel's FUSE requests for a [`Disk`].
+//! Handles the kernel's FUSE requests (lookup, open, read, write and so on) for [`Disk`], the file
+//! system that injects disk faults into a node's data directory.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

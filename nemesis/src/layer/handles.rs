@@ -1,4 +1,5 @@
-//! The open files and directories of a layered disk.
+//! Maps FUSE file handles to open files and directories, for the file system that injects disk
+//! faults.
 
 use std::collections::HashMap;
 use std::ffi::OsString;

@@ -1,5 +1,5 @@
-//! The inode table of a layered disk. Each underlying file is held by a descriptor, which stays
-//! valid if the file is renamed or unlinked.
+//! Maps inode numbers to the underlying files, for the FUSE file system that injects disk faults.
+//! Each file is held by a descriptor, which stays valid if the file is renamed or unlinked.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};

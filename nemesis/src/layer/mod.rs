@@ -1,6 +1,9 @@
-//! The layered disk: a FUSE file system over a directory, which can delay operations, fail them, or
-//! lose synced writes. It runs in its own process, and faults command it through its [`control`]
-//! file.
+//! A FUSE file system that injects disk faults into a node's data directory. It is called the
+//! *layered disk* because it lies over a real directory and passes operations through to it. On
+//! request it delays operations, fails them, or loses synced writes.
+//!
+//! It runs in its own process, `fencepost disk`, and faults send it commands through its
+//! [`control`] file.
 
 pub mod control;
 mod disk;

@@ -1,4 +1,5 @@
-//! The commands that faults send to a layered disk, and its responses.
+//! The commands that disk faults send to the FUSE file system that serves a node's data, and its
+//! responses. Most commands add, query or remove a `Rule`, such as "delay every fsync by 50 ms".
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The active rules of one disk, and their effect on each operation.
+//! Keeps the fault rules that are active on one node's FUSE file system. For each read, write or
+//! fsync, it decides whether the operation is delayed, fails, or is lost in a simulated power cut.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Mounts and serves a layered disk, in its own process.
+//! The main function of `fencepost disk`. It mounts the FUSE file system that injects disk faults
+//! over a node's data directory, and serves it until it is unmounted.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,4 +1,4 @@
-//! Tests that a layered disk behaves like an ordinary file system.
+//! Tests that the FUSE file system for disk faults behaves like an ordinary one.
 #![allow(clippy::unwrap_used)]
 
 use std::fs::{self, File, Permissions};

@@ -1,6 +1,9 @@
-//! The undo log of a disk that ignores fsync. It keeps each file's previous contents until the file
-//! is really synced. As in LazyFS, only contents can be lost: creating, renaming or removing a file
-//! is always durable.
+//! An undo log that lets the FUSE file system lose writes, for the `disk-lost-fsync` fault. It
+//! keeps each file's previous contents until the file is really synced, and restores them to
+//! simulate a power cut.
+//!
+//! As in the LazyFS fault injector, only contents can be lost: creating, renaming or removing a
+//! file is always durable.
 
 use std::collections::{BTreeMap, HashMap, btree_map, hash_map};
 use std::fs::File;

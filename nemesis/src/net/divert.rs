@@ -1,4 +1,5 @@
-//! The iptables rules that send a namespace's packets to a [queue](super::queue).
+//! Adds and removes the iptables rules that divert a network namespace's packets to Fencepost's
+//! [queue](super::queue), where the `packets` and `connection-close` faults can delay or drop them.
 //!
 //! The rules have `--queue-bypass`, so packets pass if nothing reads the queue. A killed controller
 //! therefore leaves the network working.

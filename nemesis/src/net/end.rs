@@ -1,6 +1,7 @@
-//! One endpoint of a probe: sockets that Fencepost opens in a process's namespace. On another
-//! machine the agent opens them and relays their traffic, so a probe between machines uses the
-//! actual link under test.
+//! One endpoint of the test traffic that verifies a network fault: UDP and TCP sockets that
+//! Fencepost opens in the network namespace of a node or worker. If that process is on another
+//! machine, `fencepost agent` opens them there and relays their traffic, so that the test uses the
+//! actual link between the machines.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

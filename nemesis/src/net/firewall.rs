@@ -1,4 +1,5 @@
-//! Reads and changes the nftables rules in a process's namespace, locally or through an agent.
+//! Reads and changes the nftables rules in a process's network namespace, for the `partition`
+//! fault. If the process is on another machine, the `fencepost agent` there does the work.
 
 use super::nft;
 use super::ns::NetNs;

@@ -1,5 +1,5 @@
-//! Tools for other network namespaces: entering them, probing their links and changing their
-//! firewall rules.
+//! The tools that network faults are built from. They enter the network namespace of a node or
+//! worker, change its firewall rules, intercept its packets, and send test traffic over its links.
 
 pub(crate) mod divert;
 pub(crate) mod end;

@@ -1,4 +1,5 @@
-//! Running `nft` and `iptables` in the current thread's namespace.
+//! Runs the firewall programs `nft` and `iptables` for network faults. They act on the network
+//! namespace that the calling thread has entered.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

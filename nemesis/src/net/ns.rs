@@ -1,4 +1,5 @@
-//! Entering a target's network namespace.
+//! Runs code inside the network namespace of a node or worker, so that a fault can open sockets or
+//! change firewall rules there. The code gets its own thread, because `setns` moves a whole thread.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;

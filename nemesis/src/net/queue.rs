@@ -1,5 +1,6 @@
-//! A thread that reads an NFQUEUE in a namespace, and passes, delays, drops or duplicates its
-//! packets.
+//! Intercepts packets for the `packets` and `connection-close` faults. A thread reads them from an
+//! NFQUEUE, the kernel's way to let a program filter packets, in the target's network namespace. It
+//! passes, delays, drops or duplicates each one, as the fault's `Policy` decides.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};

@@ -1,4 +1,5 @@
-//! The actions that a schedule returns for the controller to perform.
+//! The actions that the fault scheduler asks the controller to perform: install a fault, heal one,
+//! or let a worker continue an operation that was suspended to wait for a fault.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Cues: the events of a run that can trigger or end a fault.
+//! The events of a run that can trigger or end a fault, such as a grant or a worker's exit. The
+//! controller reports each one to the fault scheduler as a `Cue`.
 
 use std::sync::Arc;
 

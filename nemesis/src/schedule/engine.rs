@@ -1,4 +1,5 @@
-//! The scheduler's public methods, which take cues and the current time, and return actions.
+//! The fault scheduler's public methods. The controller calls them with the run's events and the
+//! current time, and gets back actions such as "install this fault" or "heal that one".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

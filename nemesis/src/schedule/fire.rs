@@ -1,4 +1,6 @@
-//! Decides when a fault plan triggers, which faults it orders, and when it waits to trigger again.
+//! The part of the fault scheduler that activates (*fires*) one of a scenario's `[[faults]]`
+//! entries. It chooses which faults to install and for how long, and works out when the entry is
+//! next due.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! The state of a *firing*: one activation of a fault plan, from ordering its faults until the last
-//! of them is healed.
+//! Tracks one activation of a scenario's `[[faults]]` entry (a *firing*), from requesting its
+//! faults until the last of them is healed. It decides when to heal them, for example after a fixed
+//! time or once another worker has acquired the lock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
-//! Decides when faults are installed and healed. A pure scheduler turns a scenario's plans into
-//! actions. It has no clock and no I/O, and its only randomness is the run's seed.
+//! The fault scheduler, which decides when the faults in a scenario's `[[faults]]` entries (its
+//! *plans*) are installed and healed. The controller gives it the time and the run's events, and
+//! performs the actions that it returns. It has no clock and no I/O, and its only randomness is the
+//! run's seed.
 //!
 //! A controller's loop:
 //!

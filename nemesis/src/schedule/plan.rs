@@ -1,4 +1,5 @@
-//! Fault plans as a scenario writes them, one `[[faults]]` table each.
+//! Parses and validates a scenario's `[[faults]]` tables. Each becomes a `Plan`, which states which
+//! fault to inject, into which targets, when, and for how long.
 
 use std::sync::Arc;
 use std::time::Duration;

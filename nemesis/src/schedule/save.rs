@@ -1,4 +1,5 @@
-//! Writes the plans and every action to `schedule.jsonl`, and reads them back for a replay.
+//! The format of a run's `schedule.jsonl`, which records the scenario's `[[faults]]` entries and
+//! every action of the fault scheduler. A replay reads it back to repeat the same faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

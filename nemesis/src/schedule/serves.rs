@@ -1,5 +1,6 @@
-//! The `serves` key of a plan, which states how well the service must keep serving during the
-//! fault.
+//! Parses the `serves` key of a scenario's `[[faults]]` entry, which states how available the lock
+//! service must stay during the fault. For example, `serves = 0.5` requires a response to at least
+//! half of the acquires.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Lengths of time as scenarios write them: `"3s"`, `"250ms"`, `"0.2 ttl"`, `"2s..5s"`.
+//! Parses the durations in a scenario's fault schedule. A duration is fixed (`"250ms"`), relative
+//! to the lease's TTL (`"0.2 ttl"`), or drawn at random from a range (`"2s..5s"`).
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,5 @@
-//! The scheduler's state for each plan.
+//! The fault scheduler's data. For each of a scenario's `[[faults]]` entries, it records whether
+//! the entry is waiting, about to start, active or finished.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

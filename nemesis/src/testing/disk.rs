@@ -1,4 +1,5 @@
-//! A stand-in node for tests of disk faults. Its data directory is on the FUSE disk of `layer`.
+//! A stand-in node for tests of disk faults. Its data directory is on the fault-injecting FUSE file
+//! system in `layer/`.
 
 use std::path::PathBuf;
 use std::sync::mpsc;

@@ -1,7 +1,8 @@
-//! The machine code that is injected into a vDSO on AArch64. It is plain data, so it is built and
-//! tested on every architecture.
+//! The AArch64 machine code that the `clock` fault injects into a process's vDSO to skew the times
+//! that it reads. The code is plain data, so it is built and tested on every architecture.
 //!
-//! It uses only caller-saved registers (AAPCS64), and no stack. The AArch64 vDSO has no `time`.
+//! It uses only caller-saved registers (AAPCS64), and no stack. The AArch64 vDSO has no `time`
+//! function to replace.
 
 use super::processor::Processor;
 

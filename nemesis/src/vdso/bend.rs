@@ -1,5 +1,6 @@
-//! The arithmetic of a skewed clock. The injected assembly does the same calculation inside the
-//! target.
+//! Computes a skewed clock's reading from the true time, for the `clock` fault. A `Bend` describes
+//! the skew: an offset, a change of rate, and a period with which the offset turns on and off. The
+//! machine code that the fault injects into its target does the same calculation.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,5 @@
-//! Selects the vDSO code for this machine's architecture.
+//! Selects the machine code that the `clock` fault injects into a process: x86-64 or AArch64, to
+//! match this machine. Any other architecture is an error.
 
 use super::processor::Processor;
 use crate::receipt::Reason;

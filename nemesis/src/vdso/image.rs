@@ -1,4 +1,5 @@
-//! Locates a process's vDSO, its exported functions, and unused space in it.
+//! Reads a process's vDSO, the kernel-provided library through which it reads the time. It locates
+//! the functions that the `clock` fault redirects, and unused space for the fault's own code.
 
 use std::fs::File;
 use std::io;

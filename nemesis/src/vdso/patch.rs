@@ -1,4 +1,6 @@
-//! Injects the clock code into a stopped process, and removes it again.
+//! Installs and removes the `clock` fault in one process. It stops the process briefly, writes the
+//! clock-skewing code into its vDSO, and redirects the time functions to that code. Removal
+//! restores the original bytes.
 
 use std::fs;
 use std::ops::Range;

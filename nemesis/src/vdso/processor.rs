@@ -1,4 +1,6 @@
-//! The architecture-specific parts of rewriting a vDSO.
+//! `Processor`, which describes what the `clock` fault needs to patch a vDSO on one CPU
+//! architecture: the code to inject, and how to encode a jump to it. `x86_64.rs` and `aarch64.rs`
+//! each provide one.
 
 use super::bend::Bends;
 

@@ -1,4 +1,5 @@
-//! Reads a process's clocks as the process sees them, by making it call its own vDSO under ptrace.
+//! Verifies the `clock` fault by reading a process's clocks as the process sees them. It uses
+//! ptrace to make the process call the time function in its own vDSO.
 //!
 //! A short-lived child does the tracing. If this process were the tracer, its `waitpid` on a node
 //! or worker would report the ptrace stops as exits. The child of a multithreaded process may call

@@ -1,5 +1,5 @@
 //! Reads and sets the registers of a thread that is stopped under ptrace, to make it call a
-//! function or the kernel.
+//! function or the kernel. `readback.rs` uses this to make a process read its own skewed clock.
 //!
 //! This runs in a forked child, so it must not allocate or panic. Errors are errno values.
 

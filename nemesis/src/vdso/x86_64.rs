@@ -1,5 +1,5 @@
-//! The machine code that is injected into a vDSO on x86-64. It is assembled into this binary's
-//! read-only data.
+//! The x86-64 machine code that the `clock` fault injects into a process's vDSO to skew the times
+//! that it reads. The code is assembled into this binary's read-only data.
 //!
 //! It is position-independent, and uses only caller-saved registers (System V ABI) and less than 64
 //! bytes of stack.

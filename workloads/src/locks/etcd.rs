@@ -1,9 +1,9 @@
-//! A lock on etcd, through etcd's own lock service. Each acquire queues a key that is attached to a
-//! lease. The fencing token is the key's create revision.
+//! A lock client for etcd, which uses etcd's own lock service. Each acquire queues a key that is
+//! attached to an etcd lease. The fencing token is the key's create revision.
 //!
-//! A lease serves one acquire and its grant at a time, and is reused only after a successful
-//! release. After any other outcome nothing keeps it alive, so a key that it may still have expires
-//! with it. Revoking the lease of a waiter cannot affect another lock of the same client.
+//! A lease is used for one acquire and its grant at a time, so revoking a waiter's lease cannot
+//! affect another lock of the same client. A lease is reused only after a successful release. After
+//! any other outcome nothing keeps it alive, so any key that is still attached expires with it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Counts the wake-ups that reach the waiters of each lock with a queue. A handoff should wake only
-//! one.
+//! Tests for the thundering herd problem in locks that queue their waiters. Each test counts how
+//! many waiters a release wakes, which should be only one.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;

@@ -1,15 +1,16 @@
 //! A client of raftlock, the built-in lock service. It uses the HTTP API, except that a waiting
 //! acquire uses a stream, which reports when the request is queued.
 //!
-//! A client has one session for each namespace and group. Renewing a grant sends a keepalive for
-//! its session. A grant's lease is the session's remaining TTL when the acquire begins, because the
-//! service counts from the last keepalive and not from the grant.
+//! Locks are held under a session. A client has one for each pair of namespace (a lock name's
+//! prefix before `/`) and Raft group (a shard). Renewing a grant sends a keepalive for its session.
+//! A grant's lease is the session's remaining TTL when the acquire begins, because the service
+//! counts from the last keepalive and not from the grant.
 //!
 //! After an acquire or release with an uncertain outcome, the session may hold a lock that nobody
 //! will release. The client abandons such a session: no grant renews it, so it expires.
 //!
-//! An error is definite only if nothing was sent or the server declares `"effect": "none"`
-//! (`WireError::outcome` in `raftlock/client/src/error.rs`).
+//! A failed call counts as having had no effect only if nothing was sent or the server declares
+//! `"effect": "none"` (`WireError::outcome` in `raftlock/client/src/error.rs`).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

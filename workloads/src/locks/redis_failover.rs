@@ -1,9 +1,9 @@
-//! A lock on a Redis primary with replicas. The client finds the primary through the sentinels,
-//! which are the endpoints whose names begin with `sentinel`.
+//! A lock client for a Redis primary with replicas. It finds the current primary by asking Redis
+//! Sentinel, at the endpoints whose names begin with `sentinel`.
 //!
-//! The parameters are `master` (default `mymaster`) and `wait_replicas`. The latter makes each
-//! grant and renewal use WAIT until that many replicas have it. With its default of 0, replication
-//! is asynchronous and an acknowledged grant can be lost.
+//! The parameter `master` (default `mymaster`) is the primary's name in Sentinel. `wait_replicas`
+//! makes each grant and renewal use WAIT until that many replicas have it. With its default of 0,
+//! replication is asynchronous and a failover can lose an acknowledged grant.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,6 @@
-//! Computes keepalive times and a grant's remaining lease, for services whose lease belongs to a
-//! client's session and not to one grant.
+//! Lease arithmetic for the etcd and raftlock clients, whose locks expire with a session that can
+//! be older than the grant. It computes when the next keepalive is due, and how much of the
+//! session's TTL is left for a new grant.
 
 use std::time::{Duration, Instant};
 

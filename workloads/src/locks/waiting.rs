@@ -1,4 +1,5 @@
-//! Waiting for a busy lock by trying again after a random delay.
+//! Polls a busy lock, for clients of services that do not queue waiters, such as Redis. It tries
+//! again after a random delay, until the lock is granted or the acquire's wait time is over.
 
 use std::time::{Duration, Instant};
 

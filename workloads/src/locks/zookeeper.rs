@@ -1,11 +1,12 @@
 //! A lock on ZooKeeper, following the published recipe for exclusive and shared locks
 //! (zookeeper.apache.org, "ZooKeeper Recipes and Solutions"). A client creates an ephemeral
 //! sequential node, and watches only its predecessor. The node's name has a GUID, so that the
-//! client can find it if the response to its creation is lost. The fencing token is the node's
-//! czxid.
+//! client can find it if the response to its creation is lost. The fencing token is the id of the
+//! transaction that created the node (`czxid`).
 //!
-//! Each client has one session. The library's own pings prove nothing, so a renewal extends the
-//! session explicitly (see `zookeeper_session.rs`) and then checks that the node still exists.
+//! Each client has one session. The client library's own pings do not prove that the leader has
+//! extended it, so a renewal extends the session explicitly (see `zookeeper_session.rs`) and then
+//! checks that the node still exists.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,7 +1,9 @@
-//! A ZooKeeper session, and how long it provably lasts.
+//! Extends the ZooKeeper lock client's session, and tracks the earliest time at which it can
+//! expire. The client's locks end with the session, so that time bounds their leases.
 //!
-//! The leader expires sessions. A follower only notes a request (`LearnerSessionTracker`) and
-//! reports it in its reply to the leader's next ping (`LearnerHandler`), which comes twice per tick
+//! A response alone does not prove that the session was extended, because only the leader expires
+//! sessions. A follower just notes a request (ZooKeeper's `LearnerSessionTracker`) and reports it
+//! in its reply to the leader's next ping (`LearnerHandler`), which comes twice per tick
 //! (`Leader.lead`). If the follower stops first, the leader counts from an older request. A request
 //! therefore starts a lease only once a second one, sent more than a ping interval later, has been
 //! through the leader.

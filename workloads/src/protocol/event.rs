@@ -1,4 +1,5 @@
-//! The events that a worker sends without a request.
+//! The messages that a worker sends to the controller on its own initiative, for example when it
+//! has renewed a lease in the background or has lost a lock.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The line types for each direction: to a worker, and from a worker.
+//! Parses a line of the worker protocol into the right kind of message. `ToWorker` is any line that
+//! the controller sends, and `FromWorker` is any line that a worker sends.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

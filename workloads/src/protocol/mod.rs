@@ -1,5 +1,6 @@
-//! The worker protocol, version 1 (docs/reference/worker-protocol.md): every line that a
-//! controller and a worker exchange, strict in both directions.
+//! The messages of the worker protocol, version 1 (docs/reference/worker-protocol.md), which the
+//! controller and a worker exchange as JSON lines. Both sides parse strictly: a line that does not
+//! follow the protocol is an error.
 
 mod error;
 mod event;

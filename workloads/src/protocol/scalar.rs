@@ -1,4 +1,6 @@
-//! Fencing tokens and stored items, which keep all 64 bits in JSON.
+//! Two value types of the worker protocol and their JSON encoding: `Fence`, a fencing token, and
+//! `Item`, a string or integer that a client writes to the store. Integers keep all 64 bits, and
+//! are never rounded to floating point.
 
 use std::fmt;
 use std::sync::Arc;

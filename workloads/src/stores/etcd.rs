@@ -1,10 +1,12 @@
-//! A store in etcd. Each operation is one transaction that compares the highest token, applies the
-//! change and appends to the log. Tokens are stored as 20 digits, so that etcd's byte comparison
-//! orders them numerically. The log is ordered by the create revisions of its keys.
+//! A store in etcd, for the data that a lock protects. Each operation is one transaction that
+//! checks its fencing token against the highest so far, applies the change and appends to an
+//! operation log. Tokens are stored as 20 digits, so that etcd's byte comparison orders them
+//! numerically. The log is ordered by the create revisions of its keys.
 //!
-//! `addr` may list several servers, separated by commas. The parameters are `raise_on_read`
-//! (default true) and `guarded` (default false). `guarded` is for etcd locks: a write is accepted
-//! only if the lock's key still has the create revision that its owner names.
+//! `addr` may list several servers, separated by commas. With the parameter `raise_on_read`
+//! (default true), reads raise the highest token too. `guarded` (default false) is for etcd locks,
+//! and replaces the token check: a write is accepted only if the writer's lock key still exists
+//! with the same create revision.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! A store on a Redis server. One script checks the token, applies the operation and appends to the
-//! log, which is a Redis list.
+//! A store on a Redis server, for the data that a lock protects. One script checks an operation's
+//! fencing token, applies the operation and appends it to a log, which is a Redis list.
 //!
 //! Lua numbers are doubles, so scripts get tokens as strings of 20 digits and compare them as
-//! strings. The only parameter is `raise_on_read` (default true).
+//! strings. With the only parameter, `raise_on_read` (default true), reads raise the highest
+//! accepted token too.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The `Store` trait, for the registers and sets that clients access while they hold a lock.
+//! The `Store` trait, through which a client reads and writes the data that its lock protects. Each
+//! key has a single value (a register) and a set.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Text encodings of values and log lines, for stores in which the client starts each log line and
-//! the server completes it.
+//! JSON helpers that the Redis, PostgreSQL and etcd stores share for their values and operation
+//! logs. In Redis and PostgreSQL, the client writes the start of each log line, and the server
+//! completes it with the outcome, such as whether the write was accepted.
 
 use serde_json::{Value as Json, json};
 

@@ -1,4 +1,5 @@
-//! A server with scripted responses.
+//! A fake TCP server whose responses a test scripts, to check how a client handles errors and
+//! missing responses without a real service.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;

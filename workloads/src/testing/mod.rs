@@ -1,4 +1,6 @@
-//! Real servers for this crate's opt-in tests. If a server is not installed, its function panics.
+//! Helpers for this crate's tests. They build clients, and start real Redis, etcd, ZooKeeper and
+//! PostgreSQL servers. A helper panics if its server is not installed, so the tests that need one
+//! are marked `#[ignore]`.
 #![allow(clippy::unwrap_used)]
 
 pub(crate) mod mock;

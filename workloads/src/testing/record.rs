@@ -1,4 +1,5 @@
-//! Records client calls as a controller would, and runs the checks on them.
+//! A test helper that records a lock client's calls as a history, as the controller would in a run,
+//! and passes that history to the checker.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,5 @@
-//! Calls to an etcd cluster. They go to one server at a time, and are never resent.
+//! The gRPC connection to an etcd cluster, which the etcd lock client and store share. Calls go to
+//! one server at a time, and are never resent.
 //!
 //! etcd's client library is not used, because it balances across servers, retries, and needs protoc
 //! to build. `proto/` has the few messages that are needed.

@@ -1,4 +1,5 @@
-//! Connections shared by lock clients and stores.
+//! The connection code for etcd, PostgreSQL, Redis and plain TCP that lock clients and stores
+//! share.
 
 pub(crate) mod etcd;
 pub(crate) mod postgres;

@@ -1,8 +1,10 @@
-//! Calls to a Redis server. A connection carries one at a time, and a call is never resent.
+//! The connection to a Redis server, which the Redis lock clients and store share. A connection
+//! carries one call at a time, and a call is never resent.
 //!
 //! The redis crate encodes commands, but this module manages the connection, for two reasons. The
-//! last step of a fenced write must be the socket write itself. A closed connection must also be
-//! detected before a command is sent, because only then is the failure definite.
+//! last step of a write to the store must be the socket write itself, so that a worker can be
+//! stopped just before it. A closed connection must also be detected before a command is sent,
+//! because only then is it certain that the command had no effect.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! The parameters that control how a worker treats its leases. They apply to every lock client.
+//! Parses the parameters that control how the built-in worker treats its leases, with any lock
+//! client. For example, `watchdog` renews leases in the background, and `deadline_check` refuses a
+//! write once the worker considers its lease expired. Some seeded bugs are switched on here too.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Reads standard input line by line, and writes standard output in batches.
+//! The built-in worker's I/O with the controller. It reads requests from standard input line by
+//! line, and writes responses and events to standard output in batches.
 
 use std::io;
 use std::os::fd::AsFd;

@@ -1,5 +1,6 @@
-//! Suspends an operation at a named point, such as `before-store-write`, until the controller sends
-//! `go`.
+//! Suspends a worker's operation at a named place in its code until the controller sends `go`. This
+//! lets a fault hit an exact moment: for example, a holder can be stopped at `before-store-write`
+//! until its lease has expired.
 
 use std::collections::{HashMap, HashSet};
 

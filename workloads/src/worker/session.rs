@@ -1,4 +1,5 @@
-//! One controller's session with this worker: its clients and their grants.
+//! Dispatches the controller's requests in the built-in worker. It creates the clients on `init`,
+//! responds to pings, and starts a task for each lock or store operation.
 
 use std::sync::Arc;
 use std::time::Duration;

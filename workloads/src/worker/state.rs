@@ -1,5 +1,5 @@
-//! The state that a worker's tasks share: the grants of its clients, the last request read, and the
-//! output.
+//! The state that the built-in worker's tasks share: the grants that its clients hold, the id of
+//! the last request from the controller, and the output for responses and events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Locks whose methods are async. All clients of a worker share one Tokio runtime.
+//! `AsyncLock` and `run_async`, for testing a lock whose methods are async. They adapt it to the
+//! blocking `Lock` trait, and all clients of a worker share one Tokio runtime.
 
 use std::future::poll_fn;
 use std::pin::pin;

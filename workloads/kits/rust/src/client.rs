@@ -1,4 +1,5 @@
-//! The operations of one client: on its lock, and on the store under a grant.
+//! Executes the controller's requests for one client of a worker. It acquires, renews and releases
+//! through the user's `Lock`, and reads and writes the store that the lock protects.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The grants that the worker believes it holds, and its output. One mutex covers both, so that
-//! lines are written in the order of the changes that they report.
+//! Tracks the grants that the worker believes it holds, and writes its messages to the controller.
+//! One mutex covers both, so that messages are written in the order of the changes that they
+//! report.
 
 use std::collections::HashMap;
 use std::fs::File;

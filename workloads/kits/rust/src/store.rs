@@ -1,4 +1,5 @@
-//! The connection to Fencepost's reference store.
+//! A client's TCP connection to Fencepost's reference store, which holds the data that the lock
+//! protects and checks fencing tokens.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

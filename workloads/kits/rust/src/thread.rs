@@ -1,5 +1,5 @@
-//! Starts the kit's threads inside the Tokio runtime's context, if there is one. Any of them may
-//! drop a lock guard whose `Drop` needs that runtime.
+//! Starts this library's threads. With an async lock, each thread enters the Tokio runtime's
+//! context, because any of them may drop a lock guard whose `Drop` needs that runtime.
 
 #[cfg(feature = "tokio")]
 pub(crate) static RUNTIME: std::sync::OnceLock<tokio::runtime::Handle> = std::sync::OnceLock::new();

@@ -1,4 +1,5 @@
-//! Reads the controller's requests, and passes them to the clients.
+//! The worker's main loop, `run`. It reads the controller's requests from standard input, and
+//! passes each operation to the thread of the client that must perform it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

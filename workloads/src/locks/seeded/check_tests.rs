@@ -1,5 +1,6 @@
-//! Tests that the expected check detects each seeded bug, and passes the correct version. The
-//! clients' calls are recorded as they would be in a run.
+//! Tests that the checker detects the deliberate bugs in this folder. Each test triggers one bug on
+//! a real server and records the calls as a run would. The expected check must report a violation,
+//! and the correct version of the client must pass.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! ShedLock#231: expiry is decided by the clients' clocks, so a client whose clock is ahead takes a
-//! lock that is still held. `skew_ms` is how far this client's clock is ahead.
+//! A Redis lock with a deliberate bug: expiry is decided by the clients' clocks, so a client whose
+//! clock is ahead takes a lock that is still held. `skew_ms` is how far this client's clock is
+//! ahead. Modelled on ShedLock#231.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,5 +1,5 @@
-//! go-redislock PR#26: the owner id is the current time. Two clients that acquire in the same
-//! millisecond get the same id, and both enter.
+//! A Redis lock with a deliberate bug: the owner id is the current time. Two clients that acquire
+//! in the same millisecond get the same id, and both hold the lock. Modelled on go-redislock PR#26.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

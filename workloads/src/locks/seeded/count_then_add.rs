@@ -1,5 +1,6 @@
-//! kazoo#213: a semaphore counts its holders and then adds itself, in two unprotected steps. The
-//! correct version does both in one script.
+//! A Redis semaphore with a deliberate bug: a client counts the holders and then adds itself in a
+//! separate step, so two clients can both take the last permit. The correct version does both in
+//! one script. Modelled on kazoo#213.
 
 use std::sync::Arc;
 use std::time::Duration;

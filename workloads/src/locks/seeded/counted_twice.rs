@@ -1,5 +1,6 @@
-//! redisson#4706: the lock counts its acquires, and the client resends an acquire whose reply was
-//! lost. The count is then two, so the lock survives its one release and keeps being renewed.
+//! A reentrant Redis lock with a deliberate bug: the client resends an acquire whose reply was
+//! lost, and the lock counts both. The lock then survives its one release and keeps being renewed.
+//! Modelled on redisson#4706.
 
 use std::sync::{Arc, Weak};
 

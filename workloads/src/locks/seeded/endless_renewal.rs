@@ -1,5 +1,6 @@
-//! redisson#7272, amazon-dynamodb-lock-client PR#116: the renewal task reschedules itself and
-//! ignores the release, so a released lock comes back and is never freed.
+//! A Redis lock with a deliberate bug: the renewal task keeps running after the release, so a
+//! released lock comes back and is never freed. Modelled on redisson#7272 and
+//! amazon-dynamodb-lock-client PR#116.
 
 use std::sync::{Arc, Weak};
 

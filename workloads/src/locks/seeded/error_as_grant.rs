@@ -1,4 +1,5 @@
-//! redbeat#208: an error of the acquire is swallowed, and the code goes on as if it held the lock.
+//! A Redis lock with a deliberate bug: if an acquire fails with an error, the client ignores the
+//! error and goes on as if it held the lock. Modelled on redbeat#208.
 
 use std::sync::Arc;
 use std::time::Instant;

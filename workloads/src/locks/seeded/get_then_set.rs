@@ -1,5 +1,5 @@
-//! laravel/framework#43627: the acquire sends GET and then a separate SET, so two clients can both
-//! find the lock free.
+//! A Redis lock with a deliberate bug: the acquire sends GET and then a separate SET, so two
+//! clients can both find the lock free. Modelled on laravel/framework#43627.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

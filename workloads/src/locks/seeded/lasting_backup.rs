@@ -1,5 +1,6 @@
-//! hazelcast PR#9842: if a lock's backup is promoted after its primary entry is gone, the lock is
-//! never freed. In the correct version, the backup expires with the lease.
+//! A Redis lock with a deliberate bug: it keeps a backup key that never expires. After the lock
+//! expires, the next acquire restores it from the backup, and it is never freed. In the correct
+//! version, the backup expires with the lease. Modelled on hazelcast PR#9842.
 
 use crate::locks::client::Mistake;
 use crate::locks::redis::{Steps, open};

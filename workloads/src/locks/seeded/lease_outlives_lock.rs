@@ -1,6 +1,6 @@
-//! etcd#14758: the lease is a separate key, and a release deletes the lock before the lease. A
-//! keepalive between the two succeeds although the lock is gone. The correct version deletes both
-//! at once, and checks both.
+//! A Redis lock with a deliberate bug: the lease is a separate key, and a release deletes the lock
+//! before the lease. A renewal between the two steps succeeds although the lock is gone. The
+//! correct version deletes both keys at once, and its renewal checks both. Modelled on etcd#14758.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Shared scripts for locks that keep their owners in a sorted set, scored by lease expiry on the
-//! server's clock.
+//! Lua scripts that the Redis locks in `count_then_add.rs` and `wrapped_tickets.rs` share. Both
+//! keep their owners in a sorted set, scored by lease expiry on the server's clock. The scripts
+//! drop expired owners, renew a lease and release it.
 
 /// [`NOW`] as a literal, which `concat!` needs.
 macro_rules! now {

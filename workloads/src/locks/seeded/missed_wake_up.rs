@@ -1,6 +1,6 @@
-//! redisson#1763, #5761: a waiter tries the lock, subscribes to its channel, and waits for a
-//! release message. It misses a message that is published between the try and the subscription. The
-//! correct version tries again after it has subscribed.
+//! A Redis lock with a deliberate bug: a waiter tries the lock, then subscribes to its release
+//! messages, and so misses a release between the two steps. The correct version tries again after
+//! it has subscribed. Modelled on redisson#1763 and #5761.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,10 +1,11 @@
-//! Lock clients with one seeded bug each, which prove that the checks detect those bugs.
+//! Lock clients with one deliberate (*seeded*) bug each, which prove that the checks detect those
+//! bugs. The system parameter `bug` selects one, as in `bug = "unchecked-delete"`.
 //!
 //! Each bug has one line in [`MISTAKES`]. It also has its own file, unless it is only a small
-//! switch in a client or in the worker. The client without the bug is the correct version, which no
-//! check may flag. If the ordinary client does not use the bug's locking technique, `twin = true`
-//! selects a correct version in the same file. `gap_ms` adds a pause at the critical point, so that
-//! the bug occurs more often.
+//! switch in a client or in the worker. Each bug has a correct version, which no check may flag.
+//! That is usually the ordinary client. If the bug needs a different locking technique, the
+//! parameter `twin = true` selects a correct version in the same file. `gap_ms` adds a pause at the
+//! critical point, so that the bug occurs more often.
 
 mod clients_clocks;
 mod clock_as_owner;

@@ -1,6 +1,7 @@
-//! pgbouncer#102: a session-level advisory lock is taken through a pool that assigns backends for
-//! one transaction at a time. The lock stays with the backend. The next client on that backend
-//! re-enters the lock, and an unlock on another backend frees nothing.
+//! A PostgreSQL lock with a deliberate bug: a session-level advisory lock is taken through a pool
+//! that lends connections for one transaction at a time. The lock stays with the connection, so the
+//! next client to borrow it gets the lock too, and an unlock on another connection frees nothing.
+//! Modelled on pgbouncer#102.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -1,5 +1,5 @@
-//! amazon-dynamodb-lock-client#62: the fencing token is random, so it is unique but does not
-//! increase.
+//! A Redis lock with a deliberate bug: the fencing token is random, so it is unique but does not
+//! increase. Modelled on amazon-dynamodb-lock-client#62.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! sidekiq-unique-jobs#580: a reaper mistakes a held lock for an orphan. Here every waiter acts as
-//! a reaper, and deletes a lock that has stayed busy for `gap_ms`.
+//! A Redis lock with a deliberate bug: a waiter assumes that a lock which stays busy for `gap_ms`
+//! was abandoned, and deletes it although its holder is alive. Modelled on the cleanup task in
+//! sidekiq-unique-jobs#580.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

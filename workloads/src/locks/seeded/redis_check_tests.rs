@@ -1,5 +1,6 @@
-//! Like `check_tests`, for the single-server Redis bugs whose correct version is the ordinary
-//! client.
+//! Tests that the checker detects the deliberate bugs in the single-server Redis lock client. Each
+//! bug must violate the expected check, and the ordinary client must pass the same steps.
+//! `check_tests.rs` covers bugs that need another service or have their own correct version.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

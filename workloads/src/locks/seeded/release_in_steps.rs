@@ -1,5 +1,6 @@
-//! redis-py PR#1031: the release checks the owner and then deletes the key in a separate step. The
-//! lease can expire between the two.
+//! A Redis lock with a deliberate bug: the release checks the owner and then deletes the key in a
+//! separate step. If the lease expires between the two, it can delete the next holder's lock.
+//! Modelled on redis-py PR#1031.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! redlock-rb#36: a renewal succeeds on an expired key, so it revives a grant after another client
-//! has held and released the lock.
+//! A Redis lock with a deliberate bug: a renewal succeeds on an expired key, so it revives a grant
+//! even after another client has held and released the lock. Modelled on redlock-rb#36.
 
 use crate::locks::client::Mistake;
 use crate::locks::redis::{Steps, open};

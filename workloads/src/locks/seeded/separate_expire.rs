@@ -1,5 +1,6 @@
-//! redis-py#554, ShedLock#65: the acquire sends SETNX and then a separate PEXPIRE. If the client
-//! crashes between the two commands, the lock never expires.
+//! A Redis lock with a deliberate bug: the acquire sends SETNX and then a separate PEXPIRE. If the
+//! client crashes between the two commands, the lock never expires. Modelled on redis-py#554 and
+//! ShedLock#65.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

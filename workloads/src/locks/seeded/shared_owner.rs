@@ -1,4 +1,5 @@
-//! redsync#168: all clients use the same owner id, so every owner check passes.
+//! A Redis lock with a deliberate bug: all clients use the same owner id, so any of them can renew
+//! or release a lock that another holds. Modelled on redsync#168.
 
 use crate::locks::client::{Mistake, Want};
 use crate::locks::redis::{Steps, open};

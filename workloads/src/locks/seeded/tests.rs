@@ -1,5 +1,5 @@
-//! Tests on a real Redis that each seeded bug occurs, and that its correct version does not have
-//! it.
+//! Tests on a real Redis that the deliberately buggy lock clients misbehave as intended, and that
+//! their correct versions do not. These tests look at the clients' results, without the checker.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashSet;

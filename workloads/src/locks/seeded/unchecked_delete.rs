@@ -1,5 +1,5 @@
-//! laravel/framework#26213: the release does not check the owner, so a holder whose lease has
-//! expired frees the next holder's lock.
+//! A Redis lock with a deliberate bug: the release does not check the owner, so a holder whose
+//! lease has expired frees the next holder's lock. Modelled on laravel/framework#26213.
 
 use std::sync::Arc;
 

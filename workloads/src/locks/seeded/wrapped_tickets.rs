@@ -1,6 +1,6 @@
-//! kazoo#730: queue tickets are signed 32-bit numbers that are compared as text. After 2³¹−1 they
-//! become negative, and the newest waiter sorts first. The correct version uses 64-bit numbers that
-//! are padded to 20 digits.
+//! A Redis lock with a deliberate bug: waiters queue by ticket numbers, which are signed 32-bit
+//! integers compared as text. After 2³¹−1 they become negative, and the newest waiter sorts first.
+//! The correct version uses 64-bit numbers that are padded to 20 digits. Modelled on kazoo#730.
 
 use std::sync::Arc;
 use std::time::Instant;
