@@ -63,6 +63,11 @@ pub(in crate::suite) struct Cluster {
     _witness: Arc<Child>,
 }
 
+/// How many processor cores this process may use.
+pub(in crate::suite) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 impl Cluster {
     /// Starts the servers and the store, and waits until they are ready.
     pub(in crate::suite) async fn start(
@@ -74,7 +79,6 @@ impl Cluster {
     ) -> Result<Cluster, RunError> {
         let store_log = dir.join("logs/store.jsonl");
         let (witness, store) = testbed.start_store_on_loopback(&store_log, run_id).await?;
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut cluster = Cluster {
             run_id: run_id.into(),
             facts: Facts::leased(NO_SYSTEM),
@@ -93,7 +97,7 @@ impl Cluster {
             worker: options.worker.clone(),
             dir: dir.into(),
             start_timeout: options.start_timeout,
-            starting: Arc::new(Semaphore::new(cores)),
+            starting: Arc::new(Semaphore::new(cores())),
             is_unrenewed: Arc::default(),
             _witness: Arc::new(witness),
         };

@@ -38,7 +38,7 @@ mod worker;
 mod writes;
 
 pub(super) use self::calls::Outcome;
-pub(super) use self::cluster::{Cluster, WorkerSpec};
+pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
 pub(super) use self::core::{Driver, Stop};
 pub(super) use self::process::{Process, now};
 pub(super) use self::worker::Worker;

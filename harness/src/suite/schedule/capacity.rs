@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use procfs::process::{Process, Stat};
 use procfs::{Current, Meminfo, WithCurrentSystemInfo};
 
-use crate::suite::driver::{Process as _, Worker};
+use crate::suite::driver::{Process as _, Worker, cores};
 
 /// Cases that run at once even on an overloaded machine.
 pub(super) const FEWEST: usize = 4;
@@ -110,10 +110,6 @@ impl Usage {
         let has_memory = free_bytes().is_some_and(|free| free > 2 * (RESERVE + self.bytes));
         has_memory && self.time / (cores() as u32) < lease / 2
     }
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The memory that both the machine and this process's container have left.
