@@ -1,4 +1,5 @@
-//! Command-line arguments of a node, to be flattened into any clap parser.
+//! The command-line arguments of `raftlock serve`, and their conversion to a node's configuration.
+//! Other programs can include them in their own clap parser, as `fencepost node raftlock` does.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,9 +1,9 @@
-//! Backups of all groups, and the initial state of a cluster that is restored from one.
+//! Encodes and decodes backup files, and prepares a new replica's data directory from one.
 //!
-//! The file has a magic number (8 bytes), the CRC-32 of the rest (4 bytes), and the groups' state
-//! machines. A restored replica keeps it as `genesis.bin`, and each group starts from it until its
-//! first snapshot. All replicas must start from the same state, so the checksum is part of the
-//! cluster's identity, and replicas with different checksums reject each other.
+//! The file has a magic number (8 bytes), the CRC-32 of the rest (4 bytes), and the state machine
+//! of every Raft group. A restored replica keeps it as `genesis.bin`, and each group starts from it
+//! until its first snapshot. All replicas must start from the same state, so the checksum is part
+//! of the cluster's identity, and replicas with different checksums reject each other.
 
 use std::io;
 

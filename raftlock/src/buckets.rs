@@ -1,4 +1,6 @@
-//! The bucket map. Each lock name hashes to a bucket, and each bucket belongs to a Raft group.
+//! Decides which Raft group stores a lock. A cluster can divide its locks among several independent
+//! Raft groups. Each lock name hashes to one of 4,096 buckets, and the *bucket map* assigns each
+//! bucket to a group.
 //!
 //! The map is stored in its own Raft group, which is numbered after the lock groups. Every node
 //! replicates it. Clients cache a copy, and responses tell them which version the node used.

@@ -1,4 +1,5 @@
-//! Random numbers, from the system or, in a simulation, from its seed.
+//! Provides a node's random numbers. In the simulation tests (`sim/`), they come from the run's
+//! seed instead of the operating system, so that a run can be reproduced.
 
 use std::cell::RefCell;
 

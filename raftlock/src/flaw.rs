@@ -1,5 +1,6 @@
-//! Seeded bugs, which the simulation can enable to prove that its checks detect them. Outside
-//! tests, all are disabled at compile time.
+//! Lists deliberate bugs, such as skipping a disk sync, that the simulation tests (`sim/`) can
+//! switch on to prove that their checks detect them. Outside tests, all are disabled at compile
+//! time.
 
 /// A bug that can be seeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

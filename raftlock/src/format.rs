@@ -1,4 +1,5 @@
-//! The format version, which covers the log, snapshots, backups and messages between replicas.
+//! Tracks the version of raftlock's data format, so that a cluster can be upgraded one replica at a
+//! time. One version number covers the log, snapshots, backups and messages between replicas.
 //!
 //! A release opens the data directories and backups of every released format. It talks only to
 //! peers that support its own format or the previous one. A cluster keeps using its *active* format

@@ -1,4 +1,8 @@
-//! Raftlock: a lock service with sessions, FIFO waiters and fencing tokens.
+//! Raftlock: a lock service, replicated with Raft, with sessions, FIFO waiters and fencing tokens.
+//!
+//! A client opens a *session*, which is a lease that it keeps alive, and holds locks under it. The
+//! locks are divided among one or more *Raft groups*, each with its own log and leader. Every node
+//! has a replica of every group.
 //!
 //! [`machine`] is a pure state machine. The other modules feed it log entries, and deliver its
 //! outputs to clients.

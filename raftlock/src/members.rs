@@ -1,5 +1,6 @@
-//! The cluster's agreed list of replicas. After the first membership change, it is stored with the
-//! bucket map that all nodes replicate (`buckets.rs`).
+//! Defines the cluster's agreed list of replicas, and validates changes to it. After the first
+//! membership change, the list is stored in the extra Raft group that also holds the assignment of
+//! locks to groups (`buckets.rs`).
 //!
 //! The list is the desired state, and each group's leader changes that group's Raft membership to
 //! match (`raft/tend.rs`). A replica number is never reused. A replica that was removed or lost its

@@ -1,5 +1,6 @@
-//! Performs the steps that one group must take because of another: moving buckets, removing guest
-//! sessions, and adopting the map's format version.
+//! A background task on each node that coordinates work between Raft groups. It moves locks from
+//! one group to another, frees a moved lock after its holder's session has ended in the original
+//! group, and switches each group to the data format that the cluster has activated.
 //!
 //! Every node has a replica of every group. A group's leader reads the other groups locally, and
 //! proposes its own next step. What it reads is committed but may be stale, and a step that arrives

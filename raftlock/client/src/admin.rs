@@ -1,4 +1,5 @@
-//! Administrative API calls, for the cluster's replicas, buckets and data format.
+//! The client's administrative API calls. They list and change the cluster's replicas, move buckets
+//! (hash partitions of the lock names) between Raft groups, and activate a newer data format.
 
 use std::collections::BTreeMap;
 

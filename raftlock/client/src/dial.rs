@@ -1,4 +1,5 @@
-//! A WebSocket over TCP or TLS.
+//! Opens the WebSocket connection to a node's `/v1/stream` endpoint, over TCP or TLS, and sends the
+//! client's bearer token with the handshake.
 
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};

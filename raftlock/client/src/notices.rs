@@ -1,5 +1,6 @@
-//! Listens for the leader's notifications that a session has ended, or that an administrator has
-//! revoked a grant.
+//! Lets a lock guard learn promptly that its lock is gone. For each session, a task listens on a
+//! WebSocket for the leader's notification that the session has ended, or that an administrator has
+//! revoked a grant. After a reconnect, it asks which grants are still valid.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The options of a client.
+//! The settings of a `Client`: its session TTL, call timeout, display name and credentials.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Certificates in PEM files. An error names the file.
+//! Reads TLS certificates and private keys from PEM files. An error names the file, but never
+//! quotes its content, which may be secret.
 
 use std::fmt::Display;
 use std::io;

@@ -1,4 +1,6 @@
-//! The client's routing cache: the bucket map, and the last known leader of each group.
+//! Chooses the node to which the client sends a request. Each lock belongs to one Raft group, and
+//! only that group's leader serves it. The client therefore caches the bucket map, which gives the
+//! group for a hash of the lock's name, and the last known leader of each group.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The client's bearer token, and the certificate authority that it trusts.
+//! Sets up authentication and TLS for the client's connections. The client sends a bearer token if
+//! it has one, and trusts only the configured certificate authority.
 
 use std::path::PathBuf;
 use std::sync::Arc;

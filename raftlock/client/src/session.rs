@@ -1,4 +1,6 @@
-//! Keeps a session alive, and tracks the client's own deadline for it.
+//! Keeps one session alive by sending keepalives. A session is the lease under which a client holds
+//! its locks. If no keepalive succeeds before a deadline on the client's own clock, the client
+//! treats the session and its locks as lost.
 
 use std::sync::Arc;
 use std::time::Duration;

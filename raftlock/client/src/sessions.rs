@@ -1,4 +1,6 @@
-//! A client's sessions. There is one for each namespace and group, which is opened on first use.
+//! Finds the session (lease) under which a client acquires a given lock, and opens it on first use.
+//! A session is valid in only one namespace (`orders` for the lock `orders/42`) and one Raft group,
+//! so a client may need several.
 
 use std::collections::HashMap;
 use std::sync::Arc;

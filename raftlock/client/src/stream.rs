@@ -1,5 +1,5 @@
-//! A WebSocket to one node. It carries concurrent calls, and pushes wake-ups and notices of lost
-//! sessions.
+//! The client for a node's WebSocket API, called a stream. One connection carries many concurrent
+//! calls. The node also uses it to report that a waiting acquire was granted or a session was lost.
 //!
 //! Like [`crate::Api`], it never retries. If the stream breaks, the outcome of its open calls is
 //! unknown. A node that is not the leader returns an error that names the leader. Calls have no

@@ -1,4 +1,5 @@
-//! `raftlock bucket list | move | spread`: shows and changes the assignment of buckets to groups.
+//! `raftlock bucket list | move | spread`: shows and changes how locks are divided among Raft
+//! groups. Each lock name hashes to a bucket, and these commands count or move whole buckets.
 
 use std::ops::RangeInclusive;
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
-//! Tracks and kills the descendants of this process, because none may keep running after the lock
-//! is lost.
+//! Tracks and kills the processes that `raftlock lock NAME -- COMMAND` starts, including the
+//! command's own descendants. None of them may keep running after the lock is lost.
 
 use std::collections::HashMap;
 use std::io;

@@ -1,4 +1,5 @@
-//! The program's commands.
+//! The subcommands of the `raftlock` program, and the code that they share: the options for
+//! connecting to a cluster, and retries when a node is down or an election is in progress.
 
 pub mod backup;
 pub mod bench;

@@ -1,4 +1,5 @@
-//! `raftlock upgrade`: the last step of a rolling upgrade.
+//! `raftlock upgrade`: switches the cluster to the newest data format. An administrator runs it as
+//! the last step of a rolling upgrade, once every replica runs the new release.
 
 use std::process::ExitCode;
 

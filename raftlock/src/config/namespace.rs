@@ -1,4 +1,6 @@
-//! The configuration of a namespace: the limits on its locks, and its safety requirements.
+//! Defines and validates the settings of a namespace, which is the part of a lock's name before the
+//! first `/` (`orders` in `orders/42`). They include bearer tokens, limits such as session TTLs,
+//! and whether the protected resource must check fencing tokens.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A group's log in memory, from its last purge onwards. The disk is read only at startup.
+//! Holds one Raft group's log entries in memory, except for old ones that were purged (discarded)
+//! because a snapshot covers them. The log on disk is read only at startup.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! Raft for one group, with no clock, no I/O and no randomness except its seed. Its inputs are
-//! messages, elapsed time and completed syncs. Its outputs are messages, writes and committed
-//! entries.
+//! The Raft consensus algorithm, as one replica runs it for one Raft group (one replicated log). It
+//! has no clock, no I/O and no randomness except its seed. Its inputs are messages, elapsed time
+//! and completed disk syncs. Its outputs are messages, writes and committed entries.
 //!
 //! It follows Ongaro, "Consensus: Bridging Theory and Practice" (2014): elections and replication
 //! (3), leadership transfer (3.10), learners and joint consensus (4.2.1, 4.3), snapshots (5),
@@ -8,9 +8,9 @@
 //! replication, and pipelining (10.2).
 //!
 //! Indexes start at 0, and progress is expressed as a *length*: a commit of 3 means that entries 0,
-//! 1 and 2 are committed. A message that makes a promise is sent only after all earlier writes are
-//! durable. A replica's own vote and a leader's own copy of an entry follow the same rule, as
-//! messages to itself.
+//! 1 and 2 are committed. A message that makes a promise, such as a vote, is sent only after all
+//! earlier writes are durable. A replica's own vote and a leader's own copy of an entry follow the
+//! same rule, as messages to itself.
 
 mod election;
 mod follower;

@@ -1,4 +1,6 @@
-//! A replica's Raft state, and the entry points that all roles share.
+//! Defines `Raft`, the state of one replica in one Raft group. Whether the replica leads or
+//! follows, its caller uses the methods here to pass in messages, elapsed time and completed disk
+//! syncs, and to collect what must be sent, written and applied.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

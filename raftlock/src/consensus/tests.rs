@@ -1,5 +1,6 @@
-//! Tests behaviour that Raft's safety guarantees do not cover: when the leader must and must not
-//! change, and which steps wait for which.
+//! Tests the Raft implementation in scripted situations: when the leader must and must not change,
+//! when entries are sent and committed, and how the log is recovered after a crash.
+//! `tests_random.rs` checks Raft's safety guarantees in random runs.
 #![allow(clippy::unwrap_used)]
 
 use super::leader::{GATHER, PATIENCE};

@@ -1,5 +1,6 @@
-//! Applies committed entries to the state machine, and delivers the replies and effects to waiting
-//! callers.
+//! Applies a Raft group's committed log entries to the lock state machine. It sends each reply to
+//! the caller that made the request, and passes on side effects, such as a grant to the next
+//! waiter, to the affected clients and the leader's timers.
 
 use std::sync::Arc;
 

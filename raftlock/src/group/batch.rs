@@ -1,4 +1,5 @@
-//! A batch of operations, which is the content of one log entry.
+//! Defines the content of one Raft log entry: a batch of lock and session operations. A batch also
+//! identifies the node that proposed it, so that this node can reply to the callers.
 
 use std::fmt;
 

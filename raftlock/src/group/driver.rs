@@ -1,7 +1,9 @@
-//! The driver, a task that runs for each group on each node.
+//! Turns client requests into Raft log entries. This task, the *driver*, runs for each Raft group
+//! on each node, and proposes the requests in batches.
 //!
-//! It proposes client requests in batches, and confirms leadership for keepalives and reads in
-//! shared rounds. On the leader, it also runs the timers and proposes the resulting expiries.
+//! Keepalives and reads need no entry, but a majority must confirm that this node still leads, and
+//! many of them share one confirmation. On the leader, the driver also runs the timers, and
+//! proposes an entry when a session, a wait or a lock-delay runs out.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,6 @@
-//! Tracks the callers that wait for a group's replies, wake-ups and notifications.
+//! Tracks the callers on this node that are waiting for something from a Raft group, so that each
+//! result reaches the right one. A caller may wait for the reply to a request, for the grant of a
+//! lock that it has queued for, or for a notice that its session or grant has ended.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! The handle and the queue through which requests reach a group's driver.
+//! Defines `Group`, the handle through which HTTP handlers and other tasks send requests to one
+//! Raft group. The requests wait in a bounded queue for the task in `driver.rs`. If the queue is
+//! full, a request is refused at once.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
-//! One group on one node. The driver turns requests into log entries, and timers into expiries. The
-//! applier feeds committed entries to the state machine, and sends its outputs to clients.
+//! Serves client requests for one Raft group on one node. A cluster divides its locks among one or
+//! more such groups, each with its own log, leader and lock state machine.
+//!
+//! The *driver* turns requests and expired timers into log entries. The *applier* feeds committed
+//! entries to the state machine, and sends its outputs to clients.
 
 mod applier;
 mod batch;

@@ -1,4 +1,6 @@
-//! A seeded bug in which each replica decides expiries by its own clock.
+//! Implements a deliberate bug that the simulation tests must detect (`Flaw::ClockInApply`). Each
+//! replica ignores a committed session expiry if its own clock shows that it is too early, so the
+//! replicas' states can diverge.
 
 use std::collections::BTreeMap;
 

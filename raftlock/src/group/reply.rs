@@ -1,4 +1,5 @@
-//! A group's response to a request, and the channel that delivers it.
+//! Defines the responses that a Raft group can give to a request, such as the state machine's reply
+//! or "not the leader", and the channel that returns a response to its caller.
 
 use tokio::sync::{mpsc, oneshot};
 

@@ -1,4 +1,5 @@
-//! The state that a group's driver, applier and readers share.
+//! Holds the parts of one Raft group that several tasks on a node use: the lock state machine, the
+//! callers that are waiting for a response, and the event counters.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! The leader's timers, on the monotonic clock: session TTLs, waits' deadlines, lock-delays.
+//! Tracks a Raft group's deadlines on its leader: when a session expires, when a waiting acquire
+//! times out, and when a lock-delay ends. The timers use the monotonic clock, and each one that
+//! fires yields an operation for the log. A new leader restarts them all at their full length.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Counts a group's lock events and publishes them to subscribers. Only the node that proposed an
-//! entry counts it, so the sum over all replicas has each event once.
+//! Counts a Raft group's lock events, such as grants and expiries, for `/metrics`, and publishes
+//! them to subscribers of `/v1/events`. Only the node that proposed a log entry counts it, so the
+//! sum over all replicas has each event once.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Fallback timers for when the system's clock has been set back. tokio treats every time that it
-//! has already seen as past, so its timers are useless until the clock catches up.
+//! Wakes sleeping tasks from a background thread after the system's monotonic clock has been set
+//! back. tokio treats every time that it has already seen as past, so its own timers are useless
+//! until the clock catches up.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

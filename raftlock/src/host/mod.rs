@@ -1,4 +1,5 @@
-//! A process's access to clocks and task spawning. The simulation replaces both here.
+//! Gives a node its clocks, timers and threads. The simulation tests (`sim/`) hook in here, so that
+//! they can skew a simulated process's clocks, and pause or kill its tasks.
 
 mod clock;
 mod late;

@@ -1,5 +1,5 @@
-//! Sleeps and timeouts that use the steady clock, so they stay correct if the system's clock is
-//! set.
+//! Provides `sleep` and `timeout` functions that, unlike tokio's, keep their length if the system's
+//! monotonic clock is set back. They use the corrected time from `clock.rs`.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,6 @@
-//! Derives a clock that never goes backwards from one that may.
+//! Corrects readings of the system's monotonic clock so that time never goes backwards. If the
+//! clock is set back by 5 s, for example, later readings get 5 s added. `clock.rs` uses this to
+//! provide the node's time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

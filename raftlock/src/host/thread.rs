@@ -1,5 +1,5 @@
-//! Runs a node on one thread. Sockets, Raft, state machines and short syncs take turns, so no
-//! thread has to be woken between them.
+//! Runs a node's async tasks, by default on one thread. Network I/O, Raft, the state machines and
+//! short disk syncs take turns on it, so no other thread has to be woken between them.
 //!
 //! The thread leaves its async runtime to do a sync. A disk can stall at any time, but heartbeats
 //! must continue, so a standby thread then drives the runtime until the sync returns.

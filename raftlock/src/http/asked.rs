@@ -1,4 +1,6 @@
-//! Identifies the caller of a request, and converts a group's refusal into an API error.
+//! Provides two conversions for the HTTP handlers. One identifies the caller from a request's
+//! bearer token. The other turns an unsuccessful response from a Raft group, such as "not the
+//! leader" or "no such session", into an API error.
 
 use std::sync::Arc;
 

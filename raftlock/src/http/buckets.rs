@@ -1,5 +1,5 @@
-//! `GET /v1/buckets` and `POST /v1/admin/buckets`: show and change the assignment of buckets to
-//! groups.
+//! `GET /v1/buckets` and `POST /v1/admin/buckets`: show and change how locks are divided among Raft
+//! groups. Each lock name hashes to a bucket, and these endpoints count or move whole buckets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
-//! Avoids needless polls. A task that awaits several futures polls all of them whenever one wakes
-//! it. A future behind a gate is polled only after its own wake-up. This matters because polling a
-//! WebSocket zeroes its buffer, and polling a cancellation token takes two locks.
+//! Saves CPU time on client connections by skipping needless polls of futures. A task that awaits
+//! several futures normally polls all of them whenever one wakes it. A future that is wrapped in a
+//! `Gate` is polled only after its own wake-up. This matters because polling a WebSocket zeroes its
+//! buffer, and polling a cancellation token takes two locks.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

@@ -1,7 +1,8 @@
-//! The WebSocket under a stream. It reads and writes whole messages, and applies backpressure.
+//! Runs a client's WebSocket connection to `GET /v1/stream`. It reads and writes whole messages,
+//! and applies backpressure. Each line of a message is one request, which `stream.rs` handles.
 //!
 //! A client cannot make memory grow. The next message is read only after all lines of the previous
-//! one are processed. No line is processed while 4,096 requests are open or responses are still
+//! one are processed. No line is processed while 4,096 requests are open or 64 KiB of responses are
 //! unsent. A client that does not read its responses gets an error and is disconnected.
 
 use std::future::poll_fn;

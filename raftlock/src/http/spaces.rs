@@ -1,4 +1,5 @@
-//! Enforces the limits and request rates of namespaces on this node.
+//! Looks up the configured limits of a namespace (`orders` for the lock `orders/42`), and rejects
+//! requests that exceed its rate limit. Each node counts only the requests that it receives.
 
 use std::collections::BTreeMap;
 

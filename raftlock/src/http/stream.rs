@@ -1,4 +1,6 @@
-//! The stream protocol, which pipelines requests, and pushes wake-ups and notices of lost sessions.
+//! Handles the requests of the WebSocket API, called the stream protocol. A client can send many
+//! requests without waiting for responses. The node also tells it when a waiting acquire is granted
+//! or a session is lost. `socket.rs` does the reading and writing.
 //!
 //! A message holds one or more JSON objects, one on each line. Each request has an `id`, which its
 //! responses repeat.

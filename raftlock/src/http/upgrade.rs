@@ -1,4 +1,5 @@
-//! `POST /v1/admin/upgrade`: the last step of a rolling upgrade.
+//! `POST /v1/admin/upgrade`: switches the cluster to the newest data format, as the last step of a
+//! rolling upgrade. The request is refused unless every replica supports that format.
 
 use std::sync::Arc;
 

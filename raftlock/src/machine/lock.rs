@@ -1,4 +1,5 @@
-//! One lock: its holders and its queue.
+//! Defines the state of one lock: its holders and its queue of waiters. It also decides whether an
+//! exclusive, shared or semaphore request is compatible with the current holders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The lock state machine, which turns log entries into replies and effects.
+//! The lock state machine, which holds one Raft group's locks and sessions. Applying a log entry
+//! yields replies to its requests, and *effects* on others, such as a grant to the next waiter.
 //!
 //! It has no clock, no I/O and no randomness. Time enters only through entries: the leader runs the
 //! timers and proposes `Expire`, `Cancel` and `EndDelay`, and every replica applies them at the

@@ -1,4 +1,6 @@
-//! The steps that move buckets between groups, and the state that a machine keeps about moves.
+//! Defines the types for moving buckets (hash partitions of the lock names) from one Raft group to
+//! another: the steps that are written to the groups' logs, and each group's record of its
+//! progress. `planning.rs` and `moving.rs` apply the steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

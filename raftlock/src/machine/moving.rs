@@ -1,10 +1,11 @@
-//! A lock group's part in moving buckets.
+//! Moves locks between Raft groups when their bucket (a hash partition of the lock names) is
+//! reassigned. The old group stops serving and exports the locks, and the new group imports them.
 //!
-//! Grants move with their bucket, but a session stays in the group that receives its keepalives. In
-//! the receiving group, the holder's session is a *guest*. It has no timer, and is removed once the
-//! session has ended in its home group. A guest gets no new grants, so all of a session's tokens
-//! come from one group and identify its grants uniquely. Waiters therefore do not move, and are
-//! told to retry.
+//! Grants move with their bucket, but the holder's session (its lease) stays in its home group,
+//! which gets its keepalives. The new group records that session as a *guest*. A guest has no
+//! timer, and is removed once the session has ended in its home group. A guest gets no new grants,
+//! so all of a session's tokens come from one group and identify its grants uniquely. Waiters
+//! therefore do not move, and are told to retry.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! The operations in log entries. The log encodes each by its position in the enum, so a new one
-//! must go last and needs a new format version (`format.rs`).
+//! Defines the operations that the lock state machine applies, such as acquiring a lock or expiring
+//! a session. The log encodes each by its position in the enum, so a new one must go last and needs
+//! a new format version (`format.rs`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Plans the moves of buckets between lock groups, in the Raft group that stores the bucket map. It
-//! chooses the next move, and updates the map afterwards.
+//! Schedules the moves of buckets (hash partitions of the lock names) between Raft groups, one move
+//! at a time. It runs in the extra Raft group that stores the map from buckets to groups, and
+//! updates that map when a move is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 

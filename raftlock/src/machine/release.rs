@@ -1,4 +1,5 @@
-//! Releasing a lock, and the lock-delay that follows a holder's failure.
+//! Releases a lock in the state machine. If the holder failed instead of releasing it, the lock may
+//! first be withheld from other clients for a set time, called the lock-delay.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! One session: its grants, its waits, and the cached responses to its recent requests.
+//! Defines the state of one session, which is the lease under which a client holds and waits for
+//! locks. A session also remembers the responses to its recent requests, so that a retried request
+//! gets the same response and is not applied twice.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! A hash map with copy-on-write shards. A snapshot clones it instantly, and a later write copies
-//! only its own shard. With a million locks in a plain map, the group would be blocked while the
-//! snapshot is written.
+//! A hash map that is cheap to clone, so that a snapshot of the state machine does not block
+//! requests. Clones share the map's shards, and a later write copies only the shard that it
+//! changes. With a million locks in a plain map, requests would wait while the snapshot is written.
 
 use std::borrow::Borrow;
 use std::collections::hash_map::Entry;

@@ -1,5 +1,7 @@
-//! Serializes the state machine. The layout is the marker [`NAMED`], the format version, the state
-//! of bucket moves, and all other state (`Image`). A snapshot of format 3 has only the `Image`.
+//! Converts the lock state machine to and from bytes, for snapshots and backups.
+//!
+//! The layout is the marker [`NAMED`], the format version, the progress of lock moves between Raft
+//! groups (`Moves`), and all other state (`Image`). Format 3, the oldest, has only the `Image`.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,6 +1,7 @@
-//! The task that runs one group's Raft. In each turn it takes all pending input, sends messages,
-//! queues log writes, applies committed entries and responds. A turn never blocks, and slow work
-//! such as snapshots runs in the background.
+//! The task that runs Raft for one group on one node, and does the I/O for the algorithm in
+//! `consensus/`. Each pass of its loop takes pending input, sends messages, queues log writes,
+//! applies committed entries and responds. A pass never blocks, and slow work such as snapshots
+//! runs in the background.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,5 +1,6 @@
-//! One connection to each other replica, shared by all groups. It reconnects if it breaks or
-//! stalls.
+//! Maintains this node's outgoing connection to each other replica, and sends Raft messages and
+//! snapshots over it. All Raft groups share the connection. If it breaks or stalls, the node
+//! reconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,4 +1,5 @@
-//! Recovers, starts, maintains and stops all groups of one node.
+//! Starts and stops all Raft groups of one node. At startup, it recovers each group from its
+//! snapshot and the log. At shutdown, it first hands the groups that it leads to other replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

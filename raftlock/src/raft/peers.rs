@@ -1,10 +1,10 @@
 //! Verifies the identity of the other replicas, and that they have not lost data.
 //!
-//! A replica whose directory was lost or rolled back has forgotten votes and entries that it
-//! acknowledged, so admitting it could lose grants. Each directory therefore has a random
-//! incarnation, chosen at its creation, and a flush count that only increases. Peers remember and
-//! exchange both, and reject a replica that returns with another incarnation or a lower count. A
-//! replica that learns this about itself stops taking part.
+//! A replica whose data directory was lost or rolled back has forgotten votes and entries that it
+//! acknowledged, so admitting it could lose grants. Each directory therefore has a random id, its
+//! *incarnation*, and a count of log flushes that only increases. Peers remember and exchange both,
+//! and reject a replica that returns with another incarnation or a lower count. A replica that
+//! learns this about itself stops taking part.
 
 use std::collections::BTreeMap;
 use std::io;

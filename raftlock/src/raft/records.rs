@@ -1,4 +1,5 @@
-//! Encodes Raft's writes as records of the node's log, with postcard.
+//! Converts what Raft must persist (entries, votes, truncations and purges) to and from records of
+//! the write-ahead log. Values are serialized with the `postcard` crate.
 //!
 //! An entry is its term and index, one byte for its kind, and its content up to the end of the
 //! record. A vote is the term, an optional candidate, and one byte that is no longer read.

@@ -1,5 +1,6 @@
-//! The reasons for rejecting a peer. A rejected peer retries about sixteen times a second, so each
-//! reason is logged only once a minute.
+//! Defines and logs the reasons why a node rejects a connection from another replica, such as a
+//! wiped data directory. A rejected replica retries about sixteen times a second, so each reason is
+//! logged only once a minute for each replica.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! Tracks which replicas are members, and their addresses.
+//! Tracks which replicas this node regards as members of the cluster, and their addresses.
 //!
-//! The configuration defines them until the first membership change, and the cluster's agreed list
-//! does afterwards. That list is saved outside the log too, because replicas need each other's
-//! addresses before they can elect a leader. Every greeting carries it.
+//! The configuration defines them until the first membership change, and the list that the cluster
+//! agreed on through Raft (`members.rs`) does afterwards. That list is saved outside the log too,
+//! because replicas need each other's addresses before they can elect a leader. Replicas also send
+//! it to each other whenever they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

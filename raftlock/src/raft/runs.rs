@@ -1,6 +1,8 @@
-//! Detects a rolled-back data directory from the flush counts of each run of a replica's process.
-//! The count only increases, and each run continues where the previous one ended. Two runs whose
-//! counts overlap therefore prove a rollback between them.
+//! Detects that a replica's data directory was rolled back, for example to an old copy.
+//!
+//! A replica numbers its log flushes, and each run of its process continues from the last number on
+//! disk. If one run reached flush 900 and the next started at 700, the directory was rolled back
+//! between them.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Serves the requests of other replicas.
+//! Accepts connections from other replicas, checks who they are, and passes their Raft messages and
+//! snapshots to the right Raft group on this node.
 
 use std::io;
 use std::sync::Arc;

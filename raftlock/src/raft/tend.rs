@@ -1,9 +1,11 @@
-//! Changes each group's Raft membership to match the cluster's agreed list (`members.rs`). A new
-//! replica receives the log before it becomes a voter, and voters change by joint consensus. The
-//! group's current leader takes each step, so a crash cannot leave a change half done.
+//! Adds and removes replicas in each Raft group until the group matches the cluster's agreed list
+//! of members (`members.rs`). A new replica receives the log before it becomes a voter, and voters
+//! change by joint consensus. The group's current leader takes each step, so a crash cannot leave a
+//! change half done.
 //!
-//! Every replica needs the bucket map, both to serve clients and to choose the next step. New
-//! replicas therefore join the map's group first, and old ones leave it last.
+//! One extra group stores that list and the assignment of locks to groups. Every replica needs its
+//! data, both to serve clients and to choose the next step. New replicas therefore join that group
+//! first, and old ones leave it last.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

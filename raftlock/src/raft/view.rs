@@ -1,5 +1,6 @@
-//! Chooses a group's next membership step from how much of the log each replica has. It does no
-//! I/O.
+//! Chooses a Raft leader's next step in a membership change, such as sending the log to a new
+//! replica, waiting for it to catch up, or making it a voter. The choice depends on how much of the
+//! log each replica has. This module does no I/O, and `tend.rs` carries out the step.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
-//! Messages between replicas: length-prefixed postcard frames on one TCP connection per direction
-//! for all groups.
+//! Defines the messages that replicas send each other, and reads and writes them. Each is
+//! serialized with the `postcard` crate and prefixed with its length. All Raft groups share one TCP
+//! connection in each direction.
 
 use std::io;
 

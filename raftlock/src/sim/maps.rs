@@ -1,6 +1,7 @@
-//! Checks the bucket map under faults. The leader of its group periodically proposes a new version.
-//! Each version must be accepted only once. At the end, all replicas must have the same version,
-//! and it must be at least as new as any accepted one.
+//! Checks that simulated replicas agree on the bucket map, which assigns locks to Raft groups.
+//! During the faults, new versions of the map are proposed periodically, and each must be accepted
+//! only once. At the end, all replicas must have the same version, at least as new as any accepted
+//! one, and no lock or session may outlive the clients.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! A simulated replica: the real node on a simulated disk and network. It serves clients the stream
-//! protocol over TCP.
+//! Runs one replica in the simulation: the real node's code on a simulated disk and network.
+//! Clients send it the JSON lines of the WebSocket API, but over a plain simulated TCP connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

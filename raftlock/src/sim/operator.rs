@@ -1,5 +1,6 @@
-//! A simulated operator that changes members, moves buckets, raises the format and fetches backups.
-//! It calls the admin API's handlers on any node that accepts the request.
+//! Plays the administrator in the simulation. It adds and removes replicas, moves locks between
+//! Raft groups, activates a newer data format and fetches backups. To request a change, it calls
+//! the admin API's handlers directly on every running node, and retries.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! A simulated client's session. It sends keepalives between and during requests, and tracks its
-//! own deadline.
+//! Manages a simulated client's session, the lease under which it holds locks. It sends the
+//! client's requests, sends keepalives between and during them, and tracks by the client's own
+//! clock when the session must be treated as lost.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The size of a simulated run, and the settings of its locks.
+//! Sets the parameters of a simulated run. The numbers of initial replicas, clients and locks are
+//! fixed. The seed chooses the lock mode, the lock-delay and the number of Raft groups.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! The machines of a simulated run. This module starts, kills, pauses and stops their replicas and
-//! clients.
+//! Holds all machines of a simulated run, and carries out faults and administrative actions on
+//! them. For example, it starts, kills and pauses replicas and clients, breaks disks and steps
+//! clocks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The traits for connections between replicas.
+//! Defines the traits through which a replica opens and accepts connections to other replicas, so
+//! that the same Raft code runs over TCP, TLS or a simulated network.
 
 use std::io;
 

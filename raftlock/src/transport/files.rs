@@ -1,5 +1,6 @@
-//! Divides the process's file descriptors among their users. Incoming connections must not use up
-//! those that the log needs, because a node that cannot write stops.
+//! Calculates how many incoming connections a node can accept within its limit of open files.
+//! Connections must not use up the file descriptors that the write-ahead log needs, because a node
+//! that cannot write stops.
 
 /// Open files that clients leave to the log, snapshots, peers and strangers; half of all at most.
 const RESERVED: u64 = 1024;

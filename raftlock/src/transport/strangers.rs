@@ -1,4 +1,5 @@
-//! Limits the number of connections that have not authenticated yet.
+//! Limits the number of incoming connections that have not finished their handshake. At the limit,
+//! a new connection evicts the oldest, so silent connections cannot keep clients or replicas out.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,4 @@
-//! Connections without encryption.
+//! Connects replicas to each other over plain TCP, without encryption.
 
 use std::io;
 use std::time::Duration;

@@ -1,9 +1,10 @@
-//! The single log writer for all groups. It writes all pending records as one frame, syncs once,
-//! and runs their callbacks.
+//! Writes the records of all of a node's Raft groups to the write-ahead log. It writes all pending
+//! records as one checksummed block (a frame), syncs once, and then tells each submitter that its
+//! records are durable.
 //!
-//! The node's own thread does a small write to a fast disk, because switching to another thread and
-//! back would take about as long. A background thread does all other writes, while the node handles
-//! the next requests.
+//! If a write is small and the disk is fast, the node's own thread does it, because switching to
+//! another thread and back would take about as long. A background thread does all other writes,
+//! while the node handles the next requests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};

@@ -1,4 +1,5 @@
-//! Frames (one flush each) and the records in them.
+//! Encodes and decodes the on-disk format of the write-ahead log. Each flush writes one *frame*: a
+//! checksummed block of records, such as Raft entries and votes.
 //!
 //! Frame: magic u32, body length u32, sequence u64, CRC-32 of (length, sequence, body) u32, body.
 //! Record in a body: group u32, kind u8, index u64, payload length u32, payload. All little endian.

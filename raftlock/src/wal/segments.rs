@@ -1,8 +1,9 @@
-//! Tracks what the write-ahead log needs to know before it can discard a segment file.
+//! Tracks what the write-ahead log needs to know before it can delete one of its files (segments).
 //!
-//! All Raft groups of a node share the log. Each segment has the highest entry index of each group
-//! in it, and is needed until every group has purged that far. Each group's latest vote, commit
-//! index and purge index are tracked too, so that a new segment can begin with a copy of them.
+//! All Raft groups of a node share the log. For each segment, this module notes every group's
+//! highest entry index. The segment is needed until every group has discarded its entries up to
+//! that index after a snapshot. Each group's latest vote, commit index and last discarded index are
+//! tracked too, so that a new segment can begin with a copy of them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Tracks the size of the log, and which groups prevent old segments from being deleted.
+//! Tracks the size of the write-ahead log, and which Raft groups prevent its old files (segments)
+//! from being deleted.
 //!
 //! Segments are deleted oldest first. If a group still needs an entry in one, all later segments
 //! stay too, however little that group writes. The group must then take a snapshot, or rewrite the

@@ -1,4 +1,5 @@
-//! Prepares the next segment in the background by filling it with zeros.
+//! Prepares the next file (segment) of the write-ahead log in the background by filling it with
+//! zeros, which makes later syncs faster.
 //!
 //! Syncing an overwritten file only flushes the disk. If blocks are new to the file, even
 //! preallocated ones, the sync also writes the file system's journal, which takes about twice as

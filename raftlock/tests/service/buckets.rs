@@ -1,5 +1,5 @@
-//! Tests that the bucket map is created once, is the same on all nodes and survives restarts, and
-//! that clients reload it when they learn of a newer version.
+//! Tests the bucket map, which assigns locks to Raft groups. It must be created once, be the same
+//! on all nodes and survive restarts. Clients must reload it when they learn of a newer version.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! Three replicas in one process: elections, leader loss, restarts.
+//! Tests a cluster of three replicas that run in one process. Grants must survive the loss of the
+//! leader, followers must redirect clients, and a wiped or rolled-back replica must be rejected.
 
 use std::collections::BTreeMap;
 use std::path::Path;

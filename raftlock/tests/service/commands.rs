@@ -1,4 +1,5 @@
-//! Tests the output of the commands, and the log of a node.
+//! Tests what the `raftlock` subcommands print, their exit codes and the permissions of their
+//! files, and the messages that a node logs.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

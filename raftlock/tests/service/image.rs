@@ -1,4 +1,5 @@
-//! The image that `Dockerfile` makes: a node with its data on a volume, stopped and started again.
+//! Tests the container image that `Dockerfile` builds. A node with its data on a volume must stop
+//! cleanly, and must issue higher fencing tokens after a restart.
 //!
 //! Needs a Docker engine with a Debian image.
 

@@ -1,5 +1,5 @@
-//! Tests moving buckets while clients hold, await and acquire their locks, and tests rolling
-//! upgrades.
+//! Tests moving locks between Raft groups (`raftlock bucket`) while clients hold, await and acquire
+//! them. It also tests rolling upgrades.
 
 use std::process::{Command, Output};
 use std::time::Duration;

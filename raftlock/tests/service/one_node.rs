@@ -1,4 +1,5 @@
-//! One node over its HTTP API, with the client library.
+//! Tests the basic behaviour of a single node through the client library: acquiring, waiting,
+//! releasing, session expiry, retried requests and restarts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! A configuration error never prints a secret, wherever in the file it was written.
+//! Tests that an error in a node's configuration file never prints a bearer token or a private key,
+//! even if the secret was written in the wrong place.
 
 use std::process::Command;
 

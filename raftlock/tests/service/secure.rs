@@ -1,4 +1,5 @@
-//! Namespaces, bearer tokens, TLS towards clients and between replicas: real servers on loopback.
+//! Tests access control on real nodes: a bearer token opens only its own namespace of locks, each
+//! namespace has its own limits, and TLS protects connections from clients and between replicas.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Tests that a replica with a rolled-back directory is detected, even by a peer that has never
-//! been the leader.
+//! Tests that a replica whose data directory was replaced with an older copy is detected, even by a
+//! peer that has never been the leader, and that no grant is lost.
 
 use std::path::Path;
 use std::time::Duration;

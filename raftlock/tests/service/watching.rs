@@ -1,4 +1,4 @@
-//! Metrics, events, health and readiness of a real server on loopback.
+//! Tests the monitoring endpoints of a running node: metrics, lock events, health and readiness.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A fake node whose responses a test controls.
+//! A fake raftlock node for the client's tests. It records each HTTP request, and the test decides
+//! whether it responds, responds late, closes the connection or stays silent.
 #![allow(dead_code, clippy::unwrap_used)]
 
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! `raftlock bench --compare`, which delegates to `fencepost bench`.
+//! `raftlock bench --compare`: compares raftlock's speed with that of etcd, ZooKeeper or Redis. It
+//! runs `fencepost bench` to take the measurements, and summarizes the result.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

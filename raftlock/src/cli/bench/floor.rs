@@ -1,8 +1,9 @@
-//! Measures the lower bound on a lock handoff on this machine: one request, a sync by two of three
+//! The `floor` scenario of `raftlock bench`. It measures the least time in which a replicated lock
+//! could pass to its next holder on this machine: one request, a disk sync by two of three
 //! replicas, and one response.
 //!
 //! It uses only blocking threads, so comparing a lock service with it shows the service's overhead.
-//! All three files are on one disk, as in the other benchmarks.
+//! The three replicas' log files are on one disk, as in the other benchmarks.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};

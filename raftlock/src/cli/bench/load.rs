@@ -1,4 +1,5 @@
-//! The benchmark's load, in which each of many clients runs a closed loop.
+//! Generates the load for `raftlock bench`, and measures its throughput and latency. Each client
+//! acquires and releases a lock in a loop, and waits for each response before its next request.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,6 @@
-//! Benchmark scenarios for properties other than throughput, such as size, long queues and recovery
-//! from a killed leader.
+//! The scenarios of `raftlock bench` that measure something other than throughput: for example, the
+//! cost of holding a million locks, the handoff time with 1,000 waiters, and the recovery from a
+//! killed leader.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Clients of a benchmark, which share streams or send plain HTTP requests.
+//! Creates the clients of `raftlock bench`, each with a session and a lock to work on. They send
+//! their requests over WebSockets, which several clients may share, or over plain HTTP.
 
 use std::collections::HashMap;
 use std::time::Duration;

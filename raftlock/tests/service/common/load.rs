@@ -1,4 +1,5 @@
-//! A background load that detects lost grants and decreasing tokens.
+//! Runs lock clients in the background while a test disturbs the cluster. The test fails if a
+//! client loses a lock that it holds, or if a client's fencing tokens do not increase.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
