@@ -25,6 +25,8 @@ def library_row(library: Library, result: Result) -> list[str]:
         outcome = f"error: {result.error}"
     elif result.failures:
         outcome = f"[failed](#{library.section})" if library.section else "failed"
+    elif library.section:
+        outcome = f"[missed a bug](#{library.section})"
     else:
         outcome = PASSED
     server = result.server or library.release.system

@@ -62,6 +62,14 @@ class Catalog(InFolder):
         self.assertEqual(replace(RELEASE, requirement="liblock-java=1:5.4.0-3").version, "5.4.0")
 
 
+class Libraries(unittest.TestCase):
+    def test_a_library_with_a_described_bug_is_never_shown_as_passed(self) -> None:
+        buggy = replace(LIBRARY, section="a")
+        self.assertIn("passed", tables.library_row(LIBRARY, Result()))
+        self.assertIn("[missed a bug](#a)", tables.library_row(buggy, Result()))
+        self.assertIn("[failed](#a)", tables.library_row(buggy, REPORTED))
+
+
 class Pairs(unittest.TestCase):
     def outcomes(self, buggy: Result, fixed: Result) -> list[str]:
         return [outcome for outcome, _ in tables.pair_outcomes(PAIR, {"buggy": buggy, "fixed": fixed})]
