@@ -1,5 +1,5 @@
-//! Reads the reference store's log (`store.jsonl`) to find late writes, and whether the store
-//! accepted them. A write is late if the store had already accepted a higher fencing token.
+//! Reads the store's log (`store.jsonl`) to find late writes, and whether the store accepted them.
+//! A write is late if the store had already accepted a higher fencing token.
 
 use std::collections::HashMap;
 use std::path::Path;

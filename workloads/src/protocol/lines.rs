@@ -1,5 +1,6 @@
-//! Parses a line of the worker protocol into the right kind of message. `ToWorker` is any line that
-//! the controller sends, and `FromWorker` is any line that a worker sends.
+//! Parses a line of the worker protocol into the right kind of message. `ToWorker` is a request or
+//! `go` from the controller, and `FromWorker` is a response or an event from a worker. The `cancel`
+//! line has no type here, because the built-in worker does not support it.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

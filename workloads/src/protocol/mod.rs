@@ -1,6 +1,6 @@
 //! The messages of the worker protocol, version 1 (docs/reference/worker-protocol.md), which the
-//! controller and a worker exchange as JSON lines. Both sides parse strictly: a line that does not
-//! follow the protocol is an error.
+//! controller and a worker exchange as JSON lines. This module parses both directions strictly: for
+//! example, an unknown field is an error.
 
 mod error;
 mod event;

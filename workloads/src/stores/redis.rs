@@ -2,8 +2,8 @@
 //! fencing token, applies the operation and appends it to a log, which is a Redis list.
 //!
 //! Lua numbers are doubles, so scripts get tokens as strings of 20 digits and compare them as
-//! strings. With the only parameter, `raise_on_read` (default true), reads raise the highest
-//! accepted token too.
+//! strings. The parameters are `password` and `raise_on_read` (default true), with which reads
+//! raise the highest accepted token too.
 
 use std::sync::Arc;
 

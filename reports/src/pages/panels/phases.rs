@@ -1,5 +1,5 @@
 //! The "Phases" panel of `report.html`. It lists when each phase of the run began, such as `setup`,
-//! `load` and `drain`, and when and why workers exited.
+//! `load` and `drain`, and when and why workers or servers exited.
 
 use askama::Template;
 
