@@ -1,6 +1,8 @@
 //! Counts the situations in which a run's faults struck, such as "a pause hit the holder in the
-//! first quarter of its lease while others waited". The counts are the `tried` field of
-//! `verdict.json`. `--explore` uses them to look for situations that no run has exercised yet.
+//! first quarter of its lease while others waited". A situation is the state of a lock when the
+//! fault's installation began. The counts are the `tried` field of `verdict.json`.
+//!
+//! `fencepost hunt --explore` uses them to look for situations that no run has exercised yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 

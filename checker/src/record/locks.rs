@@ -1,5 +1,6 @@
-//! `LockRecorder` lets a user's own Rust test record the acquires and releases of a lock. It then
-//! applies the same safety checks as `fencepost run`, without the harness.
+//! `LockRecorder` lets a user's own Rust test record the acquires, renewals and releases of a lock.
+//! It then applies, without the harness, those safety checks of `fencepost run` that need neither a
+//! store nor a record of the faults, such as `double-holder`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Prepares a history for the linearizability search, as a list of calls and returns in time order.
-//! Each operation gets a *slot*, its position in the search's bit masks while it is pending. Equal
-//! operations are grouped into a *class*, so that they share cached results.
+//! Each operation of known outcome gets a *slot*, its position in the search's bit masks while it
+//! is pending. Equal operations are grouped into a *class*, so that they share cached results.
+//! Operations of unknown outcome have no slot, and are only counted per class.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

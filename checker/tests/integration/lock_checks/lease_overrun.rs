@@ -1,5 +1,6 @@
-//! Tests the `lease-overrun` check, which finds a write that reaches the store after its lock has
-//! passed to another client. The proof comes from the history's timestamps or from the store's log.
+//! Tests the `lease-overrun` check, which finds a write that reaches the store after its lease has
+//! expired and another client has been granted the lock. The proof comes from the history's
+//! timestamps or from the store's log.
 
 use fencepost_history::{EventType, Value};
 

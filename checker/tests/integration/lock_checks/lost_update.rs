@@ -1,6 +1,7 @@
-//! Tests the `lost-update` check, which finds an acknowledged write that the store lost. The tests
-//! cover which runs it applies to, and which writes the final value may derive from. For example, a
-//! write of unknown outcome may have taken effect, but a rejected one must not have.
+//! Tests the `lost-update` check, which finds an acknowledged update that was lost, as when two
+//! clients read the same value and both write over it. The tests cover which runs it applies to,
+//! and which writes the final value may derive from. For example, a write of unknown outcome may
+//! have taken effect, but a rejected one must not have.
 
 use super::findings::{answer, tells, told_live};
 use super::script::{Script, script, with};

@@ -3,7 +3,8 @@
 //!
 //! The log is first checked as it stands. If that finds a violation, it is checked again, assuming
 //! that each hold without a logged release ended at the last line that shows its client with the
-//! lock. The violation is reported only if it remains, or if a logged lease was still running.
+//! lock. The violation is reported only if it remains, or if a logged lease was still running. With
+//! `--complete`, the user declares that no line is missing, and the second check is skipped.
 
 use std::time::Duration;
 
