@@ -1,6 +1,6 @@
-//! Moves the controller into the run's private network namespace, if the servers are local. Before
-//! that, it checks that any external servers respond, and starts the helper process through which
-//! the run reaches them.
+//! Moves the controller into the run's private network namespace, if the run uses the local host
+//! rather than, for example, Docker. Before that, it checks that any external servers respond, and
+//! starts the helper process through which the run reaches them.
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Implements the actions in which the proxy holds back, delivers or drops the traffic of A, the
-//! client under test. Each action is complete only when the proxy's own record shows that it took
-//! place.
+//! client under test. The proxy's own record is the evidence that a request or a response was held
+//! back, delivered or dropped.
 
 use std::ops::Range;
 use std::time::Instant;

@@ -1,6 +1,6 @@
-//! The guarantees that are assumed of a lock service if its system file does not declare them. For
-//! example, its grants are not assumed to be durable. The checks rely on these promises, so each
-//! default is the weakest.
+//! The guarantees that are assumed of a lock service if its system file neither declares them nor
+//! inherits them with `like`. For example, its grants are not assumed to be durable. The checks
+//! rely on these promises, so each default is the weakest.
 
 use crate::system::Facts;
 

@@ -1,5 +1,6 @@
-//! Tests whether one server of a system file is ready for clients. Depending on the file, it tries
-//! a TCP connection, an HTTP request, a command, or a search of the server's log.
+//! Tests whether one server of a system file is ready for clients. If the server has a port, it
+//! must accept a TCP connection. The file can also require an HTTP response, a successful command,
+//! and a text in the server's log. Every test that applies must pass.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The steps of `fencepost worker-check` that test how a worker starts and exits, for example that
-//! `close` releases its locks. Each needs a new worker process.
+//! `close` releases its locks. Unlike the other steps, they need several worker processes.
 
 use fencepost_workloads::protocol::{Acquire, Answer, Init, Op};
 
