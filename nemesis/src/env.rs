@@ -2,8 +2,8 @@
 //! service. The harness implements it, so faults do not depend on a particular service or host.
 //!
 //! `Env` has three required methods. Everything else is optional. Each capability of a service,
-//! such as restarting a node or naming the leader, has its own trait that a system implements if it
-//! can.
+//! such as naming its leader or transferring leadership, has its own trait that a system implements
+//! if it can.
 
 use std::path::PathBuf;
 use std::time::Duration;

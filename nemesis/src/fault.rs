@@ -1,5 +1,6 @@
 //! The `Fault` trait, which every fault implements to check that it can run, take effect on its
-//! targets, and verify that effect. Installing a fault returns a `Handle`, which heals it later.
+//! targets, and verify that effect. Installing a fault returns the evidence and, if there is
+//! anything to undo, a `Handle` that heals it later.
 
 use std::time::{Duration, Instant};
 

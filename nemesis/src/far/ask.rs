@@ -1,6 +1,6 @@
 //! The messages exchanged with a machine's `fencepost agent` process to inject a fault, change
-//! firewall rules or test a network link there. No message contains a timestamp, because only the
-//! controller's clock is used.
+//! firewall rules or test a network link there. No message says at what time something happened,
+//! because only the controller's clock times events.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Shared code for faults that change a cluster permanently, such as `node-upgrade` and
-//! `member-replace`. It changes one node at a time, and waits until that node responds again before
-//! it changes the next.
+//! `member-replace`. It changes one node at a time, and changes the next only once that node serves
+//! requests again, as part of a quorum if the service has one.
 //!
-//! There is nothing to undo, so healing only checks that each node still responds.
+//! There is nothing to undo, so healing only checks that each node still serves requests.
 
 use std::time::Duration;
 
