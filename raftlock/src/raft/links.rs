@@ -1,6 +1,6 @@
-//! Maintains this node's outgoing connection to each other replica, and sends Raft messages and
-//! snapshots over it. All Raft groups share the connection. If it breaks or stalls, the node
-//! reconnects.
+//! Maintains this node's outgoing connection to each other replica, and sends Raft requests and
+//! snapshots over it. Responses return on the connection that carried the request. All Raft groups
+//! share the connection. If it breaks or stalls, the node reconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,5 +1,6 @@
-//! Draws who was the leader over time, in a run that uses a lock for leader election. There is one
-//! row for each worker, and rows for the periods with two leaders and with none.
+//! Draws who was the leader (the holder of a lock) over time, in a run that uses the lock for
+//! leader election or that provably had two leaders. There is one row for each worker, and one for
+//! the periods with two leaders. An election also has a row for the periods with none.
 
 use std::collections::BTreeMap;
 

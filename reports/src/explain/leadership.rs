@@ -1,4 +1,5 @@
-//! Writes the sentences that summarise a run in which a lock elects a leader. For example:
+//! Writes the sentences that state for how long a lock had two leaders (holders) and, if the run
+//! was a leader election, for how long it had none. For example:
 //! `Lock "leader" never had two leaders. It had no leader for 2.01 to 2.12 s.`
 
 use fencepost_checker::verdict::{Leadership, TimeBounds};

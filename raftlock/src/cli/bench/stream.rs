@@ -1,5 +1,5 @@
-//! Creates the clients of `raftlock bench`, each with a session and a lock to work on. They send
-//! their requests over WebSockets, which several clients may share, or over plain HTTP.
+//! Creates the clients of `raftlock bench`, which send their requests over WebSockets or plain
+//! HTTP. Depending on the benchmark, several clients may share a connection, a session or a lock.
 
 use std::collections::HashMap;
 use std::time::Duration;
