@@ -1,5 +1,5 @@
-//! Defines the `fencepost` command line, and dispatches to its subcommands. Each has its own
-//! module, except that the internal subcommands, which `--help` hides, share `parts.rs`.
+//! Defines the `fencepost` command line, and dispatches to its subcommands. Most have their own
+//! module. The internal subcommands, which `--help` hides, share `parts.rs`.
 
 mod accept;
 mod bench;

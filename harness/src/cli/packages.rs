@@ -1,5 +1,6 @@
 //! Finds out which programs, such as `redis-server`, must still be installed before a lock service
-//! can start on this machine. `fencepost init`, `ci` and `matrix` use it before any run starts.
+//! can start on this machine. `fencepost init` and `fencepost ci --missing-packages` print their
+//! packages, and `fencepost matrix` uses the result to choose its default services.
 
 use std::path::Path;
 

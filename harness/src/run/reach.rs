@@ -1,6 +1,7 @@
-//! Determines which of a scenario's faults are possible on the run's servers. For example, an
-//! external server cannot be killed unless its system file has a command for that. An impossible
-//! fault is an error, except in a `mix` that has another choice. This module does no I/O.
+//! Determines which of a scenario's faults are possible on the run's servers. For example, a server
+//! that is known only by its address cannot be killed unless its system file has commands to kill
+//! and start it. An impossible fault is an error, except in a `mix` that has another choice. This
+//! module does no I/O.
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;

@@ -1,6 +1,6 @@
 //! Expands the arguments of `fencepost matrix` into a list of runs: one for each service, fault and
-//! seed, or for each scenario and seed. It leaves out combinations that make no sense, such as a
-//! fault that needs several servers on a service that has one.
+//! seed. With `--scenarios`, the scenarios take the place of the faults. A fault that makes no
+//! sense for a service is left out, such as a partition of a service that has one server.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Builds the error with which the proxy rejects a request in the `error-reply` cases of
-//! `fencepost test`. Each is an error that a real server sends for a request that it has not
+//! Builds the error with which the proxy rejects a request in `fencepost test`, for example in the
+//! `error-reply` cases. Each is an error that a real server sends for a request that it has not
 //! applied, such as Redis's `READONLY`.
 //!
 //! If the protocol allows it, the request is replaced by one that makes the server itself raise the

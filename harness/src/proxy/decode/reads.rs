@@ -2,7 +2,8 @@
 //! this to choose and order the cases for a request.
 //!
 //! SQL is never listed, and HTTP only for etcd's and Consul's key reads, because a `SELECT` or an
-//! HTTP `GET` can take a lock. A watch counts as read-only, because it ends with its connection.
+//! HTTP `GET` can take a lock. Redis's `WATCH` and a ZooKeeper read that sets a watch count as
+//! read-only, because such a watch ends with its connection.
 
 const REDIS: [&str; 7] = ["GET", "HGET", "EXISTS", "TTL", "PTTL", "WATCH", "UNWATCH"];
 const ZOOKEEPER: [&str; 4] = ["exists", "getData", "getChildren", "sync"];

@@ -1,5 +1,6 @@
 //! Chooses the lock that a client requests next in the `jobs` workload. Each lock there stands for
-//! a job, which is offered to clients repeatedly until its result has been stored.
+//! a job, which is offered to clients repeatedly until it is known to be done: the store has
+//! acknowledged its result, or a client has read it.
 
 use std::sync::Arc;
 
