@@ -1,6 +1,7 @@
 //! Tracks when each lock's current fault-free period began: the time since a fault last affected
 //! the servers or a worker that uses the lock. A fault can excuse a lock that stays taken, so the
-//! `freed-in-time` check measures delays only within such a period.
+//! `freed-in-time` check measures delays only within such a period. Killing a worker does not end
+//! the period, because the service must free that worker's locks.
 
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::names::worker_gone;

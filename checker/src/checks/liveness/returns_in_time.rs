@@ -1,8 +1,8 @@
 //! The `returns-in-time` check: an acquire, renewal or release must not hang.
 //!
-//! If an operation is still open long after the time that it was allowed to wait, the controller
-//! gives up on it and records the error [`OVERDUE`]. That is a violation if the worker answered a
-//! ping that was sent after that time: the worker was running, so the call into the lock library is
+//! If an operation is still open long after its own timeout has expired, the controller gives up on
+//! it and records the error [`OVERDUE`]. That is a violation if the worker answered a ping that was
+//! sent after the timeout expired: the worker was running, so the call into the lock library is
 //! what hung.
 
 use fencepost_history::body::{Body, worker_named};

@@ -1,8 +1,9 @@
 //! The part of the `available` check that applies while a fault is active. A scenario sets `serves`
 //! on a fault that the service should tolerate, such as the loss of one server out of three.
 //!
-//! Acquires by workers that no fault affects must get a response. Some of them must be granted once
-//! every lease from before the fault has expired.
+//! Almost all acquires by workers that no fault affects must get a response, unless `serves` sets
+//! another share or allows time to recover. Some of them must be granted once every lease from
+//! before the fault has expired.
 
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile, Serves};

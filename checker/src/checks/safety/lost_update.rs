@@ -1,8 +1,8 @@
 //! The `lost-update` check: no update that the store acknowledged may be lost. In an update, a
-//! client holds the lock, reads a value, and writes a new one together with the value that it read
-//! (`prev`). The check is violated if two acknowledged updates have the same `prev`, or if the
-//! final read shows that one is missing: it is not in the set, or not in the chain of `prev` links
-//! that leads to the register's final value.
+//! client holds the lock, and either adds an element to a set, or reads a register and writes a new
+//! value together with the one that it read (`prev`). The check is violated if two acknowledged
+//! updates have the same `prev`, or if the final read shows that one is missing: it is not in the
+//! set, or not in the chain of `prev` links that leads to the register's final value.
 //!
 //! For a register, only the *tips* are kept. A tip is an acknowledged value that is not the `prev`
 //! of a later write that was acknowledged or provably applied. The chain that leads to the final

@@ -2,8 +2,8 @@
 //! line that shows it as the holder.
 //!
 //! A log may lack any line. If no line ends a hold, a release is inserted at that last line. A
-//! release without a grant is marked as unmatched. [`Source`] lets a check include or leave out
-//! both.
+//! release without a grant is marked as unmatched if its hold may have overlapped another, and is
+//! otherwise dropped. [`Source`] lets a check include or leave out inserted and unmatched releases.
 
 use hashbrown::HashMap;
 
