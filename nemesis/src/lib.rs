@@ -2,10 +2,10 @@
 //! returns evidence that each took effect. "Nemesis" is Jepsen's name for this component.
 //!
 //! The controller feeds a scenario's `[[faults]]` ([`schedule::Plan`]) to a
-//! [`schedule::Scheduler`], which decides when to install and heal each fault. A [`Nemesis`] does
-//! so, and the controller records each [`Report`] in the history. A fault works with processes
-//! ([`Proc`]) and capability traits ([`env`](mod@env)), and never with a particular lock service or
-//! host.
+//! [`schedule::Scheduler`], which decides when to install and heal each fault. A [`Nemesis`]
+//! carries out those decisions, and the controller records each [`Report`] in the history. A fault
+//! works with processes ([`Proc`]) and capability traits ([`env`](mod@env)), and never with a
+//! particular lock service or host.
 //!
 //! To add a fault, add a file in `faults/` and a line in [`registry`].
 

@@ -1,5 +1,5 @@
-//! This worker runs the lock of the crate etcd-client, with one lease for each acquire. The crate
-//! leaves that lease to the application.
+//! This worker runs the lock of the crate etcd-client. The crate expects the application to create
+//! the lock's lease and keep it alive, so the worker does that, with one lease for each acquire.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 //! Prepares a history for the linearizability search, as a list of calls and returns in time order.
-//! Each operation of known outcome gets a *slot*, its position in the search's bit masks while it
-//! is pending. Equal operations are grouped into a *class*, so that they share cached results.
+//!
+//! The search uses bit masks to record which pending operations have taken effect. Each operation
+//! of known outcome therefore gets a *slot*, which is its bit in those masks until it returns.
+//! Equal operations are grouped into a *class*, so that they share the model's cached transitions.
 //! Operations of unknown outcome have no slot, and are only counted per class.
 
 use std::cmp::Reverse;

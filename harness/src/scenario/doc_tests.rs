@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! docs/reference/scenario.md is kept true: every key, and the default of each.
+//! Tests that docs/reference/scenario.md lists every scenario key with its real default, and that
+//! the page's example is a valid scenario.
 
 use std::collections::BTreeMap;
 

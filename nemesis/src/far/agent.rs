@@ -1,5 +1,7 @@
 //! Connects to an agent, the `fencepost agent` process that injects faults on one machine of a
-//! multi-machine run. A connection carries JSON lines, and serves one conversation at a time.
+//! multi-machine run. A connection carries JSON lines, and serves one *conversation* at a time. A
+//! conversation is a request, its response and any messages that follow from it, such as the later
+//! steps of the same fault.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

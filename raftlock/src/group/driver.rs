@@ -1,9 +1,10 @@
-//! Turns client requests into Raft log entries. This task, the *driver*, runs for each Raft group
-//! on each node, and proposes the requests in batches.
+//! Turns client requests into Raft log entries. Each node runs one task for each Raft group, the
+//! *driver*, which proposes the requests in batches.
 //!
-//! Keepalives and reads need no entry, but a majority must confirm that this node still leads, and
-//! many of them share one confirmation. On the leader, the driver also runs the timers, and
-//! proposes an entry when a session, a wait or a lock-delay runs out.
+//! Keepalives and reads need no entry, but a majority must confirm that this node still leads. One
+//! confirmation serves many such requests. On the leader, the driver also runs the timers, and
+//! proposes an entry when a session, a wait or a lock-delay runs out. A lock-delay is the time for
+//! which a failed holder's lock is withheld from other clients.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,11 +1,11 @@
 //! Adds and removes replicas in each Raft group until the group matches the cluster's agreed list
 //! of members (`members.rs`). A new replica receives the log before it becomes a voter, and voters
-//! change by joint consensus. The group's current leader takes each step, so a crash cannot leave a
-//! change half done.
+//! change by joint consensus. The group's current leader derives each step from that list and the
+//! group's state. If it crashes, the next leader continues, so no change is left half done.
 //!
-//! One extra group stores that list and the assignment of locks to groups. Every replica needs its
-//! data, both to serve clients and to choose the next step. New replicas therefore join that group
-//! first, and old ones leave it last.
+//! One extra group stores that list and the assignment of locks to groups. Every replica needs this
+//! group's data, both to serve clients and to choose the next step. New replicas therefore join the
+//! extra group first, and old ones leave it last.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

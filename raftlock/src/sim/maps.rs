@@ -1,7 +1,8 @@
 //! Checks that simulated replicas agree on the bucket map, which assigns locks to Raft groups.
-//! During the faults, new versions of the map are proposed periodically, and each must be accepted
-//! only once. At the end, all replicas must have the same version, at least as new as any accepted
-//! one, and no lock or session may outlive the clients.
+//! While the simulation injects faults, every replica keeps proposing the next version of the map.
+//! At most one proposal may be accepted for each version number. At the end, all replicas must have
+//! the same version, at least as new as any accepted one. No lock or session may outlive the
+//! clients.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

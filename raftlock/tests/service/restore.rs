@@ -1,5 +1,8 @@
-//! Restores a backup of three replicas into a new cluster. New tokens must be higher than all
-//! tokens of the lost history.
+//! Tests restoring a backup into a new cluster. Holders in the backup must keep their locks. Grants
+//! made after the backup are lost, but new fencing tokens must still be higher than theirs.
+//!
+//! Other tests run the restore drill of docs/reference/raftlock.md, restore a backup without its
+//! sessions, and check that a damaged backup is rejected.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,6 @@
-//! Tests that reads, lists and refusals name a lock's holder to callers that may see the lock.
+//! Tests that raftlock reports who holds a lock when a caller reads the lock, lists locks or is
+//! refused an acquire. A caller from another namespace must not see the holder. Another test checks
+//! that `/metrics` counts refusals by namespace and error code.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! The page of `fencepost risk`. For each lease, pause length and request rate, it shows how often
 //! the store accepted a paused holder's late write.
 //!
-//! `risk.json` is
-//! `{"format":1,"system","cells":[{"ttl_ms","pause_ms","rate","stale","paused","run","reason"}]}`;
-//! `run` is a path relative to its folder, and `reason` says why a cell has no figures.
+//! The page's data is a `Map`, which is saved as `risk.json` with the fields `format` (1), `system`
+//! and `cells`. Each cell is one combination of `ttl_ms`, `pause_ms` and `rate`. It counts the
+//! pauses of a holder (`paused`) and the accepted late writes (`stale`). Its `runs` are paths
+//! relative to the folder of `risk.json`, and its `reason` says why it has no figures, if it has
+//! none.
 
 use askama::Template;
 use serde::{Deserialize, Serialize};

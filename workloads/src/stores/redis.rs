@@ -1,9 +1,11 @@
-//! A store on a Redis server, for the data that a lock protects. One script checks an operation's
-//! fencing token, applies the operation and appends it to a log, which is a Redis list.
+//! A store on a Redis server, for the data that a lock protects. One Lua script checks an
+//! operation's fencing token against the highest token accepted so far, applies the operation and
+//! appends it to a log, which is a Redis list. Lua numbers are doubles, so the script gets tokens
+//! as strings of 20 digits and compares them as strings.
 //!
-//! Lua numbers are doubles, so scripts get tokens as strings of 20 digits and compare them as
-//! strings. The parameters are `password` and `raise_on_read` (default true), with which reads
-//! raise the highest accepted token too.
+//! The store's parameters are `password` and `raise_on_read`. If `raise_on_read` is true (the
+//! default), a read's token is treated like a write's: it is checked, and can raise the highest
+//! accepted token.
 
 use std::sync::Arc;
 

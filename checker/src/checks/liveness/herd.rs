@@ -1,9 +1,10 @@
-//! `herd`: a handoff wakes at most one waiter. The check is violated if a lock's waiters get more
-//! wake-ups than there were departures.
+//! `herd`: a handoff wakes at most one waiter. A *departure* is a client that leaves a lock, either
+//! as its holder or as a waiter that gives up. Each departure needs to wake at most one waiter, but
+//! in a thundering herd it wakes every waiter.
 //!
-//! Each departure, of a holder or of a waiter that gives up, needs to wake at most one waiter.
-//! Summed over a run, this bound is exact even if the messages of different workers are reordered.
-//! In a thundering herd, each departure wakes every waiter. The check applies only to clients that
+//! The check is violated if a lock's waiters get more wake-ups than there were departures. It
+//! counts one departure for each acquire that has ended. Summed over a run, this bound is exact
+//! even if the messages of different workers are reordered. The check applies only to clients that
 //! report their wake-ups (`woken`), and only to exclusive locks, because one writer may wake all
 //! readers.
 

@@ -1,12 +1,14 @@
 //! The `lost-update` check: no update that the store acknowledged may be lost. In an update, a
 //! client holds the lock, and either adds an element to a set, or reads a register and writes a new
 //! value together with the one that it read (`prev`). The check is violated if two acknowledged
-//! updates have the same `prev`, or if the final read shows that one is missing: it is not in the
-//! set, or not in the chain of `prev` links that leads to the register's final value.
+//! updates have the same `prev`, or if the final read lacks an acknowledged update. An added
+//! element must be in the final set. A written value must be in the chain of `prev` links that
+//! leads to the register's final value.
 //!
-//! For a register, only the *tips* are kept. A tip is an acknowledged value that is not the `prev`
-//! of a later write that was acknowledged or provably applied. The chain that leads to the final
-//! value must cover every tip, so a lost branch is detected by its tip.
+//! To save memory, the check remembers only the *tips* of a register's chains until the final read.
+//! A tip is an acknowledged value that is not the `prev` of a later write that was acknowledged or
+//! provably applied. Every branch of lost updates ends in a tip, so it is enough to check that each
+//! tip is in the chain that leads to the final value.
 
 use fencepost_history::body::Body;
 use fencepost_history::run::StoreFacts;

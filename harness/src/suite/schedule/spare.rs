@@ -1,5 +1,6 @@
-//! Starts a second set of lock servers for the `server-restart` case. That case kills its servers,
-//! so on the shared ones it would have to run while no other case does.
+//! Starts a second set of lock servers for the `server-restart` case of `fencepost test`. The cases
+//! normally share one set of servers, but this case kills the servers that it uses. With a set of
+//! its own, it can run at the same time as the other cases.
 
 use std::path::Path;
 use std::sync::Arc;
