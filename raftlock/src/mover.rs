@@ -2,9 +2,10 @@
 //! one group to another, frees a moved lock after its holder's session has ended in the original
 //! group, and switches each group to the data format that the cluster has activated.
 //!
-//! Every node has a replica of every group. A group's leader reads the other groups locally, and
-//! proposes its own next step. What it reads is committed but may be stale, and a step that arrives
-//! late has no effect. The process therefore needs no coordinator that could crash.
+//! This work needs no central coordinator that could crash. Every node has a replica of every
+//! group, so each group's leader reads the state of the other groups locally, and proposes the next
+//! step for its own group. The state that it reads is committed but may be stale. That is safe,
+//! because a step that arrives late has no effect.
 
 use std::sync::Arc;
 use std::time::Duration;

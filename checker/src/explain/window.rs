@@ -1,9 +1,10 @@
 //! Shortens a counterexample. When the general linearizability search (`search/`) finds no legal
 //! order, this module picks a small window of operations that is enough to show the violation.
 //!
-//! The history is illegal up to the return at which the search got stuck. The window starts shortly
-//! before that, at a moment when no known operation was pending, if there is one. The states that
-//! are possible at that moment summarise the earlier history.
+//! The search gets stuck when an operation returns a result that no order explains. The window ends
+//! at that return. It starts shortly before, at a moment when no operation of known outcome was
+//! pending, if there is such a moment. The states that are possible at that moment summarise the
+//! earlier history.
 //!
 //! Reads that the contradiction does not need are dropped. Dropping a read only allows more orders,
 //! so a window that is still illegal is valid evidence. Earlier operations of unknown outcome stay

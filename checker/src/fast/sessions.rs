@@ -16,12 +16,14 @@
 //! If an unknown release was called before the ok of the grant that it ended, the core is empty.
 //! Such a hold is a *point*: some instant of its acquire after the release was called.
 //!
-//! An unknown acquire and an unknown release of one owner could together split a hold in two. The
-//! hold is first treated as whole, and then as split if another hold begins inside it. These are
-//! only two of the legal interpretations. If an owner's calls overlap, it has none and is left out.
-//! [`decide`] accepts a result only if no other interpretation could change it: one legal order is
-//! enough to pass, but a violation must rest on holds that are certain. Otherwise the search
-//! decides.
+//! The calls of an owner may have several legal interpretations. An unknown acquire and an unknown
+//! release could together split one of its holds in two. Such a hold is first treated as whole, and
+//! then as split if another hold begins inside it. Other interpretations are not tried. If an
+//! owner's successful calls overlap, their order is unknown, so that owner's holds are left out.
+//!
+//! [`decide`] accepts a result only if no other interpretation could change it. One legal order is
+//! enough to pass, unless an owner was left out. A violation must rest on holds that are certain.
+//! In all other cases, the general linearizability search (`search/`) decides.
 
 use std::collections::VecDeque;
 

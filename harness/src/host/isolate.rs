@@ -1,9 +1,12 @@
 //! Moves a process into new Linux namespaces, which give a run its private network. The same system
 //! calls can first be tried in a child process, to learn whether this machine allows them.
 //!
-//! A successful `unshare` proves little. AppArmor on Ubuntu 24.04 allows it, and then refuses
-//! everything that needs a capability, starting with the id maps. The child runs after `fork` in a
-//! process that may have threads, so it must not allocate or take a lock.
+//! The trial goes beyond `unshare`, because that call can succeed where a run cannot. AppArmor on
+//! Ubuntu 24.04 allows it, and then refuses everything that needs a capability, starting with
+//! writing the new user namespace's uid and gid maps.
+//!
+//! The child is forked from a process that may have threads, so it must not allocate or take a
+//! lock.
 
 use std::ffi::CStr;
 use std::io::{Read, Write};

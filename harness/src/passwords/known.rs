@@ -1,8 +1,9 @@
 //! Collects the secrets in this process's arguments, environment and TOML files, so that they can
 //! be hidden wherever their values appear later.
 //!
-//! A saved command has a reference such as `{secret:DB_PASSWORD}` in place of each secret.
-//! Fencepost replaces a reference by the environment variable of that name.
+//! When Fencepost saves a command line so that it can be repeated, it writes a reference such as
+//! `{secret:DB_PASSWORD}` in place of each secret. When it reads a reference, it substitutes the
+//! value of the environment variable of that name.
 
 use std::ops::Range;
 use std::path::Path;

@@ -1,9 +1,10 @@
 //! The worker that tests a command-line lock tool, which holds a lock while it runs another
 //! program, as `flock FILE PROGRAM` does.
 //!
-//! The user writes the placeholder `{hold}` for that program, and it is replaced by the path of
-//! `fencepost`. That process connects to the worker, and runs until the worker closes the
-//! connection. The lock counts as held for that long.
+//! The user writes the placeholder `{hold}` for that program, and the worker replaces it by the
+//! path of `fencepost`. Once the tool has the lock, it therefore starts a new `fencepost` process.
+//! The new process connects to the worker, and runs until the worker closes the connection. The
+//! lock counts as held while that connection is open.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::Shutdown;

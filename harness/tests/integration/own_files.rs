@@ -1,4 +1,10 @@
-//! Tests that no command replaces or deletes a file that Fencepost did not write.
+//! Tests that no command replaces or deletes a file that Fencepost did not write. It also tests
+//! these safeguards:
+//! - A command refuses an output folder that is in use, so only one of several competing runs gets
+//!   it.
+//! - A scenario's name cannot lead out of `runs/`, or inject a CI command such as `::error::` into
+//!   the output.
+//! - SIGHUP ends a run with a verdict, unless the signal is ignored, as under `nohup`.
 
 use std::fs;
 use std::path::Path;

@@ -3,10 +3,11 @@
 //! the target after `Rule::lag` or when the fault is healed. The decisions are a pure function of
 //! packets and their times.
 //!
-//! A closed connection carries no more data. Once an endpoint is due to be notified, it gets a
-//! reset for anything that it sends. A reset is accepted only with the exact sequence number that
-//! its receiver expects. A silent endpoint is therefore sent a SYN, and its mandatory
-//! acknowledgement (RFC 5961, section 4) reveals that number.
+//! A closed connection carries no more data. An endpoint is notified by a TCP reset, which it
+//! accepts only with the exact sequence number that it expects. Its own packets reveal that number,
+//! so once it is due to be notified, each packet that it sends is answered with a reset. An idle
+//! endpoint would send nothing, so it is first sent a SYN, which it must acknowledge (RFC 5961,
+//! section 4).
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
 //! Applies and verifies a network fault on both IPv4 and IPv6, if the processes have both
-//! addresses. Otherwise a cluster that uses IPv6 would appear to survive a partition that never
-//! affected it.
+//! addresses. If a partition covered only IPv4, a cluster that uses IPv6 would appear to survive a
+//! fault that never affected it.
 
 use std::net::IpAddr;
 

@@ -2,11 +2,14 @@
 //! expire. The client's locks end with the session, so that time bounds their leases.
 //!
 //! A response alone does not prove that the session was extended, because only the leader expires
-//! sessions. A follower just notes a request (ZooKeeper's `LearnerSessionTracker`) and reports it
-//! in its reply to the leader's next ping (`LearnerHandler`), which comes twice per tick
-//! (`Leader.lead`). If the follower stops first, the leader counts from an older request. A request
-//! therefore starts a lease only once a second one, sent more than a ping interval later, has been
-//! through the leader.
+//! sessions. A follower just notes a request (ZooKeeper's `LearnerSessionTracker`), and reports it
+//! in its reply to the leader's next ping (`LearnerHandler`). The leader pings twice per `tickTime`
+//! (`Leader.lead`). If the follower stops before it replies, the leader still counts the session's
+//! timeout from an older request.
+//!
+//! This module therefore counts the timeout from a request only after a second request has
+//! confirmed it. The second request must be sent more than a ping interval later, and must go
+//! through the leader, as a write or a `sync` does.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

@@ -1,8 +1,10 @@
 //! Reads and writes the `output_empty` field of a `lost` event, which is a worker's report that it
-//! gave up a lock. The field gives the checker a time at which the worker had not yet freed it.
+//! gave up a lock. The field gives the checker a time at which the worker had not yet freed the
+//! lock.
 //!
-//! Its value is the last moment, before the controller read the report, at which the worker had no
-//! unread output. A worker writes `lost` before it frees a lock, so it had not freed the lock yet.
+//! The controller reads reports from the worker's output. The field is the last moment before this
+//! report at which the controller had read all of that output, so the report was written later. A
+//! worker writes `lost` before it frees a lock, so it had not freed the lock at that moment.
 
 use super::decode::stamp;
 use super::encode::stamp_value;

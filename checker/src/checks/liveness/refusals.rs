@@ -1,10 +1,10 @@
 //! Decides, for the `freed-in-time` check, when `busy` responses prove that the service failed to
 //! free a lock that no client holds.
 //!
-//! Such a refusal counts only after every acquire that overlapped it has failed, because any of
-//! them may turn out to have held the lock. Refusals that count form a *streak*, which ends when
-//! the lock passes to another client or a fault intervenes. A streak is a violation if it lasts too
-//! long.
+//! A `busy` response (a *refusal*) is correct if a concurrent acquire turns out to have got the
+//! lock. A refusal therefore counts only after every acquire that overlapped it has failed.
+//! Refusals that count form a *streak*, which ends when the lock passes to another client or a
+//! fault intervenes. A streak is a violation if it lasts too long.
 
 use std::collections::VecDeque;
 

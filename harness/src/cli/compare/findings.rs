@@ -1,4 +1,5 @@
-//! Compares the findings of two tests.
+//! Compares two saved results of `fencepost test`, and prints which findings are new, fixed and
+//! unchanged.
 
 use std::path::Path;
 

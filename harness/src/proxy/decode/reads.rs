@@ -1,9 +1,9 @@
 //! Lists the requests that are known to be read-only, such as Redis's `GET`. `fencepost test` uses
-//! this to choose and order the cases for a request.
+//! the list to decide which faults to inject into a request, and which of its cases to run first.
 //!
-//! SQL is never listed, and HTTP only for etcd's and Consul's key reads, because a `SELECT` or an
-//! HTTP `GET` can take a lock. Redis's `WATCH` and a ZooKeeper read that sets a watch count as
-//! read-only, because such a watch ends with its connection.
+//! A `SELECT` or an HTTP `GET` can take a lock. The list therefore has no SQL, and its only HTTP
+//! requests are etcd's and Consul's key reads. Redis's `WATCH` and a ZooKeeper read that sets a
+//! watch count as read-only, because such a watch ends with its connection.
 
 const REDIS: [&str; 7] = ["GET", "HGET", "EXISTS", "TTL", "PTTL", "WATCH", "UNWATCH"];
 const ZOOKEEPER: [&str; 4] = ["exists", "getData", "getChildren", "sync"];

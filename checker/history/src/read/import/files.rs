@@ -1,6 +1,6 @@
-//! Reads each application log file, and passes its records to the parser. It refuses a file with no
-//! events or with lock messages that it does not understand, because the verdict would seem to
-//! cover them.
+//! Reads each application log file, and passes its records to the parser. It refuses a file that
+//! has no events, or that has lock messages which the parser does not understand. If such input
+//! were skipped, the user would wrongly believe that it had been checked.
 
 use std::sync::Arc;
 

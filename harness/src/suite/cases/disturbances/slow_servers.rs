@@ -1,5 +1,6 @@
-//! Delays the response of each server, and then blocks all further requests. This exposes a quorum
-//! client that does not subtract the total time of its requests from its lease.
+//! Exposes a quorum client that does not subtract the total time of its requests from its lease.
+//! Each server's response to an acquire or renewal is delayed, which uses up much of the lease. The
+//! client's later requests are then blocked, so that it cannot renew before a rival takes the lock.
 
 use super::api::*;
 
