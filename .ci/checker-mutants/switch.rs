@@ -1,9 +1,9 @@
 //! The run-time switch for mutation testing of the checker. `build.py` adds this file to a copy of
 //! the code that contains all mutants (small deliberate bugs), so that one build serves them all.
 //!
-//! Only the mutant whose number is in the environment variable `MUTANT` is active. The numbers of
-//! the others that a test reaches are appended to the file that `REACHED` names, which shows the
-//! tests that are worth running for each mutant.
+//! Only the mutant whose number is in the environment variable `MUTANT` is active. If a test
+//! reaches the code of an inactive mutant, that mutant's number is appended to the file that the
+//! variable `REACHED` names. These lists show which tests are worth running for each mutant.
 
 use std::io::Write;
 use std::sync::LazyLock;

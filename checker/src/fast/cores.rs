@@ -8,15 +8,20 @@
 //! The check is sound and complete for the holds that it is given. Every hold covers at least its
 //! core, so cores whose weights exceed the capacity at some instant are a violation. If the cores
 //! fit, there is a legal order: linearize each acquire at its ok and each release at its
-//! invocation, which are distinct stamps. A ghost (an unknown acquire that its release proves) or
-//! an "is free" read needs enough capacity at one instant of its interval. It takes none from the
-//! others, because it can be shorter than any gap.
+//! invocation. No two of these events are simultaneous, because each has its own stamp (its
+//! position in the history).
 //!
-//! With capacity 1, an acquire that returned "busy" needs one instant at which the lock is held.
-//! Stretch each hold as far as its calls allow. The lock is then provably free only from the ok of
-//! a release to the invocation of the next acquire. A "busy" that lies wholly inside such a span is
-//! a violation. If none does, the stretched holds explain them all. If unknown acquires, ghosts or
-//! "free" responses conflict with the stretching, the search decides.
+//! A *ghost* is a hold whose acquire has an unknown outcome, but whose release proves that it was
+//! granted. A ghost needs enough free capacity at one instant of its interval, and a read that
+//! returned "is free" needs all of it. Neither takes capacity from other holds, because each can be
+//! shorter than any gap between two events.
+//!
+//! With capacity 1, an acquire that returned "busy" needs one instant at which the lock is held. To
+//! find one, the check stretches each hold as far as its calls allow: from the invocation of its
+//! acquire to the ok of its release. The lock is then provably free only from the ok of a release
+//! to the invocation of the next acquire. A "busy" that lies wholly inside such a span is a
+//! violation. If none does, the stretched holds explain every "busy". If unknown acquires, ghosts
+//! or "free" responses conflict with the stretching, the general search (`search/`) decides.
 
 use super::Fast;
 use super::sessions::{self, Ghost, Hold, Holds};

@@ -1,8 +1,10 @@
 //! Kills the children of a worker when the controller exits, even if the controller is killed.
 //!
-//! The parent-death signal reaches only the worker itself. A pipe can signal a whole process group:
-//! the kernel notifies the owner of one end when the other end is closed. The controller holds both
-//! ends, and their owner is the worker's group.
+//! Linux's parent-death signal reaches only the worker itself, but a pipe can signal a whole
+//! process group. When one end of a pipe is closed, the kernel signals the group that is registered
+//! for the other end (`F_SETOWN`). The worker registers its group for both ends, with SIGKILL as
+//! the signal. Only the controller keeps the ends open, so its exit closes them and kills the
+//! group.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -1,4 +1,5 @@
-//! Starts workers, and restarts those that a fault killed.
+//! Starts a run's worker processes, hands their pipes to the event loop (`core`), and notifies that
+//! loop when a worker exits.
 
 use std::sync::Arc;
 

@@ -1,9 +1,10 @@
 //! Closes the targets' TCP connections as a proxy or firewall would, while still allowing new ones.
-//! A connection is closed at once, after a delay, or after a number of bytes. The target is
-//! notified at once, later, or not until the fault is healed.
+//! A connection is closed at once, after a delay, or after a number of bytes. The peer gets a reset
+//! then. The target gets its reset at the same time, later, or not until the fault is healed.
 //!
-//! Verified with a probe connection on one link of each target, which must be closed in the same
-//! way. One that is opened after healing must stay open.
+//! To verify that it took effect, the fault opens a probe connection from each target to one peer.
+//! That connection must be closed in the configured way. After healing, a new probe connection must
+//! stay open.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;

@@ -1,11 +1,12 @@
 //! Moves locks between Raft groups when their bucket (a hash partition of the lock names) is
 //! reassigned. The old group stops serving and exports the locks, and the new group imports them.
 //!
-//! Grants move with their bucket, but the holder's session (its lease) stays in its home group,
-//! which gets its keepalives. The new group records that session as a *guest*. A guest has no
-//! timer, and is removed once the session has ended in its home group. A guest gets no new grants,
-//! so all of a session's tokens come from one group and identify its grants uniquely. Waiters
-//! therefore do not move, and are told to retry.
+//! Grants move with their bucket, but the holder's session (its lease) stays in its *home group*,
+//! the group that opened it and gets its keepalives. The new group records that session as a
+//! *guest*. A guest has no timer, and is removed once the session has ended in its home group.
+//!
+//! A session's tokens identify its grants uniquely only if they all come from one group, so a guest
+//! gets no new grants. Waiters therefore do not move with their lock, and are told to retry.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Tracks which replicas this node regards as members of the cluster, and their addresses.
 //!
-//! The configuration defines them until the first membership change, and the list that the cluster
-//! agreed on through Raft (`members.rs`) does afterwards. That list is saved outside the log too,
-//! because replicas need each other's addresses before they can elect a leader. Replicas also send
-//! it to each other whenever they connect.
+//! Until the first membership change, the members come from this node's configuration. Afterwards,
+//! they come from the list that the cluster agreed on through Raft (`members.rs`). That list is
+//! saved outside the log too, because replicas need each other's addresses before they can elect a
+//! leader. Replicas also send it to each other whenever they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

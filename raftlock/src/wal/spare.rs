@@ -1,9 +1,9 @@
 //! Prepares the next file (segment) of the write-ahead log in the background by filling it with
 //! zeros, which makes later syncs faster.
 //!
-//! Syncing an overwritten file only flushes the disk. If blocks are new to the file, even
-//! preallocated ones, the sync also writes the file system's journal, which takes about twice as
-//! long.
+//! Log entries then overwrite blocks that the file already has, so a sync only has to flush the
+//! disk. If a block is written for the first time, even a preallocated one, the sync must also
+//! write the file system's journal, and takes about twice as long.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,9 +1,9 @@
-//! The `double-holder` check: a lock must not have more holders at once than its mode allows, such
-//! as two for a mutex. A client also counts as a holder if it reports that it holds the lock, or
-//! acts under it. The class of a violation names the cause:
+//! The `double-holder` check: a lock must not have more holders at once than its mode allows. For
+//! example, a mutex allows one. A client also counts as a holder if it reports that it holds the
+//! lock, or acts under it. The class of a violation names the cause:
 //!
 //! - `service`: the service granted the lock before the earlier grant could have expired.
-//! - `client`: a client claimed or used a grant that had ended, and no fault hid that from it.
+//! - `client`: a client claimed or used a grant that had ended, and no fault kept it from noticing.
 //! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
 //!   session. This is a limitation of all leases.
 

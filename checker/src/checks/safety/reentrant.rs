@@ -1,7 +1,7 @@
 //! `reentrant`: if the lock promises re-entrance, it must not refuse its own holder.
 //!
-//! `double-holder` detects the other bug, a lock that is freed before it has been released as often
-//! as it was acquired.
+//! A re-entrant lock can also be freed too early, before it has been released as often as it was
+//! acquired. `double-holder` detects that bug.
 
 use fencepost_history::{EventType, Refusal, RunFile};
 

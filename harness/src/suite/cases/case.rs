@@ -1,6 +1,6 @@
 //! Defines `Case`, one case of `fencepost test`, and derives its name, its actions and its
-//! priority. It also says whether a case includes all of a smaller one, and would only repeat that
-//! one's failure.
+//! priority. It also determines whether a case does everything that a smaller case does. If so, and
+//! the smaller case fails, the larger one would only repeat that failure.
 
 use std::cmp::Reverse;
 

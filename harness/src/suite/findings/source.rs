@@ -1,6 +1,6 @@
-//! Copies into a failed case's result the lines of the client's source code around the call that
-//! sent the disturbed request. A report can then show them without the source files. This module
-//! also finds the name and version of the lock library.
+//! Adds an excerpt of the client's source code to a failed case's result, so that a report can show
+//! it without the source files. The excerpt surrounds the call that sent the disturbed request.
+//! This module also finds the name and version of the lock library.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -4,8 +4,10 @@
 //! Each bug has one line in [`MISTAKES`]. It also has its own file, unless it is only a small
 //! switch in a client or in the worker. Each bug has a correct version, which no check may flag.
 //! That is usually the ordinary client. If the bug needs a different locking technique, the
-//! parameter `twin = true` selects a correct version in the same file. `gap_ms` adds a pause at the
-//! critical point, so that the bug occurs more often.
+//! parameter `twin = true` selects a correct version in the same file.
+//!
+//! Some bugs take the parameter `gap_ms`, which can make them occur more often. It usually adds a
+//! pause between two steps that should be atomic, such as the GET and the SET of `get-then-set`.
 
 mod clients_clocks;
 mod clock_as_owner;

@@ -1,9 +1,10 @@
 //! Works out from application logs how long each client held a lock: from its grant to the last
 //! line that shows it as the holder.
 //!
-//! A log may lack any line. If no line ends a hold, a release is inserted at that last line. A
-//! release without a grant is marked as unmatched if its hold may have overlapped another, and is
-//! otherwise dropped. [`Source`] lets a check include or leave out inserted and unmatched releases.
+//! A log may lack any line. If no line ends a hold, a release is inserted at the last line that
+//! shows the holder. If a release has no grant, its hold may have begun at any earlier time. Such a
+//! release is marked as *unmatched* if that hold may have overlapped another, and is otherwise
+//! dropped. [`Source`] lets a check include or leave out inserted and unmatched releases.
 
 use hashbrown::HashMap;
 
