@@ -1,10 +1,13 @@
 //! Locates the point at which a history stops being linearizable, for the report of a violation. It
 //! runs one of the near-linear checkers on prefixes of the history to find the longest legal one.
 //!
-//! If a history is cut after a return, the pending operations get an unknown outcome.
-//! Linearizability is prefix-closed (Guerraoui & Ruppert 2014), so bisection finds the first return
-//! whose prefix is illegal. That is usually the return at which the evidence alone becomes illegal,
-//! and then two cuts are enough.
+//! Each prefix ends at the return of an operation, and the operations that are still pending there
+//! get an unknown outcome. Linearizability is prefix-closed (Guerraoui & Ruppert 2014), so
+//! bisection finds the first return whose prefix is illegal.
+//!
+//! To get a first guess, the search runs on only the operations that the checker cited for the
+//! violation. That guess is usually right, and then only two prefixes of the full history are
+//! checked.
 
 use super::{Fast, Finding};
 use crate::models::lock_ops::{Answer, LockCall, LockOp};

@@ -1,8 +1,9 @@
 //! `fail_fast`: checks a run while it is in progress, and ends it at the first proven violation
 //! that the scenario does not allow.
 //!
-//! The checks have their own thread, so the core never waits for them. A violation that needs the
-//! whole history, or a log that is fetched afterwards, is found only at the end.
+//! The checks have their own thread, so the run's main loop (`core/`) never waits for them. A
+//! violation is found only at the end if its proof needs the whole history, or needs a store's log
+//! that is fetched after the run.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! Requests as anybody may send them, byte by byte.
+//! Tests `fencepost serve` with raw HTTP requests. It must list and serve saved runs, and refuse
+//! paths that leave the runs folder, foreign `Host` headers and requests that would change a file.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

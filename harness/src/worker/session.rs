@@ -1,8 +1,9 @@
 //! The controller's side of the protocol with one worker. It numbers the requests, and pairs them
 //! with responses.
 //!
-//! A worker dates an event by the id of the last request that it had read (the `after` field). The
-//! session converts that id into the time of the request, so no worker's clock is needed.
+//! No worker's clock is used. To date an event such as a background renewal, a worker gives the id
+//! of the last request that it had read by then (the `after` field). The session converts that id
+//! into the time at which the controller sent the request.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;

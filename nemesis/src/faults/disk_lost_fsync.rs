@@ -1,8 +1,9 @@
 //! Makes a disk acknowledge fsync without persisting anything. If the node is killed, it loses what
 //! it has written since the fault began.
 //!
-//! Verified by a probe write on the same disk, which is synced and then lost as it would be at a
-//! kill.
+//! To verify the fault, Fencepost writes and syncs a probe file on the same disk, and simulates a
+//! power cut for that file alone. The synced data must then be gone, unless the `honest` option
+//! asks for a disk that keeps it.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
 //! Shared code for faults that change a cluster permanently, such as `node-upgrade` and
-//! `member-replace`. It changes one node at a time, and changes the next only once that node serves
+//! `member-replace`. It changes one node at a time. Before it moves on, the changed node must serve
 //! requests again, as part of a quorum if the service has one.
 //!
 //! There is nothing to undo, so healing only checks that each node still serves requests.

@@ -3,19 +3,26 @@
 //! performs the actions that it returns. It has no clock and no I/O, and its only randomness is the
 //! run's seed.
 //!
-//! A controller's loop:
+//! An event that can trigger or end a fault, such as a grant, is a *cue*. To hit an exact moment, a
+//! plan can wait for a *point*: a named place in a worker's code, such as `before-store-write`. If
+//! a request names a point in its `stop_at` field, the worker suspends the operation there until
+//! the controller sends `go`.
+//!
+//! The controller uses the scheduler like this:
 //!
 //! ```text
-//! let mut s = Scheduler::new(plans, seed, ttl)?;      // or Scheduler::replay(lines)
-//! s.lacks_point(worker, "before-store-write");        // from each init reply
-//! loop: actions = s.on_cue(&cue, now)                 // after each acknowledged operation
-//!       actions = s.tick(now)                         // at s.next_tick() or every few ms
-//!       for a in actions:
-//!         Install(order) → nemesis.prepare, install → s.settled(&id, &targets, in place since, now)
-//!         Heal{id}       → nemesis.heal(&id)           → s.healed(&id, now)
-//!         Go{op, ..}     → send {"go":op} to that worker
-//! before a write is sent: s.stop_at(worker, lock) → the request's `stop_at`
-//! at the end of the load: s.end(now) gives the last Heal and Go actions
+//! at the start:          s = Scheduler::new(plans, seed, ttl), or Scheduler::replay(lines)
+//! after a worker's init: s.lacks_point(worker, point), if the worker cannot stop there
+//! before each write:     s.stop_at(worker, lock, now) gives the request's `stop_at`
+//! for each cue:          actions = s.on_cue(&cue, now)
+//! as time passes:        actions = s.tick(now), at s.next_tick() or every few ms
+//! when the load ends:    actions = s.end(now), the last Heal and Go actions
+//!
+//! for each action:
+//!   Install{order}: prepare and install the fault, then actions = s.settled(id, hit, since, now),
+//!                   where `hit` is the affected processes and `since` is when it took effect
+//!   Heal{id}:       heal the fault, then s.healed(id, now)
+//!   Go{worker, op}: send {"go":op} to the worker, so that the suspended operation continues
 //! ```
 
 mod action;

@@ -1,6 +1,6 @@
-//! A monotonic clock that keeps advancing even if the system's steps back, as it can after a VM
-//! migration or an injected fault. Raft must never see time go backwards, and leases and waits must
-//! keep their length.
+//! A monotonic clock that keeps advancing even if the system's monotonic clock steps back, as it
+//! can after a VM migration or an injected fault. Raft must never see time go backwards, and leases
+//! and waits must keep their length.
 
 #[cfg(not(test))]
 use std::sync::LazyLock;

@@ -1,11 +1,14 @@
 //! `lost-early`: a client gives up a lease that is provably still valid, for example after one lost
 //! heartbeat response. This wastes work, so it harms availability but never safety.
 //!
-//! The proof has three parts. Much of the lease was left before its earliest expiry. No fault has
-//! affected the worker or the service since the grant. The release after the loss returned "was
-//! held". That response proves nothing if the service had refused a renewal or had granted the lock
-//! to another client, because a release that ignores the owner also reports another client's lock
-//! as held.
+//! If a client reports that it lost a lock, the check needs three facts to prove the loss early:
+//! - More than a quarter of the lease was left before its earliest expiry.
+//! - No fault had affected the worker or the service since the grant.
+//! - The client then released the lock, and the response was "was held".
+//!
+//! A release that ignores the owner also reports another client's lock as held. "Was held"
+//! therefore proves nothing if the service had refused a renewal or had granted the lock to another
+//! client.
 
 use fencepost_history::body::Body;
 use fencepost_history::stamp::millis;

@@ -1,9 +1,10 @@
-//! Uses the test oracle to confirm a counterexample from the checker: the events that it cites must
-//! be enough to prove a violation. "Witness" here means counterexample, not reference store.
+//! Uses the brute-force checker in `oracle.rs` to confirm a counterexample: the cited events alone
+//! must be enough to prove a violation. "Witness" here means counterexample, not reference store.
 //!
-//! If a counterexample starts in mid-history, its events must be illegal both from the starting
-//! states that it lists and from every state that the earlier history allows. At least one listed
-//! state must be reachable, unless the list contains the wildcard `null`.
+//! A counterexample may start in mid-history, and then lists the states that the object could have
+//! there. Its events must be illegal both from those states and from every state that the earlier
+//! history allows. At least one listed state must be reachable, unless the list contains `null`,
+//! which stands for any string that no later read observes.
 
 use fencepost_checker::explain::Explanation;
 use fencepost_history::Event;

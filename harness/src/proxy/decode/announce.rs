@@ -1,7 +1,9 @@
-//! Rewrites the responses in which Redis and MongoDB tell a client where to connect.
+//! Rewrites the responses in which Redis and MongoDB tell a client where to connect. It replaces
+//! the servers' addresses with the proxy's, so that the client does not bypass the proxy.
 //!
-//! Other responses are never changed, because a lock's owner may contain the same host name. Each
-//! socket read is rewritten on its own, so a string or message that spans two reads is missed.
+//! Other responses are never changed, because data such as a lock's owner may also contain a
+//! server's host name. Each socket read is rewritten on its own, so a string or message that spans
+//! two reads is missed.
 
 use super::bson::{self, OP_MSG, OP_REPLY};
 use super::input::{Fields, little_endian};

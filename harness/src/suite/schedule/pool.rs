@@ -1,9 +1,9 @@
 //! Keeps idle worker processes of A, the client under test, so that later cases can reuse them.
 //!
-//! Starting a worker costs far more processor time than a case does. The last actions of a passed
-//! case show that its clients still work, so they can go on with a new lock. A fresh process is
-//! always used to retry a case, to confirm a failure, or to record which requests an operation
-//! sends.
+//! Starting a worker costs far more processor time than a case does. If a case passes, its last
+//! actions have shown that the worker's clients still work, so the next case can use that worker
+//! with a new lock. A fresh process is always used to retry a case, to confirm a failure, or to
+//! record which requests an operation sends.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};

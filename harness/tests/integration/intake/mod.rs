@@ -1,6 +1,8 @@
-//! Runs `fencepost check` on the histories and logs that users bring, and compares the results.
+//! Runs `fencepost check` on the kinds of histories and logs that users bring, and compares its
+//! exit code and output with the expected ones.
 //!
-//! If `../shared/histories/intake/wanted.tsv` exists, its rows are checked too.
+//! One test also checks the sample histories that `../shared/histories/intake/wanted.tsv` lists, if
+//! that file exists. It is outside the repository.
 
 mod cases;
 mod doubts;

@@ -1,5 +1,6 @@
-//! Gives a request an error reply instead of applying it, and optionally does so for a whole lease.
-//! This exposes a client that takes the error for a success, or whose state the error corrupts.
+//! Gives a request an error reply instead of applying it. In the `error-replies` variant, the
+//! client's later requests also get errors, for the length of one lease. This exposes a client that
+//! takes the error for a success, or whose state the error corrupts.
 
 use super::api::*;
 
