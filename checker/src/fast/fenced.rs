@@ -1,23 +1,27 @@
 //! Checks linearizability in near-linear time for a mutex whose grants carry fencing tokens. In the
 //! *strict* model only a release ends a grant. With leases, a grant may also expire at any time.
 //!
-//! Tokens increase with each grant, so they fix a total order of the known grants. A total order of
-//! intervals can be linearized iff no operation returned before one of its predecessors was called.
-//! A running maximum over the predecessors checks that in one pass. In the strict model, the
-//! predecessors of a grant are all lower grants and their releases, so nothing may follow an
-//! unreleased grant. With leases, they are all lower grants, and only those releases that found the
-//! lock held. A release that returns "not held" is then always possible, except inside a hold that
-//! is later found held.
+//! Tokens increase with each grant, so they fix a total order of the known grants. Operations can
+//! be linearized in a given order iff none returned before one of its predecessors was called. One
+//! pass checks that, by keeping the latest call time so far. The predecessors of a grant are:
+//!
+//! - In the strict model, all grants with lower tokens, and their releases. No grant may therefore
+//!   follow an unreleased one.
+//! - With leases, all grants with lower tokens, but only their successful releases. A release may
+//!   return "not held" at any time, unless a later successful release shows that the same grant was
+//!   still held.
 //!
 //! A *ghost* is a grant whose acquire has an unknown outcome, but whose successful release proves
-//! that it was made (see `sessions`). It uses a token that no client saw, so it must lie in the gap
-//! between two neighbouring grants k and k+1. Its instant comes after everything up to k was
-//! called, and before anything from k+1 on returned. The gap has fence(k+1) − fence(k) − 1 places.
-//! Both time bounds increase with k, so the gaps that a ghost can use are consecutive. Giving each
-//! gap's places to the ghosts that run out of gaps first finds a complete assignment if one exists
-//! (Glover 1967). If the assignment of two ghosts contradicts real time, they can be swapped,
-//! because both gaps then suit both. The unknown grant takes the lowest token left, which allows
-//! the most orders.
+//! that it was made (see `sessions`). It uses a token that no client saw, so it must lie in a *gap*
+//! in the known tokens. The gap between neighbouring grants k and k+1 has fence(k+1) − fence(k) − 1
+//! unused tokens. A ghost in that gap takes effect after everything up to grant k was called, and
+//! before anything from grant k+1 on returned.
+//!
+//! Both time bounds increase with k, so the gaps that a ghost can use are consecutive. The gaps are
+//! filled in order, and each gives its tokens to the ghosts whose last usable gap comes soonest.
+//! This finds a token for every ghost if that is possible (Glover 1967). If it puts two ghosts in
+//! an order that contradicts real time, they can be swapped, because both gaps then suit both
+//! ghosts. A ghost takes the lowest token left, which allows the most orders.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -2,11 +2,14 @@
 //! later read. For example, if a string can only be appended to and a later read returns "ab", the
 //! state "b" is a dead end.
 //!
-//! Some parts of a state only grow (see `Model::part`). A state from which a future read's result
-//! is unreachable is then a dead end, unless a *reset*, an operation that makes the result
-//! reachable again, can still take effect first. A read therefore guides the search from the call
-//! of its last reset until its own return, in every configuration in which those resets have taken
-//! effect. This reduces the k! orders of k pending appends to the few that match the next read.
+//! This works for parts of a state that only grow (see `Model::part`). The exception is a *reset*:
+//! an operation that can make a read's result reachable again, such as one that overwrites the
+//! string. A state is not a dead end while a reset can still take effect before the read.
+//!
+//! A read is therefore used to drop states (it *guides* the search) only from the call of the last
+//! such reset until its own return. Even then, it applies only to candidate orders in which all of
+//! those resets have taken effect. This reduces the k! orders of k pending appends to the few that
+//! match the next read.
 //!
 //! States that rule out every remaining read are equivalent, so they are merged. Appends that no
 //! read observes then do not multiply the states.

@@ -6,8 +6,9 @@
 //! long as its real address, on the same port. The proxy can then replace the address in any
 //! plaintext response without knowing the protocol or changing a length field.
 //!
-//! The user's own servers announce names such as `localhost`, which may also occur in a lock's
-//! data. Those are replaced only in the responses that `decode/announce.rs` knows.
+//! Servers that the user runs outside Fencepost announce host names such as `localhost`, which may
+//! also occur in a lock's data. These names are therefore replaced only in responses that are known
+//! to tell a client where to connect (see `decode/announce.rs`).
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};

@@ -1,8 +1,9 @@
 //! Runs a node's async tasks, by default on one thread. Network I/O, Raft, the state machines and
 //! short disk syncs take turns on it, so no other thread has to be woken between them.
 //!
-//! The thread leaves its async runtime to do a sync. A disk can stall at any time, but heartbeats
-//! must continue, so a standby thread then drives the runtime until the sync returns.
+//! A sync blocks, so the thread leaves its async runtime to do one, which suspends the tasks. A
+//! disk can stall at any time, but Raft's heartbeats must continue. If a sync takes too long, a
+//! standby thread therefore drives the runtime until the sync returns.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};

@@ -1,6 +1,7 @@
-//! Parses a line of the worker protocol into the right kind of message. `ToWorker` is a request or
-//! `go` from the controller, and `FromWorker` is a response or an event from a worker. The `cancel`
-//! line has no type here, because the built-in worker does not support it.
+//! Parses a line of the worker protocol into the right kind of message. `ToWorker` is a line from
+//! the controller: a request, or `go`, which resumes a stopped operation. `FromWorker` is a
+//! response or an event from a worker. The `cancel` line has no type here, because the built-in
+//! worker does not support it.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

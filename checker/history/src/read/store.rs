@@ -1,14 +1,17 @@
 //! Reads the history from `test.jepsen`, the binary store file in which Jepsen saves a test. The
-//! file consists of blocks that are found through an index. Field sizes below are in bytes:
+//! file consists of blocks of five kinds. An index gives the offset of each block by its id. Values
+//! are encoded in Fressian, a binary format for Clojure data. Sizes in brackets are in bytes:
 //!
 //! ```text
-//! JEPSEN | version 4 | offset of the index 8 | block | block | …
-//! block:      length 8 | CRC32 4 | kind 2 | zeros 14 | data
-//! 1 index:    root's id 4 | (id 4 | offset 8)…
-//! 2 Fressian: one value
-//! 3 map:      id of the rest, or 0, 4 | one map
-//! 4 stream:   values, one after the other
-//! 5 vector:   length 8 | (number of its first element 8 | id 4)…
+//! file:   JEPSEN | version [4] | offset of the index [8] | block | block | …
+//! block:  length [8] | CRC32 [4] | kind [2] | zeros [14] | data
+//!
+//! kind        data
+//! 1 index     id of the root block [4] | (block id [4] | offset [8])…
+//! 2 Fressian  one value
+//! 3 map       id of the block with the rest of the map, or 0 if none [4] | one map
+//! 4 stream    values, one after the other
+//! 5 vector    length [8] | (position of a block's first element [8] | that block's id [4])…
 //! ```
 //!
 //! The root is a map whose `history` names a block: a list of events (version 0), or a vector of

@@ -1,9 +1,12 @@
 //! The part of the `available` check that applies while a fault is active. A scenario sets `serves`
 //! on a fault that the service should tolerate, such as the loss of one server out of three.
 //!
-//! Almost all acquires by workers that no fault affects must get a response, unless `serves` sets
-//! another share or allows time to recover. Some of them must be granted once every lease from
-//! before the fault has expired.
+//! Only acquires by workers that no fault affects are counted. If `serves` allows time to recover,
+//! counting starts after that time. There are two requirements:
+//!
+//! - Almost all of these acquires must get a response, or the share of them that `serves` sets.
+//! - At least one must be granted. `busy` responses excuse this only until every lease from before
+//!   the fault has had time to expire.
 
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile, Serves};

@@ -1,9 +1,11 @@
-//! Injects bugs into correct histories, and compares the checker with an independent oracle,
-//! starting from raw events. Both must agree on which histories are illegal.
+//! Injects bugs into correct histories, and compares the checker with an independent brute-force
+//! checker, the oracle. Each decodes the raw events itself. Both must agree on which histories are
+//! illegal.
 //!
-//! The oracle must also find each counterexample illegal on its own. If a counterexample starts in
-//! mid-history, it must be illegal both from the states that it lists and from every state that the
-//! earlier history allows.
+//! The oracle must also find each of the checker's counterexamples illegal on its own. A
+//! counterexample that starts in mid-history lists the states that the object may have had at that
+//! point. It must be illegal both from those states and from every state that the earlier history
+//! allows.
 //!
 //! `FENCEPOST_CASES=10000 cargo test --release -p fencepost-checker --test integration faults:: --
 //! --nocapture` sets the number of illegal histories for each model.

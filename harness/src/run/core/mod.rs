@@ -4,10 +4,14 @@
 //! Every event is recorded on this thread, so indexes and timestamps need no lock. A request is
 //! sent only after the events before it have been written to the OS.
 //!
-//! Each part owns its state, and communicates through values. [`load`] (with [`arrivals`] and
-//! [`clients`]) has the lock cycles, [`workers`] the sessions, [`recording`] the history,
-//! [`schedule`] the faults, and [`phases`] the stages of the run. [`router`] passes values between
-//! them. This file has the main loop.
+//! This file has the main loop. The other modules each own their state, and [`router`] passes
+//! values between them:
+//!
+//! - [`load`], with [`arrivals`] and [`clients`], drives the lock cycles (acquire, work, release).
+//! - [`workers`] sends requests to the workers, and reads their output.
+//! - [`recording`] writes the history.
+//! - [`schedule`] drives the fault schedule.
+//! - [`phases`] decides when the run moves to its next phase.
 
 mod api;
 mod arrivals;

@@ -1,6 +1,7 @@
 //! A test worker that the Rust kit must tolerate (see `noisy_workers.rs`). It writes to standard
-//! output from `main`, from its lock and from a child process. It grants every acquire of a client
-//! to the same owner, as a re-entry. Dropping its guard panics outside a Tokio runtime.
+//! output from `main`, from its lock and from a child process. Its lock grants every acquire, and
+//! gives all grants of one client the same owner, as a re-entrant lock would. Dropping the lock's
+//! guard panics outside a Tokio runtime.
 
 use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
 

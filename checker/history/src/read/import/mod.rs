@@ -3,12 +3,14 @@
 //! Unlike [`Reader`](crate::Reader), this holds all events in memory, because logs of several hosts
 //! must be sorted. It has four stages:
 //!
-//! 1. `unwrap` splits a file into rows, and removes the envelopes of collectors.
-//! 2. `mapping` gives each field a role, from the options or else from `names`.
-//! 3. `parser` turns rows into entries, which are sorted (`timeline`), paired (`calls`) and
-//!    followed from each grant to its release (`holds`).
-//! 4. `doubt` lists the other readings that an inferred mapping allows. If one of them changes the
-//!    verdict, [`Doubts::resolve`] refuses the logs.
+//! 1. `unwrap` splits a file into rows, and removes the wrappers that log collectors such as Docker
+//!    add.
+//! 2. `mapping` decides which field holds the time, the lock's name, the owner and so on. Unless
+//!    the options specify this, it guesses from the usual field names in `names`.
+//! 3. `parser` turns rows into entries. `timeline` sorts them, `calls` pairs requests with
+//!    responses, and `holds` follows each grant to its release.
+//! 4. A guess may be wrong, so `doubt` lists other plausible interpretations of the logs. If one of
+//!    them changes the verdict, [`Doubts::resolve`] refuses the logs.
 
 mod action;
 mod calls;
