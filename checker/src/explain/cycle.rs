@@ -1,12 +1,14 @@
 //! Explains why a register's history is not linearizable, by finding the shortest cycle of
 //! operations in which each must come before the next. The written values must be distinct.
 //!
-//! One operation must come before another in these cases:
-//! - It returned before the other was called.
-//! - It wrote the value that the other read.
-//! - It read the initial value, and the other is a write.
-//! - It is on value u, the other is on value v, and some operation on u returned before one on v
-//!   was called. In a legal order, the operations on one value are contiguous.
+//! Operation A must come before operation B in these cases:
+//! - A returned before B was called.
+//! - A wrote the value that B read.
+//! - A read the initial value, and B is a write.
+//! - A belongs to a group that must come before B's group. A group is the write and the reads of
+//!   one value. Each value is written only once, so a legal order cannot interleave two groups. If
+//!   any operation of one group returned before any of another was called, the whole first group
+//!   therefore comes before the second.
 
 use petgraph::graph::{DiGraph, NodeIndex};
 use petgraph::visit::{Bfs, EdgeRef, Walker};

@@ -5,20 +5,23 @@
 //! a write together with the reads of its value. For a cluster u, f_u is the earliest return and
 //! s_u the latest call among its operations.
 //!
-//! Accepted fences never fall, so clusters come in order of
-//! fence, the initial value's before all. Clusters of one fence are ordered
-//! among themselves as for a plain register, and no cluster of a lower fence
-//! may have an operation that must follow one of a higher: no u, v with
-//! fence_u < fence_v and f_v < s_u (a prefix maximum of s finds one). Given
-//! both, the orders within the fences, one after the other, are legal.
+//! Accepted fences never fall, so a legal order has the initial value's cluster first, and then the
+//! other clusters by the fence of their write. Such an order exists if two conditions hold:
+//! - The clusters of each fence can be ordered among themselves, as for a plain register.
+//! - No cluster u must follow a cluster v of a higher fence, which it must if f_v < s_u. A running
+//!   maximum of s over the lower fences finds such a pair.
 //!
 //! A write that was rejected with fence t proves that a higher fence was accepted before the write
-//! returned. Nothing else matters, because the highest fence never falls. The earliest instant at
-//! which fence T can be the highest is E(T) = max(greatest s of all lower fences, least call of a
-//! write whose cluster can come first in T); c can come first if no other cluster of T has f < s_c.
-//! The rejection is possible iff E(T) is before its return for some T > t: starting T as early as
-//! that delays nothing, because all lower fences must have finished by then. An unknown write that
-//! nobody read may serve as the first of its fence; otherwise it is left out.
+//! returned. It proves nothing else, because the highest fence never falls. Let E(T) be the
+//! earliest instant at which fence T can be the highest. It is the later of these two:
+//! - The greatest s among the clusters of all lower fences.
+//! - The earliest call of a write whose cluster can come first among those of fence T. A cluster c
+//!   can come first if no other cluster v of that fence has f_v < s_c.
+//!
+//! The rejection is legal if and only if some fence T > t has E(T) before the rejected write's
+//! return. Starting T as early as E(T) delays nothing, because all lower fences must have finished
+//! by then. A write of unknown outcome that nobody read may serve as the first write of its fence.
+//! Otherwise such a write is left out.
 
 use std::collections::BTreeMap;
 

@@ -1,28 +1,33 @@
 //! The general linearizability checker. It searches for a legal order of the operations, and works
 //! for any model and any history, unlike the specialised checkers in `fast/`.
 //!
-//! Events are processed in order. The frontier is the set of all configurations that explain the
-//! history so far. A configuration is a state, plus the pending and optional (unknown) operations
-//! that have taken effect. An operation takes effect only when a return forces it (just-in-time
-//! linearization, Lowe 2017): if it has not taken effect by its own return, the search tries every
-//! sequence of pending operations that ends with it. The memo is keyed on (event, pending mask,
-//! state) as in FPTLin (Lee & Mathur, PLDI 2026), so its size depends on the concurrency and not on
-//! the length of the history.
+//! Events are processed in order. An operation is *pending* between its call and its return, and
+//! *optional* if its outcome is unknown. A *configuration* is a state of the model, plus the
+//! pending and optional operations that have taken effect. The *frontier* is the set of all
+//! configurations that explain the history so far.
+//!
+//! An operation takes effect only when a return forces it (just-in-time linearization, Lowe 2017):
+//! if it has not taken effect by its own return, the search tries every sequence of pending
+//! operations that ends with it. To avoid repeating work, the search remembers what it has visited,
+//! keyed on (event, bit mask of pending operations, state) as in FPTLin (Lee & Mathur, PLDI 2026).
+//! The size of this memo depends on the concurrency and not on the length of the history.
 //!
 //! These rules keep frontiers small, and none of them loses a solution:
 //! - A pending read is applied as soon as the state allows it, because it changes nothing.
 //! - A configuration is dropped if an otherwise equal one used only a subset of its optional
 //!   operations. Equal optional operations are counted, not told apart.
-//! - Once an overwriting operation takes effect, every pending overwriting operation is *free*: it
-//!   can be placed just before that one, unobserved (see [`config`]).
+//! - An *overwriting* operation, such as a plain write, is legal in every state and replaces it.
+//!   Once one takes effect, every other pending one is *free*: it can be placed just before the one
+//!   that took effect, where nothing observes it (see [`config`]).
 //! - Two overwriting operations are never tried in a row without an observation between them,
 //!   because the first is already free.
 //! - A state that cannot lead to the result of a future read is dropped (see [`guide`]).
 //!
-//! The search starts with a truncated frontier. Any configuration that reaches the end proves
-//! linearizability. If a truncated frontier becomes empty, the search backtracks and retries with a
-//! wider one, going further back each time. Finally it restarts from the last complete frontier and
-//! omits nothing. Only a complete frontier that becomes empty proves a violation.
+//! For speed, the search at first truncates the frontier to a limited number of configurations. Any
+//! configuration that reaches the end proves linearizability. If a truncated frontier becomes
+//! empty, the search backtracks and retries with a wider one, going further back each time. Finally
+//! it restarts from the last complete frontier and omits nothing. Only a complete frontier that
+//! becomes empty proves a violation.
 
 mod bounds;
 mod config;

@@ -1,5 +1,8 @@
-//! Records the requests and responses that pass through a proxy, and recognises the request at
-//! which the proxy must stop the traffic.
+//! Records the requests and responses that pass through a proxy.
+//!
+//! To disturb one request, for example by delaying it, a test case names that request in advance.
+//! This is called setting a *trap*. This module recognises the request when it arrives, so that the
+//! proxy can stop the traffic before the server gets it, or before the client gets its response.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};

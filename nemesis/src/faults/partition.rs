@@ -1,10 +1,12 @@
 //! Cuts links with a dedicated nftables table in the targets' network namespaces.
 //!
-//! With `drop`, the receiver drops the other side's packets. With `reset`, outgoing packets are
-//! rejected with a TCP reset, so both ends notice at once.
+//! The parameter `how` decides what happens on a cut link. With `drop`, the receiver drops the
+//! other side's packets. With `reset`, outgoing packets are rejected with a TCP reset, so both ends
+//! notice at once.
 //!
-//! Verified with datagrams that arrive before the fault, are lost during it, and arrive after
-//! healing. Each namespace's rules must also be identical before and after.
+//! The fault is verified by sending datagrams over the cut links. They must arrive before the
+//! fault, be lost during it, and arrive again after healing. Healing must also leave each
+//! namespace's firewall rules as they were before the fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

@@ -9,8 +9,8 @@
 //!
 //! Indexes start at 0, and progress is expressed as a *length*: a commit of 3 means that entries 0,
 //! 1 and 2 are committed. A message that makes a promise, such as a vote, is sent only after all
-//! earlier writes are durable. A replica's own vote and a leader's own copy of an entry follow the
-//! same rule, as messages to itself.
+//! earlier writes are durable. A candidate's vote for itself and a leader's acknowledgement of its
+//! own entry are messages from the replica to itself, so they too count only once durable.
 
 mod election;
 mod follower;

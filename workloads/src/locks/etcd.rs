@@ -1,9 +1,10 @@
 //! A lock client for etcd, which uses etcd's own lock service. Each acquire queues a key that is
 //! attached to an etcd lease. The fencing token is the key's create revision.
 //!
-//! A lease is used for one acquire and its grant at a time, so revoking a waiter's lease cannot
-//! affect another lock of the same client. A lease is reused only after a successful release. After
-//! any other outcome nothing keeps it alive, so any key that is still attached expires with it.
+//! Revoking a lease deletes all of its keys, and a waiter that gives up revokes its lease. To keep
+//! that from affecting the client's other locks, a lease serves only one acquire or grant at a
+//! time. It is reused only after a successful release. After any other outcome the client stops
+//! renewing the lease, so any key that is still attached expires with it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

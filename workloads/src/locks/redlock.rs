@@ -3,9 +3,11 @@
 //! masters at once with a short timeout, and needs a majority. The elapsed time and an allowance
 //! for clock drift are subtracted from the lease. A release goes to all masters.
 //!
-//! Redlock has no fencing token. The parameter `counter` (default false) derives one as the highest
-//! counter among the granting masters, but two majorities need not agree on its order. The other
-//! parameters are `node_timeout_ms` (50), `drift_percent` (1.0), `drift_ms` (2) and `retry_ms`.
+//! Redlock has no fencing token, but each master counts its own grants of a lock. With the
+//! parameter `counter` (default false), the token is the highest count among the granting masters.
+//! Two grants can come from different majorities, so the later one need not get a higher token. The
+//! other parameters are `node_timeout_ms` (50), `drift_percent` (1.0), `drift_ms` (2) and
+//! `retry_ms`.
 
 use std::fmt;
 use std::time::{Duration, Instant};

@@ -1,8 +1,9 @@
 //! A store in PostgreSQL, for the data that a lock protects. Each operation is one transaction that
 //! checks its fencing token with `UPDATE … WHERE highest <= token` and appends to an operation log.
 //!
-//! It takes the connection's parameters and two more. With `raise_on_read` (default true), reads
-//! raise the highest token too. With `cas` (default false), a write ignores its token, and is
+//! `highest` is the highest token that the key has accepted. Besides the connection's parameters,
+//! such as `user` and `dbname`, the store has two of its own. With `raise_on_read` (default true),
+//! reads raise `highest` too. With `cas` (default false), a write ignores its token, and is
 //! accepted only if the stored value is still the one that the client read (`prev`).
 
 use std::sync::Arc;

@@ -1,10 +1,11 @@
 //! `linearizable`: checks a lock's acquires and releases against the model that fits the service's
-//! promises: owner-aware, re-entrant, fenced, shared or semaphore. A leased lock uses the fenced
-//! model whose leases may expire. A leased lock without tokens has no model, because any grant may
-//! have expired.
+//! promises: owner-aware, re-entrant, fenced, shared or semaphore. A lock with a lease uses
+//! `fenced-mutex-leased`, a model in which a grant may expire at any time. If such a lock has no
+//! fencing tokens, no model fits, because any grant may have expired.
 //!
-//! The model's checker runs on its own thread and reads from a channel. It is bounded by states and
-//! never by time, so the verdict is the same on every machine.
+//! The model's checker runs on its own thread and reads the events from a channel. It has a limit
+//! on the number of states that it explores, but no time limit, so the verdict is the same on every
+//! machine.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;

@@ -1,9 +1,12 @@
 //! Uses the store's log to find writes that arrived after another owner's operation.
 //!
-//! A write can be invoked in time and still arrive late, if its worker is paused between its
-//! deadline check and the socket. The history's timestamps cannot show that, but the store's serial
-//! log can. Suppose that the log has an operation under grant B before a write under grant A. B's
-//! client sent nothing before B was returned, so A's write arrived after that.
+//! A write can be invoked in time and still arrive late, if its worker is paused after it checks
+//! the lease's deadline and before it sends the write. The history's timestamps cannot show that,
+//! but the store's log can, because it lists operations in the order of their arrival.
+//!
+//! Suppose that client A holds the lock and then client B does, and the log has an operation of B
+//! before a write of A. B sent that operation only after it had acquired the lock, so A's write
+//! also arrived after B had acquired it.
 
 use std::sync::Arc;
 

@@ -2,9 +2,10 @@
 //! `0-1 granted a fence=7, 2- release a`, owner `a` requests the lock at event 0 and gets token 7
 //! at event 1. Its release at event 2 never returns.
 //!
-//! An operation starts with the indexes of its call and of its response, if it has one. One word
-//! then names both the call and the result. An owner or `field=json` sets its value, and `@k` its
-//! key. Each operation has its own process.
+//! An operation starts with the indexes of its call and of its response, if it has one. The next
+//! word names both the call and the result: `granted` is a successful acquire, and `busy` a refused
+//! one. After that, a bare word is the owner, `field=json` sets another field of the event's value,
+//! and `@k` sets the key to `k`. Each operation has its own process.
 
 use fencepost_checker::explain::Explanation;
 use fencepost_checker::{Engine, Options, Outcome, Report, check_events};

@@ -1,5 +1,6 @@
 //! Saves a finished test case in the folder format of `fencepost run`, so that the same checker can
-//! read it. This module also lists the checks whose violations are only notes in a test.
+//! read it. This module also lists the checks whose violations do not fail a case, because they are
+//! inherent to leases or cost only time. `fencepost test` reports those violations as notes.
 
 use std::io;
 use std::path::Path;

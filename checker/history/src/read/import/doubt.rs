@@ -1,9 +1,9 @@
 //! The last stage of importing application logs: lists other plausible interpretations of the logs.
-//! The logs are refused if one of them changes the verdict.
+//! If any such interpretation changes the verdict, the logs are refused.
 //!
-//! The importer guesses what a field means from its name, and may be wrong. Anything left
-//! unexplained in a line about a lock may be the lock's name, a result, a lease or part of the
-//! client's identity.
+//! The importer guesses what a field means from its name, and may be wrong. For example, a field
+//! that it ignored in a line about a lock may really be the lock's name, a result, a lease or part
+//! of the client's identity.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
