@@ -1,7 +1,8 @@
 //! Keeps commands from replacing files that Fencepost did not write.
 //!
-//! A command checks every path that it will write before it starts any work. Reports are recognised
-//! by their contents, so the signatures here must match the output of every release.
+//! A command checks every path that it will write before it starts any work. It may replace an
+//! earlier report, which it recognises by a *signature*: text such as "Fencepost" in an HTML title.
+//! Any release may have written that report, so the signatures must match every release's output.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};

@@ -1,7 +1,7 @@
 //! The contents of `run.json`: what was run, what the service promises, and how the run ended.
 //!
-//! The harness, the checker and the reports share this type. The file also holds the resolved
-//! scenario, whose type is in the harness.
+//! The harness, the checker and the reports share the `RunFile` type. `run.json` also holds the
+//! resolved scenario, which `RunFile` omits because the scenario's type is in the harness.
 
 use std::collections::BTreeMap;
 

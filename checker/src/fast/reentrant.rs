@@ -4,12 +4,16 @@
 //! An owner's calls are sequential, so the nesting depth after each one is known. The owner
 //! certainly holds the lock from the response to the outermost acquire until the invocation of the
 //! release that brings the depth to zero. These periods are checked as for any lock with owners
-//! (see `cores`), and the calls inside one need no capacity.
+//! (see `cores`). The nested acquires inside a period do not count as further holders.
 //!
-//! A call of unknown outcome makes the depth unknown. The general search decides if an unknown
-//! release precedes another call of its owner, or an unknown acquire precedes a successful release.
-//! Otherwise an unknown acquire is left out, which allows the most orders, and a hold of depth d
-//! can have ended once d unknown releases were called.
+//! A call of unknown outcome makes the depth unknown. This checker therefore leaves the history to
+//! the general search in two cases:
+//!
+//! - An unknown release precedes a successful acquire or release by the same owner.
+//! - An unknown acquire precedes a successful release by the same owner.
+//!
+//! Otherwise an unknown acquire is left out, which allows the most orders. A hold of depth d can
+//! have ended once its owner has called d releases of unknown outcome.
 //!
 //! The tokens of outermost grants must increase as in `fenced`. A re-entrant grant keeps its token
 //! or, with the model's option `raise`, gets one above the owner's last. No other owner's token may

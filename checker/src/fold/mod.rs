@@ -2,22 +2,23 @@
 //! open operations, the grants and when their leases may end, the grants that workers provably
 //! believe they hold, and the active faults. All checks and the report use this one state.
 //!
+//! To bound its memory, the fold keeps only the open operations and grants, plus the last `PAST`
+//! ended grants of each key. It forgets older grants, which are then never used as evidence of a
+//! violation.
+//!
 //! Pass the events to [`Fold::step`] in history order. It updates the state, and returns a [`Seen`]
 //! that describes the event. A caller that needs the past as well, for example to draw it, can
 //! collect these:
 //!
-//! - Holds: [`Seen::granted`] starts one, and renewals and its end change it later.
-//!   [`Seen::forgotten`] returns its final form when the fold drops it. [`Fold::grants`] has the
-//!   rest at the end.
+//! - Grants: [`Seen::granted`] reports a new grant, which changes later if it is renewed or ends.
+//!   [`Seen::forgotten`] has its final form when the fold forgets it. After the last event,
+//!   [`Fold::grants`] has the grants that were not forgotten.
 //! - Operations: [`What::Done`] is a completed one, with its invocation and the grant that it
 //!   named. [`Fold::open_ops`] has those without a response at the end.
 //! - Faults: [`Fold::faults`] keeps all of them, each with its [`Fault::span`]. A pause is a fault
 //!   whose kind [stops](fencepost_history::FaultKind::stops).
 //!
 //! The store records its operations in a separate log, which [`crate::store`] reads.
-//!
-//! Memory is bounded by the open operations and grants, plus the last `PAST` ended grants of each
-//! key. A forgotten grant is never used as evidence of a violation.
 //!
 //! ```
 //! use fencepost_checker::fold::{End, Fold};

@@ -1,7 +1,9 @@
 //! Determines which of a scenario's faults are possible on the run's servers. For example, a server
 //! that is known only by its address cannot be killed unless its system file has commands to kill
-//! and start it. An impossible fault is an error, except in a `mix` that has another choice. This
-//! module does no I/O.
+//! and start it. This module does no I/O.
+//!
+//! An impossible fault is an error, except in a `mix`, which is a list of faults to draw from at
+//! random. There the fault is removed from the list, and only an empty list is an error.
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;

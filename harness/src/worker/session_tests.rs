@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
-//! A session against a worker whose every line the test writes.
+//! Tests `Session`, the controller's side of the worker protocol. No worker process runs: each test
+//! plays the worker, by reading the requests from one pipe and writing responses to another.
 
 use std::io::{PipeReader, PipeWriter, Read, Write};
 

@@ -1,6 +1,9 @@
 //! Tests that each language's worker kit tolerates an awkward lock client. The client prints to
 //! standard output, which the worker protocol also uses, and lets a holder acquire its lock again.
-//! Each such test replaces the worker of `fencepost init` with one from `tests/workers/noisy/`.
+//! The test for each language runs `fencepost init`, and replaces the generated worker with one
+//! from `tests/workers/noisy/`.
+//!
+//! Two further tests cover a lock without a server, and a system file that names no lock client.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

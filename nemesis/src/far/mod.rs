@@ -2,9 +2,9 @@
 //! agent (`fencepost agent`), which runs the same fault code as a local run. It also sends and
 //! receives test traffic for other machines, so that they can verify network faults.
 //!
-//! `agent` has the connection and `ask` the messages. `shares` is the controller's side of a fault,
-//! and `station` is the agent's side. The harness opens and authenticates connections through
-//! [`Dial`].
+//! `agent.rs` connects to an agent, and `ask.rs` defines the messages on that connection.
+//! `shares.rs` is the controller's side of a fault, and `station.rs` is the agent's side. The
+//! harness opens and authenticates connections through [`Dial`].
 
 mod agent;
 pub(crate) mod ask;

@@ -1,9 +1,10 @@
 //! Verifies the `clock` fault by reading a process's clocks as the process sees them. It uses
 //! ptrace to make the process call the time function in its own vDSO.
 //!
-//! A short-lived child does the tracing. If this process were the tracer, its `waitpid` on a node
-//! or worker would report the ptrace stops as exits. The child of a multithreaded process may call
-//! only async-signal-safe functions, so it makes plain system calls and does not allocate.
+//! Fencepost forks a short-lived child to do the tracing. If Fencepost itself were the tracer, its
+//! `waitpid` on a node or worker would report the ptrace stops as exits. The child of a
+//! multithreaded process may call only async-signal-safe functions, so it makes plain system calls
+//! and does not allocate.
 
 use std::fs::File;
 use std::io::Read;

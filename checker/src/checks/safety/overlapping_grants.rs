@@ -1,8 +1,9 @@
 //! Detects grants that the service provably made at the same time.
 //!
 //! A grant is made at an unknown instant between its request and its response. Its lease then lasts
-//! until its earliest expiry, unless it is released or lost. Let B be the grant that is returned
-//! last. The leases of A and B overlap, whatever the instants were, if both of these are true:
+//! until its earliest expiry, unless it is released or lost. Take two grants of one lock, A and B,
+//! of which B is returned last. Their leases overlap, whatever the instants were, if both of these
+//! are true:
 //!
 //! - B was returned while A was provably held.
 //! - A was returned before the earliest expiry of B.

@@ -3,10 +3,17 @@
 //!
 //! An action is complete when the driver has recorded evidence that it took place. Each variant's
 //! comment states that evidence. For example, the case `release/2/delay-past-lease` delays the
-//! second request of a release until client B has taken the lock. Its actions are:
+//! second request of client A's release until client B has taken the lock. Its actions are:
 //!
 //! ```text
-//! Regain, Start(Release), Hold(request 2), TakeOver(B), Deliver, Finish, Probe, …
+//! Regain            A gets the lock, with most of its lease left.
+//! Start(Release)    A begins to release it.
+//! Hold(request 2)   The proxy holds back the second request of the release.
+//! TakeOver(B)       B keeps trying until it holds the lock.
+//! Deliver           The proxy delivers the delayed request.
+//! Finish            A's release returns.
+//! Probe             Rivals try for the lock, and should be refused because B holds it.
+//! …
 //! ```
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Measures for how long each fault prevented all grants. The report of a run and the figures of a
-//! batch share this definition of an outage.
+//! Measures each fault's *outage*: the longest gap between two consecutive grants, of any lock,
+//! that overlaps the fault. The report of a run and the figures of a batch share this definition.
 
 use fencepost_checker::fold::{Fault, Recovery};
 

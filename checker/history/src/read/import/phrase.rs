@@ -1,7 +1,8 @@
 //! Recognises lock operations and their results in log text, such as "lock acquired" or "success".
 //!
 //! A grant or a release is understood only if every word of its clause is known. "lock already
-//! acquired" is therefore not taken for a grant. A refusal has no effect, so it may have any words.
+//! acquired" is therefore not taken for a grant. A refused acquire does not change who holds the
+//! lock, so it is recognised even if some of its words are unknown.
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};

@@ -1,6 +1,7 @@
 //! Delays a response by almost half a lease, and then blocks all further requests, so that the
 //! client cannot renew. This exposes a client that counts its lease from the response instead of
-//! the request. The delay is short so that the response still comes within the client's timeout.
+//! the request. The delay stays below half a lease so that the response still comes within the
+//! client's timeout.
 
 use super::api::*;
 
