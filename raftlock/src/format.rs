@@ -1,10 +1,12 @@
 //! Tracks the version of raftlock's data format, so that a cluster can be upgraded one replica at a
 //! time. One version number covers the log, snapshots, backups and messages between replicas.
 //!
-//! A release opens the data directories and backups of every released format. It talks only to
-//! peers that support its own format or the previous one. A cluster keeps using its *active* format
-//! until every replica supports the next one and an administrator raises it. That adds an entry to
-//! each group's log, and only later entries may use the new format.
+//! A release opens the data directories and backups of every released format. If its newest format
+//! is N, it talks only to peers that support format N or N − 1.
+//!
+//! A cluster keeps using its *active* format until every replica supports the next format and an
+//! administrator activates that one. The activation adds an entry to each Raft group's log, and
+//! only later entries may use the new format.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -2,25 +2,27 @@
 //! is only the number of permits taken. It lets each operation take effect as late as possible, and
 //! the rest of this comment shows why no other order needs to be tried.
 //!
-//! Let a(t) and r(t) be the acquires and releases linearized by time t. An
-//! operation is interchangeable with any other of its kind, so a history is
-//! linearizable iff there are step functions a, r with 0 ≤ a − r ≤ permits,
-//! never more than were called, and never fewer than must have returned: a
-//! schedule of equal unit jobs with deadlines. Such a set of functions is
-//! closed under pointwise minimum, so if it is not empty it has a least member,
-//! and that is the schedule which linearizes an operation only when its return
-//! forces it. If the forced operation is not possible (acquire at a full lock,
-//! release of a free one), every schedule must have had one more operation of
-//! the other kind by now; jobs of one kind are equal but for their deadlines,
-//! so taking the pending one with the earliest deadline is never worse
-//! (exchange argument). If none is pending, there is no schedule: violated.
-//! An operation that never returned has no deadline and is taken last, and only
-//! if it is needed; that is all that an unknown outcome means here.
+//! A *schedule* gives each operation an instant between its call and its return, so the return is
+//! the operation's deadline. Let a(t) and r(t) count the acquires and releases that have taken
+//! effect by time t. Only these counts matter, because operations of one kind are interchangeable.
+//! A history is linearizable if and only if some schedule keeps 0 ≤ a − r ≤ permits at all times.
 //!
-//! With one permit, "busy" and "held?" responses force operations in the same way: a pending read
-//! is satisfied as soon as the state is the one that it saw, and if its return comes first, one
-//! more operation is forced. For more permits the number of forced operations is not determined,
-//! and the search decides.
+//! The pointwise minimum of the counts of two valid schedules is valid too. So if any schedule is
+//! valid, there is a latest one, in which an operation takes effect only when a return forces it.
+//! The checker builds that schedule:
+//!
+//! - When an operation returns, it takes effect unless it already has.
+//! - That is impossible for an acquire of a full lock or a release of a free one. Every schedule
+//!   then needs one more operation of the other kind first. The checker takes the pending one with
+//!   the earliest deadline. No other choice is better, because they differ only in their deadlines.
+//! - If no such operation is pending, no schedule is valid, and the history is not linearizable.
+//!
+//! An operation with an unknown outcome has no deadline. It is taken last, and only if needed.
+//!
+//! A "busy" response to an acquire and a response to "held?" are reads of the state. With one
+//! permit, a pending read is satisfied as soon as the state is the one that it saw. If the read
+//! returns before that, it forces one acquire or release. With more permits, a read does not
+//! determine how many operations it forces, so the general checker in `search/` decides instead.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -2,23 +2,28 @@
 //! distinct, so that each read identifies its write. The method (Gibbons & Korach 1997) gives each
 //! value an interval of time, its *zone*, and looks for zones that conflict.
 //!
-//! Group each write with the reads of its value: a cluster. In any legal order
-//! a cluster is contiguous. With f = least return and s = greatest call in it,
-//! cluster u must come before v if f_u < s_v, for then some operation of u
-//! precedes one of v. So two clusters with f_u < s_v and f_v < s_u are a
-//! violation, as is a read that returned before its write was called, or that
-//! saw what nobody wrote. If there is none of these, the clusters can be ordered:
-//! call f < s a forward zone [f, s], s ≤ f a backward one [s, f]. Two forward
-//! zones cannot overlap (that is f_u < s_v and f_v < s_u), and no backward zone
-//! lies inside a forward one (the same two inequalities). So each backward zone
-//! has an instant that no forward zone covers: put its whole cluster there, and
-//! each forward cluster over its zone. Every operation of a cluster spans the
-//! instant, or meets the zone, at which it is put, so this order of clusters
-//! keeps real time. Within a cluster: the write, then the reads by call.
+//! A *cluster* is a write together with the reads of its value. In any legal order, the operations
+//! of a cluster are contiguous. Let f be the earliest return in a cluster, and s its latest call.
+//! If f_u < s_v, an operation of cluster u returned before one of cluster v was called, so u must
+//! come before v. The history is therefore not linearizable if:
 //!
-//! The initial value is a cluster whose write returned before everything. An
-//! unknown write that nobody read is left out; one that was read is a write
-//! that returns at infinity, so that only its reads bound f.
+//! - two different clusters must each come before the other (f_u < s_v and f_v < s_u),
+//! - a read returned before its write was called, or
+//! - a read saw a value that nobody wrote.
+//!
+//! A cluster's zone is the interval between f and s. It is a *forward* zone if f < s, and a
+//! *backward* zone otherwise. Two clusters must each come before the other exactly if their forward
+//! zones overlap, or if the backward zone of one lies inside the forward zone of the other.
+//!
+//! If the history has none of these violations, a legal order exists. Each backward zone has an
+//! instant that no forward zone covers, so put its whole cluster at that instant. Spread each other
+//! cluster over its forward zone. Within a cluster, put the write first, then the reads in the
+//! order of their calls. This order respects real time, because every operation was in progress at
+//! its cluster's instant, or during part of its cluster's forward zone.
+//!
+//! The initial value is a cluster whose write returned before everything else. A write with an
+//! unknown outcome is left out if nobody read its value. Otherwise it counts as returning at
+//! infinity, so that only its reads determine f.
 
 use hashbrown::{HashMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! Tests the local host with real processes. It must behave the same as root, as an unprivileged
-//! user, and without namespaces.
+//! Tests the local host with real processes. The tests must pass whether they are run by root, by
+//! an unprivileged user, or on a machine without namespaces.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

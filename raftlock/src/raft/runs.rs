@@ -1,8 +1,9 @@
 //! Detects that a replica's data directory was rolled back, for example to an old copy.
 //!
-//! A replica numbers its log flushes, and each run of its process continues from the last number on
-//! disk. If one run reached flush 900 and the next started at 700, the directory was rolled back
-//! between them.
+//! A replica numbers its log flushes, and reports the latest number to the other replicas. Each
+//! *run* of its process, from a start to an exit, continues from the last number on disk. If the
+//! other replicas remember that one run reached flush 900, and the next run starts at 700, the
+//! directory was rolled back between the two runs.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Feeds a run's history and the store's log (`store.jsonl`) to the code that collects data for the
-//! report. If the run is checked first, the data is collected while the checker reads these files,
-//! which saves a pass over them. Otherwise this module reads them itself.
+//! report. If one command both checks a run and renders its report, the data is collected while the
+//! checker reads these files, which saves a pass over them. Otherwise this module reads the files.
 
 use std::path::Path;
 

@@ -1,8 +1,9 @@
 //! The stores that a lock protects. Each has one file, and one line in [`STORES`].
 //!
-//! A fenced store accepts an operation if its token is at least the highest that it has accepted
-//! for that key. An accepted write or add raises that token, and by default so does a read. An
-//! operation without a token cannot be checked, and is accepted.
+//! A fenced store remembers the highest fencing token for each key, and rejects an operation with a
+//! lower token. When it accepts a write or an addition to a set, that operation's token becomes the
+//! highest. By default, so does the token of a read. An operation without a token cannot be
+//! checked, and is accepted.
 
 mod etcd;
 mod none;

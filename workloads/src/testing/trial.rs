@@ -1,4 +1,4 @@
-//! The tests that every store implementation must pass.
+//! The tests that the Redis, PostgreSQL and etcd stores share, with fencing and without it.
 
 use serde_json::Value;
 

@@ -4,8 +4,9 @@
 //! deadline. The deadline is the send time of the last successful acquire or renewal, plus the
 //! granted TTL, minus a margin. Only this process's monotonic clock is used.
 //!
-//! With a grace period, a grant past its deadline is *in jeopardy*. It is neither claimed nor used,
-//! but is still renewed, and is held again if that succeeds (Burrows, The Chubby lock service,
+//! If a grace period is configured, a grant is *in jeopardy* for that long after its deadline. The
+//! worker then neither uses the grant nor reports it to the controller as held. It keeps trying to
+//! renew the grant, and holds it again if a renewal succeeds (Burrows, The Chubby lock service,
 //! section 2.8).
 
 use std::sync::Arc;

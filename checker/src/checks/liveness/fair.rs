@@ -1,11 +1,11 @@
 //! `fair`: if the service promises FIFO order, waiters are granted the lock in the order in which
-//! they queued. The check is violated if a waiter is overtaken while neither client is under a
-//! fault, or if a wake-up is lost.
+//! they queued. The check is violated if a waiter is overtaken, or if its wake-up after a release
+//! is lost. Both are excused if any fault may have been active during the wait.
 //!
-//! Responses from two workers can be read in either order. A waiter therefore counts as earlier
-//! only if its `queued` response was read before the other's acquire was invoked. It keeps its
-//! place only until its wait ends: the service may then drop it, and a repeated request gets a new
-//! place.
+//! The controller can read the responses of two workers in either order. Waiter A therefore counts
+//! as ahead of client B only if A's `queued` response was read before B's acquire was invoked. A
+//! keeps its place only until its wait times out. The service may then drop A from the queue, and a
+//! repeated request gets a new place.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! `servers-run-on`: violated if a server exited, and neither a fault nor the run stopped it.
+//! `servers-run-on`: violated if a server exited, and neither a fault nor the harness stopped it.
+//! No other check notices such an exit while a majority of the servers keeps serving.
 //!
-//! No other check notices this while a majority keeps serving. Some faults can make a server exit,
-//! such as a full disk or lost writes. Their events have `may_end`, and any later exit of their
-//! target is excused.
+//! Some faults, such as a full disk or lost writes, can make a server exit as a side effect. The
+//! history marks such a fault with the field `may_end`, and any later exit of a server that the
+//! fault targeted is excused.
 
 use std::sync::Arc;
 

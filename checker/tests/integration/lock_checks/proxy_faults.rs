@@ -1,6 +1,6 @@
-//! Tests the checks under the faults that `fencepost test` injects through a proxy. A proxy delays
-//! or drops requests, but the client can still read its clock. A client that claims to hold a lock
-//! after its lease expired is therefore still to blame.
+//! Tests the checks under the faults that `fencepost test` injects through a proxy. The proxy only
+//! delays or drops traffic, so the client keeps running and can tell from its clock when its lease
+//! expires. If the client claims to hold the lock after that, the checks blame the client.
 
 use fencepost_checker::checks::{DOUBLE_HOLDER_CLIENT as CLIENT, DOUBLE_HOLDER_LIMIT as LIMIT};
 use fencepost_history::body::Body;

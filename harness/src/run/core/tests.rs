@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-//! The core against workers that are threads of the test.
+//! Tests the event loop of `fencepost run` against fake workers that run as threads of the test.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -1,5 +1,6 @@
 //! Tests that `fencepost check` reads the default line formats of loggers and log collectors
-//! without options, and that no other format gives the opposite of the true verdict.
+//! without options. It may refuse a log in another format, but must never report a correct lock as
+//! broken, or a broken lock as correct.
 
 use fencepost_testkit::Rng;
 

@@ -1,6 +1,6 @@
-//! Looks at the first records of a file, so that `fencepost check` can choose how to read it. The
-//! streaming [`Reader`](crate::Reader) needs little memory, but a file with a format or fields that
-//! it would misread must go to the importer for application logs.
+//! Looks at the first records of a file, so that `fencepost check` can choose between two ways to
+//! read it. The streaming [`Reader`](crate::Reader) needs little memory, but it would misread some
+//! formats and fields. A file that has one of those must go to the importer for application logs.
 
 use std::sync::Arc;
 

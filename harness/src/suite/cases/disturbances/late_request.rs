@@ -1,5 +1,6 @@
-//! Resets the connection of a release request, and delivers the request after the client has
-//! acquired the lock again. This exposes a release that can free the same client's later hold.
+//! The proxy holds back a request of a release and resets the client's side of the connection. It
+//! delivers the request to the server after the client has acquired the lock again. This exposes a
+//! release that can free the same client's later hold.
 
 use super::api::*;
 
