@@ -1,5 +1,5 @@
-//! Converts a parameter that is written with a unit into the number that its name implies. For
-//! example, `delay_ms = "1.5s"` becomes `delay_ms = 1500`. Sizes are converted in the same way.
+//! Converts a parameter's value into a plain number, in the unit that ends the parameter's name.
+//! For example, `delay_ms = "1.5s"` becomes `delay_ms = 1500`. Sizes are converted in the same way.
 
 use fencepost_history::units;
 use serde_json::{Map, Value};

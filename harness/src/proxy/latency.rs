@@ -1,4 +1,5 @@
-//! Measures the time that the proxy adds to a request.
+//! The benchmark behind `fencepost proxy-latency`. It measures the time that the proxy adds to a
+//! request, against a stub server that responds at once.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

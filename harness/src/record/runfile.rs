@@ -1,4 +1,4 @@
-//! Writes `run.json`, which has the settings that are needed to check or repeat a run.
+//! Builds and writes `run.json`, which has the settings that are needed to check or repeat a run.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,6 +1,7 @@
-//! The promises of the lock under test. The worker's declarations override those of the service,
-//! and the scenario overrides both. The result determines which checks apply and which requests the
-//! load sends.
+//! Tracks the guarantees of the lock under test, such as leases or fencing tokens, as the workers
+//! declare them during a run. They determine which checks apply and which requests the load sends.
+//! It is an error if two workers disagree, or if the scenario needs a guarantee that the lock
+//! lacks.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
