@@ -62,6 +62,16 @@ fn a_takeover_on_s3_needs_its_condition() {
 }
 
 #[test]
+#[ignore = "needs python3 and minio"]
+fn a_lock_that_relies_on_synchronised_clocks_passes_with_a_note() {
+    require(&["python3", "minio"]);
+    let out = run("test --system s3 --case clock-ahead");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let note = "A skewed wall clock broke the lock";
+    assert!(stdout(&out).contains(note), "{}", told(&out));
+}
+
+#[test]
 #[ignore = "needs python3, curl, minio and weed"]
 fn a_conditional_delete_is_unsafe_on_minio_only() {
     require(&["python3", "curl", "minio", "weed"]);

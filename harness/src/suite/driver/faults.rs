@@ -110,8 +110,12 @@ impl Driver {
         lengths.max().unwrap_or_default()
     }
 
-    /// Whether a fault on its holder or on the servers may have ended this grant.
+    /// Whether a fault on its holder or on the servers may have ended this grant. If the lock
+    /// relies on synchronised clocks, a skewed client may also take it from any holder.
     pub(super) fn is_disturbed(&self, grant: &Grant) -> bool {
+        if self.lock.synchronised_clocks && self.skew.lock().is_some() {
+            return true;
+        }
         let hits_holder = |id: &ProcId| matches!(id, ProcId::Node(_)) || *id == target(grant.actor);
         self.faults.iter().any(|fault| {
             let is_recent = |end| grant.granted < end + self.lock.expiry();
