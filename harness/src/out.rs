@@ -2,8 +2,8 @@
 //!
 //! `fencepost check … | head` closes the pipe early, and the standard print macros would then
 //! panic. This crate replaces them with macros that discard the rest of the output, so the exit
-//! code is still the verdict's. They also escape terminal control codes, which names from other
-//! sources may contain.
+//! code is still the verdict's. The replacements also escape terminal control codes, because a name
+//! that comes from outside Fencepost may contain them.
 
 use std::fmt::Arguments;
 use std::io::Write;

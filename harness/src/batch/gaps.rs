@@ -1,4 +1,4 @@
-//! Measures from a run's history how long faults kept the service from granting locks.
+//! Reads a run's history, and measures for how long the faults stopped the service granting locks.
 
 use std::path::Path;
 

@@ -2,7 +2,8 @@
 //! recognise them in responses.
 //!
 //! A run reaches such a server at another address, through the forwarder in `relay.rs`. The server
-//! still uses its real name when it tells a client where to connect, and the proxy must replace it.
+//! still uses its real name when it tells a client where to connect, and the proxy must replace
+//! that name.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 

@@ -1,8 +1,9 @@
 //! The lock services: their servers, readiness checks, promises and capabilities. A service is
 //! either a module with an entry in [`SYSTEMS`], or a file in `scenarios/systems/`.
 //!
-//! A system never names a host: it describes its nodes by [`NodeSpec`](crate::host::NodeSpec)s and
-//! reaches them by the addresses of a [`Site`](crate::host::Site).
+//! A service does not depend on where it runs, such as locally or in Docker. It describes its nodes
+//! by [`NodeSpec`](crate::host::NodeSpec)s and reaches them by the addresses of a
+//! [`Site`](crate::host::Site).
 
 mod api;
 mod cluster;

@@ -1,5 +1,6 @@
-//! The testbed that all commands which test a lock share: a host, its servers and the reference
-//! store. `run` and `suite` both drive it, and differ only in who decides what happens next.
+//! The testbed: a host, its servers and the reference store. Every command that tests a lock uses
+//! it. `run/` and `suite/` differ only in what drives it: a load and a fault schedule, or the cases
+//! of `fencepost test`.
 
 mod error;
 pub(crate) mod network;

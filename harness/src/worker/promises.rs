@@ -1,6 +1,6 @@
 //! Reads two promises that a worker can declare only for `fencepost test`: `synchronised_clocks`
-//! and `waits`. A new field would break users of the public type `Promises`, so these two are
-//! removed from the worker's response to `init` before it is parsed.
+//! and `waits`. Adding them to the public type `Promises` would break its users, so this module
+//! removes both from the worker's response to `init` before the rest is parsed.
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TestPromises {

@@ -1,6 +1,6 @@
-//! The state and I/O of the FUSE file system that injects disk faults. It checks each read, write
-//! and fsync against the active fault [`Rules`], which may delay or fail it, and performs it on the
-//! underlying directory unless it is to fail.
+//! The state and I/O of the FUSE file system that injects disk faults. The active fault [`Rules`]
+//! may delay or fail each read, write and fsync. Unless a rule fails the operation, it is performed
+//! on the underlying directory.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes, Permissions};

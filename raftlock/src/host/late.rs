@@ -1,6 +1,6 @@
-//! Wakes sleeping tasks from a background thread after the system's monotonic clock has been set
-//! back. tokio treats every time that it has already seen as past, so its own timers are useless
-//! until the clock catches up.
+//! A background thread that wakes sleeping tasks after the system's monotonic clock has been set
+//! back. tokio's own timers are useless until the clock catches up, because tokio treats a deadline
+//! as passed if the clock has ever reached it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

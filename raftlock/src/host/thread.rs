@@ -1,9 +1,9 @@
 //! Runs a node's async tasks, by default on one thread. Network I/O, Raft, the state machines and
 //! short disk syncs take turns on it, so no other thread has to be woken between them.
 //!
-//! A sync blocks, so the thread leaves its async runtime to do one, which suspends the tasks. A
-//! disk can stall at any time, but Raft's heartbeats must continue. If a sync takes too long, a
-//! standby thread therefore drives the runtime until the sync returns.
+//! Syncing the disk is a blocking call, so the thread leaves its runtime for it, and the tasks
+//! wait. A disk can stall at any time, but Raft's heartbeats must continue. If the call takes too
+//! long, a standby thread therefore drives the runtime until the call returns.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};

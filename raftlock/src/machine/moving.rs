@@ -1,5 +1,6 @@
 //! Moves locks between Raft groups when their bucket (a hash partition of the lock names) is
-//! reassigned. The old group stops serving and exports the locks, and the new group imports them.
+//! reassigned. The old group stops serving those locks and exports them, and the new group imports
+//! them.
 //!
 //! Grants move with their bucket, but the holder's session (its lease) stays in its *home group*,
 //! the group that opened it and gets its keepalives. The new group records that session as a

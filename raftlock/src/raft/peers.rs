@@ -3,8 +3,8 @@
 //! A replica whose data directory was lost or rolled back has forgotten votes and entries that it
 //! acknowledged, so admitting it could lose grants. Each directory therefore has a random id, its
 //! *incarnation*, and a count of log flushes that only increases. Peers remember and exchange both,
-//! and reject a replica that returns with another incarnation or a lower count. A replica that
-//! learns this about itself stops taking part.
+//! and reject a replica that returns with another incarnation or a lower count. A replica stops
+//! taking part if it learns that its own directory was lost or rolled back.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -4,9 +4,10 @@
 //!
 //! A run starts with three replicas and a few clients that acquire and release locks. Replicas are
 //! killed, stopped and paused, and lose unsynced writes or whole disks. Links are cut and slowed,
-//! and clocks drift and jump. An operator changes members, moves buckets, upgrades and restores.
-//! All faults are then healed, and the service must recover. The harness's checks verify the
-//! history. The same seed always gives the same history, byte for byte.
+//! and clocks drift and jump. An operator changes members, moves locks between Raft groups,
+//! upgrades the data format and restores backups. All faults are then healed, and the service must
+//! recover. The harness's checks verify the history. The same seed always gives the same history,
+//! byte for byte.
 //!
 //! docs/internals/raftlock.md has the commands.
 

@@ -1,7 +1,7 @@
 //! Plots curves over the time of a run as SVG, with the plotters crate.
 //!
-//! plotters supports only fixed colours. Each is a placeholder that is later replaced with a CSS
-//! variable, so plots follow the page's light or dark theme.
+//! plotters supports only fixed colours. This module therefore draws with placeholder colours and
+//! then replaces them with CSS variables, so that plots follow the page's light or dark theme.
 
 use plotters::prelude::*;
 use plotters::style::RGBColor;

@@ -1,5 +1,5 @@
 //! A client of raftlock, the built-in lock service. It uses the HTTP API, except that a waiting
-//! acquire uses a stream, which reports when the request is queued.
+//! acquire uses the WebSocket API, which reports when the request is queued.
 //!
 //! Locks are held under a session. A client has one for each pair of namespace (a lock name's
 //! prefix before `/`) and Raft group (a shard). Renewing a grant sends a keepalive for its session.

@@ -1,4 +1,5 @@
-//! Tests `serves`, which requires a service to keep serving during a fault.
+//! Tests how the `available` check enforces a fault's `serves` setting, which requires the service
+//! to keep responding during that fault.
 
 use fencepost_checker::checks::Results;
 use fencepost_checker::verdict::Verdict;

@@ -1,5 +1,5 @@
-//! Keeps test cases from disturbing any but the first round of a polling loop. A client that waits
-//! for a held lock may poll, and this module removes the repeats from its recorded requests.
+//! Makes test cases disturb only the first round of a polling loop. A client that waits for a held
+//! lock may poll, and this module removes the repeats from that client's recorded requests.
 //!
 //! How often a waiter polls depends on timing. If the later rounds counted, the names of cases
 //! would change from run to run, and a case would often wait for a request that is never sent.

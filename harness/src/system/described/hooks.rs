@@ -1,6 +1,6 @@
-//! Runs the commands in a system file's `[hooks]` table that faults need. They perform the steps
-//! that differ between services, such as finding the leader or transferring leadership. The hooks
-//! `setup` and `serves` are run by `system.rs` instead.
+//! Lets faults run the commands in a system file's `[hooks]` table. These commands perform the
+//! steps that differ between services, such as finding the leader or transferring leadership. The
+//! hooks `setup` and `serves` are run by `system.rs` instead.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,7 @@
-//! The panel with an overview of the whole run, and a zoomable view of any lock and period. The
-//! overview works without JavaScript. `assets/whole.js` draws the zoomable view.
+//! The panel with an overview of the whole run, and a zoomable view of each lock's operations. For
+//! a very large run, that view has only the operations near the violations, or near the start of
+//! the run if there is no violation. The overview works without JavaScript. `assets/whole.js` draws
+//! the zoomable view.
 
 use askama::Template;
 use fencepost_history::F;

@@ -1,5 +1,6 @@
 //! Delays a request or its response until the lease has expired. A late request exposes an owner
-//! check that is not atomic, and a late response exposes a lease that is counted from the response.
+//! check that is not atomic. A late response exposes a client that counts its lease from the
+//! response instead of the request.
 
 use super::api::*;
 
