@@ -13,10 +13,10 @@ use crate::leadership::Leadership;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Details {
-    /// The event that completes the violation.
+    /// The event at which the history first shows the violation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Stamp>,
-    /// The earlier holder comes first, and its rival last.
+    /// The grants involved. The earlier holder's comes first, and its rival's last.
     pub grants: Vec<GrantRecord>,
     /// The operation that caused the violation, if the history has evidence for one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -24,15 +24,15 @@ pub struct Details {
     /// The faults that were active on the servers or on a worker involved, at some time between
     /// the first grant's acquire and `at`.
     pub faults: Vec<FaultRecord>,
-    /// For how long each lock of an election had two leaders, or none. Only `double-holder` has
-    /// this, and it has it even if it is not violated.
+    /// For how long each lock of a leader election had two leaders, or none. Only the
+    /// `double-holder` check fills this in, and it does so even if it finds no violation.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leadership: Vec<Leadership>,
-    /// Only their fencing tokens order the grants, so tokens that were issued out of order would
-    /// explain the history too.
+    /// Whether the order of the grants was inferred from their fencing tokens alone. If so, the
+    /// real bug may instead be that the service issued the tokens out of order.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumes_token_order: bool,
-    /// Which rule of `usable` is violated.
+    /// How the lock stopped working. Only the `usable` check sets this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,
 }
@@ -55,7 +55,7 @@ pub struct GrantRecord {
     pub acquire: Stamp,
     /// The response to the acquire.
     pub granted: Stamp,
-    /// `None` if the lock is held until it is released.
+    /// The bounds on when the lease expires, or `None` if the lock is held until it is released.
     pub lease: Option<LeaseBounds>,
 }
 
@@ -118,7 +118,7 @@ pub struct Culprit {
     pub fence: Option<u64>,
     /// The invocation. For a renewal that a worker made by itself, the last event before it.
     pub invoke: Stamp,
-    /// `None` if no response had arrived.
+    /// The completion, or `None` if no response had arrived.
     pub completion: Option<Stamp>,
 }
 
@@ -156,8 +156,8 @@ pub struct FaultRecord {
     /// Whether it affected the servers or the store, and no worker in particular.
     pub servers: bool,
     pub start: Stamp,
-    /// Whether it took effect after the first grant was requested, and lasted until it was
-    /// returned. Only such a fault can have made a server forget that grant.
+    /// Whether the fault took effect after the violation's first grant was requested, and was not
+    /// healed before that acquire returned. Only such a fault can make a server forget the grant.
     pub after_grant: bool,
     /// Whether it may have kept the first holder from noticing that its lease expired.
     pub hid_expiry: bool,

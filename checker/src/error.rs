@@ -10,10 +10,10 @@ pub enum CheckError {
         line: Option<u64>,
         what: String,
     },
-    /// Reading took too long. The checks report this as an unknown outcome, and never return it.
+    /// Reading the history took too long. Callers get an unknown outcome instead of this error.
     #[error("half of the time limit passed while the history was being read")]
     Late,
-    /// Reading took too much memory. The checks report this as an unknown outcome too.
+    /// Reading took too much memory. Callers get an unknown outcome instead of this error.
     #[error("the memory limit was reached while the history was being read")]
     Full,
     #[error("no model named `{0}`: use one of {names}", names = crate::vocabulary::names())]

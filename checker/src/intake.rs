@@ -67,9 +67,9 @@ pub struct Unjudged {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unread {
-    /// The names of fields.
+    /// The names of the fields that the model ignored.
     pub fields: Vec<String>,
-    /// Whether some value was not a map, so that it had no fields to read.
+    /// Whether a lock model ignored a value that was not a map, such as a token written as just `7`.
     pub has_bare_values: bool,
 }
 

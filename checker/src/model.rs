@@ -6,8 +6,8 @@ use std::fmt::Debug;
 use std::hash::Hash;
 
 /// A sequential specification: an object's initial state, and the effect of each operation. Only
-/// those two methods are required. The hints make the search faster, and their defaults are always
-/// sound.
+/// `initial` and `step` are required. The other methods are hints for the search, and their
+/// defaults are always sound.
 ///
 /// ```
 /// use fencepost_checker::{Model, Options, Outcome, Timed, check};
@@ -69,7 +69,9 @@ pub trait Model: Sync {
         self.overwrites(op)
     }
 
-    /// The part of the state that `op` reads or writes, for models whose parts only grow.
+    /// The number of the part of the state that `op` reads or writes, for models whose parts only
+    /// grow until they are reset. For example, each key of a string store is a part: appends make
+    /// it grow, and a put resets it. The state "b" then precludes a read of "ab" until a put.
     ///
     /// Returning a part is a promise. Once [`Model::precludes`] rules out a read of that part, the
     /// read stays impossible until an operation on the part for which [`Model::resets`] is true
@@ -88,9 +90,9 @@ pub trait Model: Sync {
         false
     }
 
-    /// A representative for all states that differ from `state` only in `part` and rule out every
-    /// future read of that part. Only a reset of the part may lead out of it. `None` if there is no
-    /// such state.
+    /// Returns `state` with `part` replaced by a placeholder that no read accepts, or `None` if the
+    /// model has no placeholder. The search calls this if `state` rules out every future read of
+    /// `part`, to merge such states. Only a reset of the part may replace the placeholder.
     fn fade(&self, _state: &Self::State, _part: u32) -> Option<Self::State> {
         None
     }

@@ -1,8 +1,8 @@
 //! `Timed` is one operation together with the times, or event positions, of its call and its
 //! return. Every linearizability checker takes a list of these as its input.
 
-/// The return stamp of an operation whose outcome is unknown. It may take effect at any time after
-/// its call, or never.
+/// The value of [`Timed::ret`] for an operation whose outcome is unknown. The operation may take
+/// effect at any time after its call, or never.
 pub const NEVER: u64 = u64::MAX;
 
 /// Process of a grant from before the history.
@@ -10,7 +10,7 @@ pub(crate) const BEFORE: u64 = u64::MAX;
 
 /// One operation and the interval in which it took effect.
 ///
-/// `call` and `ret` are event indexes or timestamps. A precedes B if `A.ret < B.call`, so
+/// `call` and `ret` are *stamps*: event indexes or timestamps. A precedes B if `A.ret < B.call`, so
 /// operations that meet at one stamp are concurrent. If `ret` is [`NEVER`], the outcome is unknown
 /// and the operation is *optional*.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -17,7 +17,7 @@ pub enum Outcome {
 pub struct Spent {
     /// A one-line description in lower case.
     pub reason: String,
-    /// The number of configurations explored.
+    /// The number of search states explored. See [`max_states`](crate::Options::max_states).
     pub states: u64,
     pub millis: u64,
     /// The search's estimate of its peak memory, in bytes.
@@ -72,7 +72,8 @@ impl Report {
         self.answered == 0
     }
 
-    /// Replaces a violation that does not stand.
+    /// Clears all violations and sets `outcome`, for use if they turn out to be unproven. Their
+    /// keys then count as `held` if `outcome` is linearizable, and otherwise as `undecided`.
     pub fn withdraw_violations(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Linearizable => self.held += self.violated,

@@ -39,8 +39,8 @@ pub struct CheckResult {
     pub expected: Expected,
     /// The reason for the verdict, as one line in lower case.
     pub reason: String,
-    /// The event indexes of the smallest evidence, in increasing order. It is empty unless the
-    /// check is violated.
+    /// The indexes of the events in the smallest counterexample, in increasing order. The list is
+    /// empty unless the check is violated.
     pub evidence: Vec<u64>,
     /// The evidence as a trace of about six steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

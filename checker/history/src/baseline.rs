@@ -12,7 +12,7 @@ const F: &str = "baseline";
 pub struct Baseline {
     /// The usual time from a release to the grant of a waiter.
     pub handoff_ms: u64,
-    /// How long a refusal of a held lock takes. `None` if the client blocks instead.
+    /// How long an acquire takes to fail if the lock is held. `None` if the client blocks instead.
     pub refusal_ms: Option<u64>,
     /// A holder renews its lease without being asked to.
     pub renews: bool,

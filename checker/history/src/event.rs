@@ -9,7 +9,7 @@ use crate::words;
 /// The type of an event, as in Jepsen.
 ///
 /// `Fail` means that the operation definitely had no effect. `Info` means that its outcome is
-/// unknown: it may take effect at any later time, and its process id is retired.
+/// unknown: it may take effect at any later time, and its process id must not be used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum EventType {
     Invoke,

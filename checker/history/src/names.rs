@@ -18,16 +18,17 @@ pub const OVERDUE: &str = "overdue: ";
 /// The prefix of the name of a fault in which a proxy disturbs a worker's requests.
 pub const PROXY: &str = "proxy:";
 
-/// Faults of a proxy that delay requests briefly, and lose none.
+/// The names of the proxy faults that delay requests briefly, and lose none.
 pub const BRIEF_DELAYS: [&str; 2] = ["proxy:interleave", "proxy:hold"];
 
-/// The fault of a proxy that answers one request with an error.
+/// The name of the fault in which a proxy responds to one request with an error.
 pub const ERROR_REPLY: &str = "proxy:error-reply";
 
-/// The fault of a proxy that leaves a worker a bare majority of the servers.
+/// The name of the fault in which a proxy lets a worker reach only a bare majority of the servers.
 pub const MAJORITY: &str = "proxy:majority";
 
-/// A skew of a worker's wall clock alone. Its monotonic clock still shows when a lease ends.
+/// The name of the fault that skews only a worker's wall clock. The worker's monotonic clock still
+/// shows when a lease ends.
 pub const WALL_CLOCK: &str = "wall-clock";
 
 pub const NEMESIS: &str = "nemesis";

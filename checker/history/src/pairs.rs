@@ -25,7 +25,8 @@ pub struct Open<T> {
 }
 
 /// Matches the invocations and completions in a stream, and rejects events that sequential clients
-/// could not have produced. It stores only the open calls and the ids of retired processes.
+/// could not have produced. It stores only the open calls and the ids of *retired* processes, which
+/// had an operation of unknown outcome and must not invoke again.
 pub struct Pairs<T> {
     open: Calls<T>,
     retired: HashSet<u64, foldhash::fast::FixedState>,

@@ -34,8 +34,8 @@ pub struct RunFile {
     /// Otherwise `system.fence` is only inherited from the service.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fence_declared: bool,
-    /// The number of clients in each worker, including those of `[story]`. Process `p` is client
-    /// `p` modulo their sum.
+    /// The number of clients in each worker, including those of the scenario's `[story]`. Clients
+    /// are numbered across all workers, and process `p` belongs to client `p % total`.
     pub slots: Vec<u32>,
     /// The strictest mode in which locks are acquired.
     pub mode: Mode,
@@ -66,7 +66,9 @@ pub struct RunFile {
     /// The machines of a run that used several, starting with `engine:0`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<MachineFacts>,
-    /// The time at which a lost machine last responded. Later events prove nothing.
+    /// If a machine stopped responding during the run, the time of its last response, in
+    /// nanoseconds since the run began. Later events are not checked, because the outage could
+    /// cause false positives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_until: Option<i64>,
 }
@@ -149,7 +151,7 @@ impl StoreFacts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LeaseFacts {
-    /// `None` if locks have no lease.
+    /// The lease duration, or `None` if locks have no lease.
     #[serde(deserialize_with = "some_ms")]
     pub ttl_ms: Option<u64>,
 }
@@ -263,8 +265,8 @@ impl RunFile {
         self.command.get(1).is_some_and(|word| word == "test")
     }
 
-    /// The safety margin of a lease in nanoseconds, during which the checks do not rely on it. It
-    /// is 1% of the TTL, plus 5 ms, plus the server's granularity.
+    /// The safety margin before a lease's end, in nanoseconds, in which the checks do not rely on
+    /// the lease. It is 1% of the TTL, plus 5 ms, plus the granularity of the server's expiry.
     pub fn margin(&self, ttl_ns: i64) -> i64 {
         ttl_ns / 100 + 5_000_000 + stamp::millis(self.system.granularity_ms)
     }
@@ -285,8 +287,8 @@ impl Facts {
     }
 }
 
-/// Deserializes the valid fields of the object `json` over the defaults in `least`. Also returns
-/// the names of the invalid fields.
+/// Deserializes the object `json`, and takes each missing or invalid field from `least` instead.
+/// Also returns the names of the invalid fields.
 pub fn salvage<T: Serialize + DeserializeOwned>(
     least: T,
     json: &serde_json::Value,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Tracks which known and unknown fields occur in each kind of map.
+/// Counts the unknown fields in a history's maps, and detects probable misspellings of known ones.
 ///
 /// Suppose that an unknown field never occurs together with a known field that other maps of its
 /// kind have. It is then probably a misspelling of that field, and ignoring it would silently lose

@@ -1,4 +1,4 @@
-//! A small JSON-like value that keeps integers exact at 64 bits.
+//! A small JSON-like value that keeps integers of up to 128 bits exact.
 
 use std::sync::Arc;
 

@@ -13,8 +13,8 @@ use crate::options::Options;
 use crate::pair::Keyed;
 use crate::report::{Outcome, Report};
 
-/// Checks operations against a custom model. They may be in any order. If one operation returns at
-/// the stamp at which another is called, the two are concurrent.
+/// Checks whether operations are linearizable under a custom model. They may be listed in any
+/// order. If one operation's `ret` equals another's `call`, the two are concurrent.
 ///
 /// The outcome is unknown if an operation returns before it is called.
 pub fn check<M: Model>(history: &[Timed<M::Op>], model: &M, options: &Options) -> Outcome {

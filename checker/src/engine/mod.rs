@@ -86,7 +86,8 @@ where
     )
 }
 
-/// Like [`check_events`], but takes records. Records of equal rank are concurrent.
+/// Like [`check_events`], but takes the records that a history reader yields. Records with the same
+/// `rank` (position in real time) are concurrent.
 ///
 /// # Errors
 /// As [`check_events`].

@@ -27,16 +27,16 @@ pub struct Explanation {
     pub evidence: Vec<u64>,
     /// The evidence as a trace in words, with one step for each event, in index order.
     pub story: Vec<StoryStep>,
-    /// If the evidence starts in mid-history, the index of the event before it. No known operation
-    /// was open then, so the earlier history matters only through the states in `start`.
+    /// If the evidence starts in mid-history, the index of the event before it. No operation of
+    /// known outcome was pending then, so the states in `start` sum up the earlier history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// The possible states at `from`. The evidence is illegal from each of them.
     ///
-    /// An operation of unknown outcome has taken effect in them only if a response required it.
-    /// Such operations are part of the evidence, and may still take effect. States that a later
-    /// read rules out are omitted. A null string stands for any string that no later read
-    /// observes.
+    /// These states include the effect of an operation of unknown outcome only if some response
+    /// required it. Operations of unknown outcome are part of the evidence, and may still take
+    /// effect. States that a later read rules out are omitted. In a key-value state, null stands
+    /// for any string that no later read observes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub start: Vec<serde_json::Value>,
     /// If the evidence is an ordering cycle, the invocations on the shortest cycle, in its order.

@@ -17,7 +17,7 @@ const BINS: u64 = 240;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Picture {
     pub key: Option<String>,
-    /// The window runs from event index `from` to event index `to`.
+    /// The index of the first event in the window that is drawn. `to` is that of the last.
     pub from: u64,
     pub to: u64,
     /// The event index of each position on the axis. Each position is an invocation or a
@@ -34,7 +34,7 @@ pub struct Picture {
     pub bins: Vec<u32>,
     /// The start and end of the window, as fractions of the whole history.
     pub shown: (f64, f64),
-    /// The position of the event that no order explains.
+    /// The position in `places` of the response that no legal order of the operations explains.
     pub stuck: Option<usize>,
 }
 
@@ -51,7 +51,7 @@ pub struct Bar {
     pub answered: String,
     /// Whether the operation is part of the evidence.
     pub evidence: bool,
-    /// Whether its response is the one that no order explains.
+    /// Whether its response is the one that no legal order of the operations explains.
     pub stuck: bool,
 }
 

@@ -7,7 +7,7 @@ use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::{NEVER, Timed};
 
-/// Converts the operations of one lock to events in order. Their stamps become the times.
+/// Converts the operations of one lock to events in order, with `call` and `ret` as the times.
 pub fn of_lock(ops: &[Timed<LockOp>]) -> impl Iterator<Item = Event> + '_ {
     events(ops, |op, answered| {
         let owner = ("owner".into(), Value::Int(op.owner.into()));
@@ -35,7 +35,7 @@ pub fn of_lock(ops: &[Timed<LockOp>]) -> impl Iterator<Item = Event> + '_ {
     })
 }
 
-/// Converts the operations of one register to events in order. Their stamps become the times.
+/// Converts the operations of one register to events in order, with `call` and `ret` as the times.
 pub fn of_register(ops: &[Timed<RegOp>]) -> impl Iterator<Item = Event> + '_ {
     events(ops, |op, answered| {
         let int = |v: u32| Value::Int(v.into());

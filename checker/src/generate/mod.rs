@@ -65,7 +65,7 @@ pub struct Shape {
     pub lag: u64,
 }
 
-/// A workload over a model.
+/// Simulated clients of a model, which choose the calls of a generated history.
 pub trait Workload {
     type Model: Model;
 
@@ -94,7 +94,8 @@ enum Phase<O> {
     Called { at: u64, call: O, answer: Option<O> },
 }
 
-/// Runs a workload and returns its operations, sorted by call. The stamps are 0, 1, 2, ….
+/// Runs a workload and returns its operations, sorted by call. Calls and returns are numbered 0, 1,
+/// 2, … in the order in which they happen.
 pub fn history<W: Workload>(workload: &mut W, shape: Shape, rng: &mut Rng) -> Vec<Timed<OpOf<W>>> {
     let mut state = workload.model().initial();
     let mut clients: Vec<(u64, Phase<OpOf<W>>)> =

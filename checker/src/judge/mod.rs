@@ -37,18 +37,18 @@ pub enum JudgeError {
     RunFile(String),
 }
 
-/// Receives the same input as the checks, so that it need not read the folder again.
+/// Receives a run's data while [`judge_observed`] checks it, which saves reading the folder twice.
 pub trait Observer {
     /// Receives the next line of the store's log. All lines come before the first event.
     fn store(&mut self, _: &StoreOp) {}
 
-    /// Receives the next event, its interpretation, and the state after it.
+    /// Receives the next event, what the checker took it to mean, and the locks' state after it.
     fn event(&mut self, _: &Event, _: &Seen, _: &Fold) {}
 }
 
 impl Observer for () {}
 
-/// The final state of the pass that an [`Observer`] watched.
+/// The checker's state after [`judge_observed`] has read the whole history.
 pub struct Observed {
     /// The state after the last event.
     pub fold: Fold,
@@ -114,7 +114,7 @@ pub fn judge_observed(
 /// Applies the checks of a run to events in memory, which have the format of `history.jsonl` and
 /// rising indexes. `run` states what the lock promises and what is expected of each check.
 ///
-/// There is no store's log, so the checks that need one are unknown.
+/// No log of the store is available here, so the checks that need one have an unknown verdict.
 pub fn judge_events<I>(run: &RunFile, events: I) -> VerdictFile
 where
     I: IntoIterator,

@@ -20,13 +20,14 @@ use crate::fold::{Fault, Fold, Grant, Scope, Seen, What, Who};
 #[non_exhaustive]
 pub struct Leadership {
     pub lock: String,
-    /// From the first grant to the end of the load.
+    /// The period that was measured, from the first grant to the end of the load.
     pub period: Interval,
-    /// In the order in which they began.
+    /// The leaders' terms, in the order in which they began.
     pub terms: Vec<Term>,
     /// The time with two or more leaders.
     pub two_leaders: TimeBounds,
-    /// `None` unless the run was an election, in which some client always wants to lead.
+    /// The time without a leader. `None` unless the run was an election, in which some client
+    /// always wants to lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_leader: Option<TimeBounds>,
 }

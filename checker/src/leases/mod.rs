@@ -43,13 +43,14 @@ const JITTER: i64 = 5_000_000;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Leases {
-    /// The lease of a grant that has none of its own.
+    /// The lease duration to assume for a grant whose events state none.
     pub ttl: Option<Duration>,
     /// The unit of a field that is called `ttl` rather than `ttl_ms`.
     pub ttl_unit: Option<Unit>,
     /// The most by which a time may have been rounded, or `None` if the times have no known unit.
     pub resolution: Option<Duration>,
-    /// The unit of the times is certain, even if they span less than a millisecond.
+    /// Whether the times are known to be in nanoseconds. If not, a history that spans less than a
+    /// millisecond is also checked as if its times were in milliseconds.
     pub unit_is_certain: bool,
 }
 
@@ -116,7 +117,8 @@ struct Found {
     expired: Vec<usize>,
 }
 
-/// Corrects the report of a lock model by the times and leases of the same records.
+/// Corrects a lock's linearizability `report` by taking lease durations into account, which the
+/// models ignore. `records` must be the history from which the report was made.
 ///
 /// The records are not read if the report cannot change.
 ///

@@ -55,8 +55,8 @@ pub struct Grant {
 }
 
 impl LockRecorder {
-    /// `clock` returns the time since any fixed instant. All workers must share it, and it must run
-    /// at the speed of the lock service's clock.
+    /// Creates an empty recorder. `clock` returns the time since any fixed instant. All workers
+    /// must share that clock, and it must run at the speed of the lock service's clock.
     pub fn new(clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         LockRecorder {
             clock: Arc::new(clock),

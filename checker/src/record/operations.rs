@@ -8,7 +8,7 @@ use crate::ops::{NEVER, Timed};
 /// Records a history for [`check_model`](crate::check_model). Clones share one history, and may be
 /// used from any thread or task.
 ///
-/// The stamps come from a counter, so they give the exact order of events under any clock.
+/// Calls and returns are numbered by a shared counter, so their order is exact and needs no clock.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Recorder<O>(Arc<Mutex<Log<O>>>);
@@ -99,7 +99,8 @@ impl<O> Pending<O> {
         }
     }
 
-    /// Removes an operation that certainly had no effect. After a timeout, drop it instead.
+    /// Records that the operation certainly had no effect, by removing it from the history. After a
+    /// timeout, do not call this: let the `Pending` go out of scope, so the outcome stays unknown.
     pub fn fail(self) {
         self.recorder.log().operations[self.position] = None;
     }

@@ -13,7 +13,8 @@ use crate::{Event, Stamp, Value};
 const FIELD: &str = "output_empty";
 
 impl Event {
-    /// The `output_empty` field, if the event has one.
+    /// The `output_empty` field of a `lost` event: the last moment before that report at which the
+    /// controller had read all of the worker's output. The worker had not yet freed the lock then.
     pub fn output_empty(&self) -> Option<Stamp> {
         stamp(self.value.get(FIELD)?)
     }

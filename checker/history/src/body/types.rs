@@ -70,12 +70,13 @@ words! {
 }
 
 impl Phase {
-    /// Whether the load has ended, so that no more requests or responses are expected.
+    /// Whether the load has ended, so that clients start no new lock cycles. During `Drain`, the
+    /// run still waits for the responses to operations in progress.
     pub fn is_over(self) -> bool {
         matches!(self, Phase::Drain) || self.ends_all()
     }
 
-    /// Whether no grant is provably held from this phase on.
+    /// Whether the run is shutting down, so that no grant counts as provably held any more.
     pub fn ends_all(self) -> bool {
         matches!(self, Phase::Final | Phase::End | Phase::Interrupted)
     }
@@ -87,7 +88,7 @@ words! {
 }
 
 words! {
-    /// What the nemesis does with a fault.
+    /// What the nemesis (the fault injector) does with a fault.
     #[derive(Default)]
     Action {
         #[default]
@@ -145,7 +146,7 @@ pub struct Granted {
     /// The granted TTL. `None` if the response does not state it, and `Some(None)` if there is no
     /// lease.
     pub ttl_ms: Option<Option<f64>>,
-    /// The successful attempt was sent no earlier than this.
+    /// A lower bound on when the worker sent the request that got the lock.
     pub after: Option<Stamp>,
 }
 
@@ -163,7 +164,7 @@ pub struct Told {
     pub id: Arc<str>,
     /// The fault's name, such as `pause`.
     pub fault: Arc<str>,
-    /// `Ok(None)` if the fault could not be built, and was therefore skipped.
+    /// The fault's class. `Ok(None)` if the fault could not be built, and was therefore skipped.
     pub kind: Result<Option<FaultKind>, UnknownKind>,
     pub action: Action,
     /// The fault's targets.
@@ -202,8 +203,8 @@ pub enum Body {
     Renewed {
         ttl_ms: Option<f64>,
     },
-    /// A release succeeded. `None` means that the lock does not report whether it was held, which
-    /// proves nothing.
+    /// A release succeeded. `held` is whether the client still held the lock, or `None` if the lock
+    /// does not report that, in which case the response proves nothing.
     Released {
         held: Option<bool>,
     },

@@ -21,7 +21,7 @@ pub struct History {
     pub warnings: Vec<Warning>,
     /// The process number and name of each client that has a name instead of a number.
     pub names: Vec<(u64, Arc<str>)>,
-    /// The fields of events that were not read, with their counts.
+    /// The name of each event field that the reader ignored, and how often it occurred.
     pub unread: Vec<(String, u64)>,
     /// Rank of each event, kept only where it is not the index.
     ranks: Option<Vec<u64>>,
@@ -54,7 +54,7 @@ pub fn read_path(path: &Path) -> Result<History, ReadError> {
     collect(Reader::open(path)?)
 }
 
-/// Like [`read_path`], from the current position of an open file. Errors call it `name`.
+/// Like [`read_path`], from the current position of an open file. `name` identifies it in errors.
 ///
 /// # Errors
 /// As [`read_path`].

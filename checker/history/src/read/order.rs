@@ -18,9 +18,8 @@ pub struct Record {
     pub event: Event,
     /// Line of the file, from 1.
     pub line: u64,
-    /// Real-time precedence: of two events, the one with the lower rank came first;
-    /// equal ranks are concurrent. The index where the file has one; in a file
-    /// without index, events of equal time share a rank.
+    /// The event's position in real time. A lower rank is earlier, and equal ranks are concurrent.
+    /// If the file has indexes, the rank is the index. Otherwise events of equal time share a rank.
     pub rank: u64,
 }
 

@@ -52,7 +52,7 @@ impl Shape {
         self.0.is_empty()
     }
 
-    /// Whether one map is a whole operation, with its call and its return.
+    /// Whether each record of the file is a whole operation, with both its call and its return.
     pub fn operations(&self) -> bool {
         self.0.iter().any(|(ours, _)| ours == "call")
     }

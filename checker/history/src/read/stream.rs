@@ -45,7 +45,7 @@ impl Reader {
         Self::over(source::open(path, reading.longest), name, &reading)
     }
 
-    /// Like [`Reader::open`], from the current position of an open file. Errors call it `name`.
+    /// Like [`Reader::open`], from an open file's current position. `name` identifies it in errors.
     ///
     /// # Errors
     /// As [`Reader::open`].
@@ -94,7 +94,7 @@ impl Reader {
         &self.warnings.0
     }
 
-    /// The fields of events that were not read, with their counts.
+    /// The name of each event field that the reader ignored, and how often it occurred.
     pub fn unread(&self) -> Vec<(String, u64)> {
         self.order.strange.unread()
     }
@@ -144,7 +144,7 @@ impl Reader {
         ReadError::malformed(line, what)
     }
 
-    /// Describes the damage in the unread rest of a compressed stream, if there is any.
+    /// Reads up to 256 MiB more of a compressed file, and describes any corruption that it finds.
     pub fn damage(&mut self) -> Option<String> {
         self.events.damage()
     }

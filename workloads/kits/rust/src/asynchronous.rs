@@ -12,7 +12,8 @@ use crate::grants::locked;
 use crate::lock::{Acquire, Held, Lock, NO_RENEWAL, Result, Setup, no_effect};
 use crate::thread::RUNTIME;
 
-/// As [`Lock`]. If it promises `cancellable`, an acquire is cancelled by dropping its future.
+/// The async version of [`Lock`], which documents the methods. If `promises` declares
+/// `cancellable`, the worker cancels an acquire by dropping its future.
 #[allow(async_fn_in_trait)] // Each future stays on the thread that made it.
 pub trait AsyncLock: Send + Sync + 'static {
     type Guard: Send + Sync + 'static;
@@ -70,7 +71,8 @@ impl<L: AsyncLock> Lock for Blocking<L> {
     }
 }
 
-/// As [`run`](crate::run). Do not call it from within a runtime.
+/// Runs the worker for an [`AsyncLock`], as [`run`](crate::run) does for a [`Lock`]. It starts its
+/// own Tokio runtime, so call it from a plain `fn main`, and not under `#[tokio::main]`.
 pub fn run_async<L: AsyncLock>(open: impl AsyncFn(Setup) -> Result<L>) -> ! {
     let runtime = Runtime::new();
     let _entered = runtime

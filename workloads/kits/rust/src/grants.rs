@@ -113,7 +113,7 @@ impl State {
     }
 }
 
-/// Reports, from any thread, that the library has lost a lock.
+/// A handle for reporting, from any thread, that the library has lost a lock.
 #[derive(Clone)]
 pub struct Loss {
     pub(crate) grants: Arc<Grants>,

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 
 use crate::grants::{Grants, Loss, locked};
 
-/// After any error other than [`NoEffect`], the outcome of an operation is unknown.
+/// The error of a lock operation. Unless it is [`NoEffect`], the operation's outcome is unknown.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// The operation certainly had no effect, and never will.
+/// The error to return if the operation certainly had no effect, and never will.
 #[derive(Debug)]
 pub struct NoEffect(pub String);
 
@@ -32,18 +32,19 @@ pub(crate) fn no_effect<T>(why: &str) -> Result<T> {
 /// The error of the default `renew`.
 pub(crate) const NO_RENEWAL: &str = "this lock has no renew method";
 
-/// One caller of a lock service. `acquire` and `release` are called one after another, and the
-/// other methods from other threads.
+/// One client of the lock under test. Its `acquire` and `release` calls never overlap, but `renew`
+/// and `is_held` may be called from other threads at the same time.
 pub trait Lock: Send + Sync + 'static {
     /// Whatever `renew` and `release` need, such as the library's guard.
     type Guard: Send + Sync + 'static;
 
-    /// How the lock differs from its service, such as `json!({"self_renewing": true})`.
+    /// Declares the guarantees in which this lock differs from the defaults for its service, such
+    /// as `json!({"self_renewing": true})`.
     fn promises(&self) -> Value {
         json!({})
     }
 
-    /// Makes one attempt, and returns `None` if another client holds the lock.
+    /// Makes one attempt to acquire the lock, and returns `None` if another client holds it.
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Self::Guard>>>;
 
     /// Extends the lease, and returns false if the grant has ended.
@@ -51,8 +52,8 @@ pub trait Lock: Send + Sync + 'static {
         no_effect(NO_RENEWAL)
     }
 
-    /// Returns whether the lock was still held, if the library reports that. It is also called for
-    /// a grant that was lost, and can be called twice.
+    /// Releases the lock. Returns whether it was still held, or `None` if the library does not
+    /// report that. This is also called for a lost grant, and may be called twice for one grant.
     fn release(&self, held: &Held<Self::Guard>) -> Result<Option<bool>>;
 
     /// Whether a self-renewing library believes that it holds the grant.
@@ -72,7 +73,7 @@ pub struct Setup {
     pub ttl: Option<Duration>,
     /// The longest that one call to the service may take.
     pub timeout: Duration,
-    /// Ends every grant of this client.
+    /// A handle for reporting that this client has lost all its locks, as when its session expires.
     pub loss: Loss,
 }
 
@@ -82,12 +83,12 @@ pub struct Acquire {
     pub key: String,
     /// The lease to request. It is zero if the service has no leases.
     pub ttl: Duration,
-    /// What is left of the wait, for a library that waits by itself.
+    /// How much longer this acquire may wait, for a library that blocks until the lock is free.
     pub wait: Duration,
     /// `exclusive`, `shared` or `semaphore`.
     pub mode: String,
     pub permits: u64,
-    /// Ends the grant that this call returns.
+    /// A handle for reporting the loss of the grant that this acquire returns.
     pub loss: Loss,
     pub(crate) call: Arc<Call>,
 }
@@ -103,7 +104,7 @@ pub(crate) struct Call {
 }
 
 impl Acquire {
-    /// Restarts the count of the lease, which otherwise begins with the call of `acquire`. If the
+    /// Makes the worker measure the lease from now, instead of from the call of `acquire`. If the
     /// client waited in a queue, call this just before the request that starts or renews its lease.
     pub fn stamp(&self) {
         *locked(&self.call.stamp) = self.call.grants.now();
@@ -122,7 +123,8 @@ impl Acquire {
         self.call.is_cancelled.load(Ordering::SeqCst)
     }
 
-    /// A grant of this lock with a new owner, the requested lease and no fencing token.
+    /// Creates the grant that `acquire` returns, with a new owner, the requested lease and no
+    /// fencing token. [`Held::with_fence`] adds a token.
     pub fn held<G>(&self, guard: G) -> Held<G> {
         static GRANTS: AtomicU64 = AtomicU64::new(0);
         let number = GRANTS.fetch_add(1, Ordering::Relaxed);
@@ -136,14 +138,14 @@ impl Acquire {
     }
 }
 
-/// A grant. [`Acquire::held`] makes one.
+/// A grant: one successful acquire of a lock. Create it with [`Acquire::held`].
 #[non_exhaustive]
 pub struct Held<G> {
     pub key: String,
-    /// No other grant may have it, except a re-entry by the same client.
+    /// The holder's id. It must be unique to this grant, unless the same client re-enters the lock.
     pub owner: String,
     pub fence: Option<u64>,
-    /// The lease that was granted, or zero.
+    /// The lease that was granted, or zero if the lock has no lease.
     pub ttl: Duration,
     pub guard: G,
 }

@@ -42,8 +42,8 @@ struct Worker {
     is_cancellable: bool,
 }
 
-/// Runs clients that `open` makes, until the controller is done. Whatever the program prints goes
-/// to the worker's log.
+/// Runs the worker: calls `open` to create each client, serves Fencepost's requests until they end,
+/// and exits the process. Whatever the program prints goes to the worker's log.
 pub fn run<L: Lock>(open: impl Fn(Setup) -> Result<L>) -> ! {
     let served = serve(&open).inspect_err(|e| eprintln!("{e}"));
     // Without `close`, nothing is released, as in a crash.

@@ -120,7 +120,8 @@ pub(super) struct Reading {
     pub only_excuses: bool,
 }
 
-/// The other readings of some logs. See [`Doubts::resolve`].
+/// Other plausible interpretations of imported logs, in case the importer guessed a field's meaning
+/// wrongly. [`Doubts::resolve`] checks whether any of them changes the verdict.
 pub struct Doubts {
     pub(super) readings: Vec<Reading>,
     /// The number of releases that had no grant. A reading with more of them is wrong.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::settings::Place;
 
-/// Why the history of a log has an event.
+/// Where an imported event came from: a log line, or an inference by the importer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
@@ -13,11 +13,11 @@ pub enum Source {
     Line,
     /// A line reports this release or renewal, but it matches no grant.
     Unmatched,
-    /// No line reports this release, but its owner was the next to acquire the lock.
+    /// An inferred release: the holder acquired the lock again, with no release logged in between.
     ImpliedRelease,
-    /// No line ends this hold. The release is put at the last line that shows the holder.
+    /// An inferred release: none was logged, so it is put at the last line that shows the holder.
     MissingRelease,
-    /// A line reports it, but adds nothing to the lines before it. It is not an event.
+    /// A line that adds nothing to earlier ones. `Imported::records` leaves it out.
     Redundant,
 }
 
@@ -26,7 +26,7 @@ pub enum Source {
 #[non_exhaustive]
 pub struct Moment<'a> {
     pub place: &'a Place,
-    /// In nanoseconds, if the times have a known unit.
+    /// The line's time. It is in nanoseconds if the log's times have a known unit.
     pub time: i64,
     /// What follows the time of day, or `None` if the time is not a date.
     pub(super) zone: Option<&'static str>,
@@ -42,7 +42,7 @@ impl fmt::Display for Moment<'_> {
     }
 }
 
-/// The line behind an event. See [`Imported::evidence`](super::Imported::evidence).
+/// The log line that an event is based on. See [`Imported::evidence`](super::Imported::evidence).
 #[non_exhaustive]
 pub struct Evidence<'a> {
     pub index: u64,

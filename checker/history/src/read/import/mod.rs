@@ -62,31 +62,31 @@ use super::Record;
 use crate::names::CONTROLLER;
 use crate::{Event, EventType, F, Process, Value, printable};
 
-/// What a verdict assumes if the times come from several hosts.
+/// The note that warns about clock skew if the logs' times come from several hosts.
 pub const CLOCKS: &str = "the verdict assumes that the hosts' clocks are synchronised: if they can \
                           differ, give the largest difference, such as --clock-skew 100ms";
 
-/// Logs as one history, and how they were read.
+/// The result of [`import`]: the logs merged into one history, and how they were interpreted.
 #[non_exhaustive]
 pub struct Imported {
     events: Events,
-    /// The mapping that was used, as pairs for `--fields`.
+    /// Which log field was read as the time, the owner and so on, as pairs for `--fields`.
     pub fields: Vec<(String, String)>,
-    /// The mapping and what it found, for people.
+    /// Lines for display: the formats and fields that were read, and the events, keys and owners.
     pub summary: Vec<String>,
     /// The summary, and then the assumptions that were made.
     pub notes: Vec<String>,
-    /// What was read and is not part of the history, with counts.
+    /// Each kind of input that was left out of the history, such as duplicate lines, and its count.
     pub skipped: Vec<(String, u64)>,
     /// The fields that were not used, with counts.
     pub unread: Vec<(String, u64)>,
     /// The most by which a time may have been rounded, or `None` if the times have no known unit.
     pub resolution: Option<Duration>,
-    /// The events are lines of an application log about locks, any of which may be missing.
+    /// Whether the input is an application log about locks, from which any line may be missing.
     pub is_lock_log: bool,
-    /// In such a log, some lock had two different owners.
+    /// Whether the input is such a log, and shows at least two different owners of one lock.
     pub has_handoff: bool,
-    /// The last lines that have no newline, and may have been cut short.
+    /// The last line of each file that does not end with a newline. It may have been cut short.
     pub unended: Vec<Place>,
     /// The lines with an unknown message about a lock that `--ignore` left out.
     pub ignored: Vec<Place>,
@@ -97,7 +97,7 @@ pub struct Imported {
 }
 
 impl Imported {
-    /// The events that lines report, in order. Their indexes increase.
+    /// The events that log lines report, without inferred releases, in increasing order of index.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         self.records_from(&[Source::Line, Source::Unmatched])
     }
@@ -112,12 +112,12 @@ impl Imported {
         Some(self.evidence(index)?.at.place)
     }
 
-    /// What the lines show about an event, or `None` after the last one.
+    /// The log line, time and [`Source`] of the event at `index`, or `None` if it is out of range.
     pub fn evidence(&self, index: u64) -> Option<Evidence<'_>> {
         self.events.evidence(index)
     }
 
-    /// The lines at which the time of a process steps back, each with its time.
+    /// The lines at which a process's timestamps go backwards, each with its time.
     pub fn steps_back(&self) -> impl Iterator<Item = (&Place, i64)> {
         let early = self
             .events
@@ -131,23 +131,25 @@ impl Imported {
         early.map(|entry| (&entry.place, entry.time)).chain(changes)
     }
 
-    /// The names of the processes that are not numbered in the logs.
+    /// The assigned number and the name of each process that the logs identify by name.
     pub fn names(&self) -> &[(u64, Arc<str>)] {
         &self.events.names
     }
 
-    /// Frees the events, and returns the other readings of the logs.
+    /// Frees the events, and returns the other plausible interpretations of the logs.
     pub fn into_doubts(self) -> Doubts {
         self.doubts
     }
 }
 
 impl Doubts {
-    /// Checks the logs again in each other reading. `verdict` and the result of `check` are true
-    /// for a violation, and `None` if there is no verdict.
+    /// Imports the logs again under each other interpretation, and compares the result of `check`
+    /// with the original `verdict`. Both are `Some(true)` for a violation, `Some(false)` for a
+    /// pass, and `None` if there is no verdict.
     ///
     /// # Errors
-    /// If a reading has another verdict. The error gives the options for both.
+    /// If an interpretation gives a different verdict, in which case the error names the options
+    /// that select each one, or if the deadline passes.
     pub fn resolve(
         self,
         inputs: &[Input],
@@ -194,7 +196,8 @@ pub fn recognises(field: &str) -> bool {
     )
 }
 
-/// Reads logs as one history. Use [`Imported::into_doubts`] before you trust a verdict on it.
+/// Reads logs as one history. The meaning of a field may be guessed, so call
+/// [`Imported::into_doubts`] and then [`Doubts::resolve`] before you trust a verdict.
 ///
 /// # Errors
 /// If a file cannot be read, or has a line that is malformed or ambiguous.

@@ -18,7 +18,7 @@ pub struct Settings {
     pub reading: Reading,
     /// The logs are about a lock, so a line such as "lock acquired" is an operation.
     pub locks: bool,
-    /// An owner cannot hold the lock twice, so a repeated line is a copy.
+    /// Whether an owner can hold the lock only once at a time, so a repeated line is a duplicate.
     pub single_holder: bool,
     /// The model reads fencing tokens.
     pub tokens: bool,
@@ -26,7 +26,7 @@ pub struct Settings {
     pub leases: bool,
     /// The check is told who holds the lock when the logs begin.
     pub has_initial: bool,
-    /// Operations or messages, and the operations that they stand for.
+    /// Pairs of an operation name or message in the logs, and the operation to read it as.
     pub map: Vec<(String, String)>,
     /// Operations or messages that the check leaves out.
     pub ignore: Vec<String>,
@@ -42,7 +42,7 @@ pub struct Settings {
     pub time_zone: Option<Zone>,
     /// The most by which any two clocks differ. Every operation is made this much longer.
     pub clock_skew: Duration,
-    /// The most bytes that the events may take.
+    /// The memory limit for the imported events, in bytes.
     pub memory: Option<u64>,
     /// Reading ends with an error at this time.
     pub deadline: Option<Instant>,
@@ -99,7 +99,7 @@ impl Input {
         Input { name, file }
     }
 
-    /// The file, at its start. All handles share one position, so use one at a time.
+    /// Returns a handle to the file, rewound. All handles share one position, so use one at a time.
     ///
     /// # Errors
     /// If the file cannot be rewound.
@@ -140,7 +140,7 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// Why logs could not be read, and which input is at fault.
+/// Why logs could not be read, and which input caused the error.
 #[derive(Debug, thiserror::Error)]
 #[error("{input}: {error}")]
 #[non_exhaustive]

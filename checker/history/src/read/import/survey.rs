@@ -17,7 +17,7 @@ use crate::names::{CONTROLLER, NEMESIS};
 use crate::raw::{bare, type_of};
 use crate::{EventType, Value};
 
-/// What the first rows of a file show.
+/// The result of [`survey`], for choosing between the streaming reader and the log importer.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Survey {

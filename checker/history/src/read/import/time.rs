@@ -63,7 +63,7 @@ impl Unit {
     }
 }
 
-/// A unit or zone that is not valid. It holds the forms that are.
+/// The error for an invalid time unit or zone. Its message lists the valid forms.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("write it as {0}")]
 pub struct NotationError(&'static str);

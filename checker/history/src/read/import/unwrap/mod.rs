@@ -97,8 +97,8 @@ pub(super) fn any(input: &Input, settings: &Settings) -> Result<Log, ReadError> 
     })
 }
 
-/// Calls `visit` with each line of a file that says "lock", "lease" or "leader", until it breaks.
-/// The second argument tells whether the line reports a grant or a release in usual words.
+/// Calls `visit` with each line that contains "lock", "lease" or "leader", until `visit` returns
+/// `Break`. Its second argument is whether the line is recognised as a grant or a release.
 ///
 /// It stops at a damaged line, which [`import`](super::import) will report.
 pub fn lock_lines(
