@@ -69,7 +69,7 @@ pub struct Unjudged {
 pub struct Unread {
     /// The names of the fields that the model ignored.
     pub fields: Vec<String>,
-    /// Whether a lock model ignored a value that was not a map, such as a token written as just `7`.
+    /// Whether a lock model ignored a value that was not a map, such as the bare token `7`.
     pub has_bare_values: bool,
 }
 
