@@ -18,6 +18,19 @@ use self::common::{Answer, Fake, granted, refused};
 
 const LONG: Duration = Duration::from_secs(10);
 
+/// Runs `call` until the node has received its request, and then drops it.
+async fn cancel_once_received(node: &Fake, request: &str, call: impl Future) {
+    let received = async {
+        while node.asked(request).is_empty() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::select! {
+        _ = call => panic!("the call returned before it was cancelled"),
+        waited = timeout(LONG, received) => waited.expect("the request was never sent"),
+    }
+}
+
 /// The answer to the first acquire is lost; then there is no leader for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn what_may_have_been_granted_is_given_back_though_the_last_refusal_was_definite() {
@@ -54,11 +67,7 @@ async fn an_acquire_that_is_given_up_is_withdrawn_until_that_is_answered() {
         (withdrawal && asks.fetch_add(1, Ordering::Relaxed) == 0).then_some(Answer::Cut)
     });
     let client = node.client();
-    let given_up = timeout(
-        Duration::from_millis(100),
-        client.lock("a", Mode::Exclusive, LONG),
-    );
-    assert!(given_up.await.is_err(), "it was answered");
+    cancel_once_received(&node, ":acquire", client.lock("a", Mode::Exclusive, LONG)).await;
     assert!(node.sees(":withdraw", |_| node.asked(":withdraw").len() == 2));
     sleep(Duration::from_millis(200)).await;
     let withdrawn = node.asked(":withdraw");
@@ -86,8 +95,7 @@ async fn a_release_that_is_given_up_goes_on_in_the_background() {
         .lock("a", Mode::Exclusive, LONG)
         .await
         .unwrap();
-    let given_up = timeout(Duration::from_millis(100), guard.release()).await;
-    assert!(given_up.is_err(), "it was answered");
+    cancel_once_received(&node, ":release", guard.release()).await;
     let asked = node.asked(":release").len();
     back.store(true, Ordering::Relaxed);
     assert!(
