@@ -48,9 +48,9 @@ pub struct Options {
     /// Whether `memory` also limits the whole process while it reads the history, as measured by
     /// the operating system. Leave it false if the verdict must be reproducible.
     pub bound_process: bool,
-    /// The most search states to explore for each key before its outcome is unknown. A search state
-    /// is a state of the model plus the pending operations that have taken effect. Unlike a time
-    /// limit, this limit gives the same verdict on every machine.
+    /// The most search states to explore for each key before its outcome is unknown. A search
+    /// state is a state of the model plus the pending operations that have taken effect.
+    /// Unlike a time limit, this limit gives the same verdict on every machine.
     pub max_states: Option<u64>,
     /// Whether to check each key separately. That is sound, because a history is linearizable iff
     /// the history of each object is. A custom model uses `Model::partition` instead.

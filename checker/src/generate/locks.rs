@@ -13,9 +13,9 @@ pub struct Habits {
     pub fences: bool,
     /// Whether a release names the fencing token of its grant.
     pub named_release: bool,
-    /// An acquire takes between 1 and `weights` permits, and 0 counts as 1. If `weights` is above 1
-    /// and `heaviest` is not 0, some acquires take the greater of the two instead, to imitate
-    /// exclusive grants among shared ones.
+    /// An acquire takes between 1 and `weights` permits, and 0 counts as 1. If `weights` is above
+    /// 1 and `heaviest` is not 0, some acquires take the greater of the two instead, to
+    /// imitate exclusive grants among shared ones.
     pub weights: u32,
     pub heaviest: u32,
     /// The percentage of acquires that do not wait.

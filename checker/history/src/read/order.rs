@@ -19,7 +19,8 @@ pub struct Record {
     /// Line of the file, from 1.
     pub line: u64,
     /// The event's position in real time. A lower rank is earlier, and equal ranks are concurrent.
-    /// If the file has indexes, the rank is the index. Otherwise events of equal time share a rank.
+    /// If the file has indexes, the rank is the index. Otherwise events of equal time share a
+    /// rank.
     pub rank: u64,
 }
 

@@ -73,7 +73,8 @@ pub struct Setup {
     pub ttl: Option<Duration>,
     /// The longest that one call to the service may take.
     pub timeout: Duration,
-    /// A handle for reporting that this client has lost all its locks, as when its session expires.
+    /// A handle for reporting that this client has lost all its locks, as when its session
+    /// expires.
     pub loss: Loss,
 }
 
@@ -142,7 +143,8 @@ impl Acquire {
 #[non_exhaustive]
 pub struct Held<G> {
     pub key: String,
-    /// The holder's id. It must be unique to this grant, unless the same client re-enters the lock.
+    /// The holder's id. It must be unique to this grant, unless the same client re-enters the
+    /// lock.
     pub owner: String,
     pub fence: Option<u64>,
     /// The lease that was granted, or zero if the lock has no lease.

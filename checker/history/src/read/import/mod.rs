@@ -76,7 +76,8 @@ pub struct Imported {
     pub summary: Vec<String>,
     /// The summary, and then the assumptions that were made.
     pub notes: Vec<String>,
-    /// Each kind of input that was left out of the history, such as duplicate lines, and its count.
+    /// Each kind of input that was left out of the history, such as duplicate lines, and its
+    /// count.
     pub skipped: Vec<(String, u64)>,
     /// The fields that were not used, with counts.
     pub unread: Vec<(String, u64)>,
