@@ -1,5 +1,6 @@
-//! Validates a request's URI. Escapes must be complete, and query parameters must be known to the
-//! path, because a misspelt one would otherwise be ignored.
+//! Validates a request's URI. Each `%` must be followed by two hexadecimal digits. If the endpoint
+//! does not accept a query parameter, the request is rejected, because a misspelt parameter would
+//! otherwise be ignored.
 
 use axum::http::Uri;
 use percent_encoding::percent_decode_str;
