@@ -1,5 +1,5 @@
 //! A worker's input and output pipes. They never block, because a paused worker must not stop the
-//! controller.
+//! controller. This module also separates the protocol's lines from the worker's other output.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

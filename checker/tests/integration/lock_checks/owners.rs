@@ -1,6 +1,6 @@
-//! Tests the checks that depend on which client owns a grant: a holder that acquires its lock again
-//! (`reentrant`), clients that wait for each other's locks (`deadlock`), and clients that share an
-//! owner name or a fencing token.
+//! Tests the checks that depend on which client owns a grant. Examples are a holder that acquires
+//! its lock again (`reentrant`), clients that wait for each other's locks (`deadlock`), and clients
+//! that share an owner name or a fencing token.
 
 use fencepost_checker::verdict::Verdict;
 

@@ -1,11 +1,11 @@
 //! Schedules the cases of `fencepost test`: decides when each runs, in which worker processes, and
 //! whether it must run again.
 //!
-//! [`discover`] learns the lock's features, and [`calibrate`] measures its normal timing. The
-//! [`queue`] then runs as many cases at once as the machine's [`capacity`] allows. The queue grows
-//! during the test, because each request that an operation is seen to send gets cases of its own.
-//! Each [`attempt`] at a case is saved as a [`folder`], and [`confirm`] decides which failures
-//! count only if they recur while no other case runs.
+//! [`discover`] learns the lock's features. The [`queue`] then runs as many cases at once as the
+//! machine's [`capacity`] allows, while [`calibrate`] measures the lock's normal timing. The queue
+//! grows during the test, because each request that an operation is seen to send gets cases of its
+//! own. Each [`attempt`] at a case is saved as a [`folder`]. A busy machine can cause some
+//! failures, so [`confirm`] chooses which failed cases must run again alone.
 
 mod attempt;
 mod calibrate;

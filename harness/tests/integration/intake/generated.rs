@@ -1,5 +1,5 @@
-//! Tests that a random lock history gets the same verdict in every format, field naming and time
-//! notation.
+//! Tests that the verdict on a random lock history does not depend on how it is written. The test
+//! varies the file format, the field names and the time notation.
 
 use fencepost_testkit::Rng;
 

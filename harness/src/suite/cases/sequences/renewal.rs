@@ -1,6 +1,8 @@
-//! Hand-written test cases in which a crash, an outage or a release follows or overlaps a lease
-//! renewal. In one further case, a second caller in the same process acquires the lock before the
-//! response to the first caller's release arrives.
+//! Hand-written test cases about lease renewal. For example, the client crashes just after a
+//! renewal, or releases its lock during one.
+//!
+//! One case involves no renewal. It delays the response to a release, while a second caller in the
+//! same process acquires the lock.
 
 use super::api::*;
 use crate::proxy::StopAt;
