@@ -15,19 +15,19 @@ use serde::{Deserialize, Serialize};
 use crate::process::{Proc, ProcId};
 use crate::release::Release;
 
-/// A run as faults see it.
+/// The view that a fault has of the current run.
 pub trait Env: Send + Sync {
     /// Short id of the run (`[a-z0-9]+`), used in the names of everything that a fault creates.
     fn run_id(&self) -> &str;
 
-    /// Every node and worker that runs now, with current pids. A process that was killed
-    /// and not started again is left out.
+    /// Returns every running node and worker, with its current pids. A process that was killed and
+    /// not restarted is omitted.
     fn procs(&self) -> Vec<Proc>;
 
-    /// The lease that the run asks for.
+    /// The lease duration that the run's clients request.
     fn ttl(&self) -> Duration;
 
-    /// The worker that holds `lock` now, as its last acknowledged grant says.
+    /// The worker that currently holds `lock`, according to the last acknowledged grant.
     fn holder(&self, _lock: Option<&str>) -> Option<ProcId> {
         None
     }
@@ -77,29 +77,29 @@ pub trait Env: Send + Sync {
         None
     }
 
-    /// Given where the nodes are no processes of this machine.
+    /// Returns `Some` if the nodes are external servers rather than processes on this machine.
     fn elsewhere(&self) -> Option<&dyn Elsewhere> {
         None
     }
 }
 
 words! {
-    /// What can be done to a server that is no process of this machine.
+    /// An action on an external server, which is not a process on this machine.
     Deed { Pause = "pause", Resume = "resume", Kill = "kill", Start = "start" }
 }
 
-/// Reaches servers elsewhere, by what their owner gave for it.
+/// Controls external servers through the hooks that the user configured.
 #[async_trait]
 pub trait Elsewhere: Send + Sync {
     fn can(&self, deed: Deed) -> bool;
 
     async fn act(&self, id: ProcId, deed: Deed) -> Result<(), String>;
 
-    /// Whether the server answers now; within seconds.
+    /// Whether the server currently responds. Returns within a few seconds.
     async fn serves(&self, id: ProcId) -> bool;
 }
 
-/// Which of the capabilities that concern its leader and its members a service has.
+/// The leadership and membership operations that a service supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Abilities {
     pub leader_hint: bool,
@@ -125,82 +125,83 @@ impl Abilities {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Data {
-    /// As it was when it died.
+    /// The data that it had when it died.
     #[default]
     Kept,
-    /// Empty.
+    /// An empty data directory.
     Wiped,
-    /// As it was when [`Restart::snapshot`] was taken.
+    /// The copy that [`Restart::snapshot`] took.
     Snapshot,
 }
 
-/// Can start a process again. The kill itself is done by pid, by the fault.
+/// Restarts a process. The fault itself does the killing, by pid.
 #[async_trait]
 pub trait Restart: Send + Sync {
-    /// Says that `id` is about to be killed, so that its exit counts as expected.
+    /// Announces that `id` is about to be killed, so that its exit is not reported as a crash.
     fn expect_exit(&self, id: ProcId);
 
-    /// Keeps a copy of its data directory for a later start from it.
+    /// Saves a copy of the node's data directory, from which it can be restarted later.
     async fn snapshot(&self, id: ProcId) -> Result<(), String>;
 
-    /// Starts it with the same name, address and namespace. Returns when it runs (not
-    /// necessarily when it is ready to serve), with its new pid.
+    /// Starts the process with the same name, address and namespace, and returns it with its new
+    /// pid. The process is then running, but may not be ready to serve.
     async fn start(&self, id: ProcId, data: Data) -> Result<Proc, String>;
 }
 
-/// Knows which node leads.
+/// Reports which node is the leader.
 #[async_trait]
 pub trait LeaderHint: Send + Sync {
-    /// `None` when no node leads or none answers within a second or so.
+    /// Returns `None` if there is no leader, or if no node responds within about a second.
     async fn leader(&self) -> Option<ProcId>;
 }
 
-/// Can hand leadership over in order.
+/// Transfers leadership gracefully.
 #[async_trait]
 pub trait TransferLeader: Send + Sync {
-    /// Asks the leader to hand over to `to` (the system's choice when `None`).
+    /// Asks the leader to transfer leadership to `to`. If `to` is `None`, the service chooses.
     async fn transfer(&self, to: Option<ProcId>) -> Result<(), String>;
 }
 
 /// Can make a replica the primary.
 #[async_trait]
 pub trait Promote: Send + Sync {
-    /// Promotes `to` (the system's choice when `None`). Needs no consent of the old primary.
+    /// Promotes `to`, without involving the old primary. If `to` is `None`, the service chooses.
     async fn promote(&self, to: Option<ProcId>) -> Result<(), String>;
 }
 
 /// A member of a cluster, as a server lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// What the service calls it. Its successor on the same node has another.
+    /// The service's id for the member. A replacement on the same node gets a different id.
     pub id: u64,
     pub node: ProcId,
-    /// Not while it joins or leaves.
+    /// Whether the member is a voter. It is not while it joins or leaves the cluster.
     pub votes: bool,
 }
 
-/// Can put a new member in the place of a dead one. Each call asks the server of node `via`, and is
-/// repeated, there or at another, until it succeeds: so it must do no harm where an earlier one
-/// took effect.
+/// Replaces a dead cluster member with a new one.
+///
+/// Each method sends a request to the server on node `via`. The caller retries it, possibly at
+/// another server, until it succeeds, so every method must be idempotent.
 #[async_trait]
 pub trait Membership: Send + Sync {
-    /// The members; an error unless that server is part of a quorum.
+    /// Lists the members. Fails unless the server is part of a quorum.
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String>;
 
-    /// Does what the service wants done before the successor of `old` runs, and sets that node up
-    /// to start as such.
+    /// Makes the membership changes that the service requires before the replacement of `old`
+    /// starts, and configures that node to start as the replacement.
     async fn make_room(&self, via: ProcId, old: Member) -> Result<(), String>;
 
-    /// Gives the successor of `old`, which runs, its vote.
+    /// Makes the running replacement of `old` a voter.
     async fn admit(&self, via: ProcId, old: Member) -> Result<(), String>;
 }
 
-/// The versions of what a server writes and sends.
+/// The format versions of a server's data and messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub struct Format {
-    /// What its cluster uses.
+    /// The version that the cluster currently uses.
     pub in_force: u32,
-    /// The last one that its program knows.
+    /// The newest version that the server supports.
     pub newest: u32,
 }
 
@@ -210,27 +211,27 @@ impl std::fmt::Display for Format {
     }
 }
 
-/// Can grow, share its names out anew and change its format while it serves. Calls are repeated as
-/// those of [`Membership`] are.
+/// Reconfigures a running service: adds members, redistributes lock names and upgrades the format.
+/// As with [`Membership`], calls are retried and must be idempotent.
 #[async_trait]
 pub trait Admin: Send + Sync {
-    /// Makes members of nodes that run and wait for it.
+    /// Adds running standby nodes to the cluster.
     async fn add(&self, via: ProcId, nodes: &[ProcId]) -> Result<(), String>;
 
-    /// How many buckets of names each group keeps; an error while any that was asked to move has
-    /// not arrived.
+    /// Returns the number of buckets of lock names in each group. Fails while a bucket is still
+    /// being moved.
     async fn buckets(&self, via: ProcId) -> Result<Vec<u64>, String>;
 
-    /// Begins to deal all buckets out over these groups.
+    /// Starts to redistribute all buckets across these groups.
     async fn spread(&self, via: ProcId, groups: &[usize]) -> Result<(), String>;
 
-    /// An error unless the server serves.
+    /// Returns the server's format versions. Fails unless the server is serving requests.
     async fn format(&self, node: ProcId) -> Result<Format, String>;
 
-    /// From its next start on the node is a release whose newest format is this.
+    /// Makes the node support formats up to `newest` from its next start, as a new release would.
     async fn choose_format(&self, node: ProcId, newest: u32) -> Result<(), String>;
 
-    /// Puts the servers' newest format in force.
+    /// Activates the newest format that the servers support.
     async fn raise_format(&self, via: ProcId) -> Result<(), String>;
 }
 
@@ -244,21 +245,21 @@ pub trait ServerClock: Send + Sync {
 /// Can ask a server for its version.
 #[async_trait]
 pub trait ServerVersion: Send + Sync {
-    /// An error unless it serves: has read its data, and is part of a quorum where there is one.
-    /// Within seconds.
+    /// Returns the server's version within a few seconds. Fails unless the server is serving, which
+    /// means that it has loaded its data and is part of a quorum if the service has one.
     async fn version(&self, id: ProcId) -> Result<String, String>;
 }
 
-/// Has other releases of a node's program.
+/// Provides other releases of a node's program.
 #[async_trait]
 pub trait Releases: Send + Sync {
-    /// From its next start on the node is this release. What runs is left alone.
+    /// Makes the node run this release from its next start. The running process is not affected.
     async fn choose(&self, id: ProcId, release: &Release) -> Result<(), String>;
 }
 
 /// Knows where a node keeps its data.
 pub trait DataDir: Send + Sync {
-    /// The directory as seen *inside the node's mount namespace*; reached from here through
-    /// `/proc/PID/root`.
+    /// The data directory's path *inside the node's mount namespace*. The controller reaches it
+    /// through `/proc/PID/root`.
     fn data_dir(&self, id: ProcId) -> Option<PathBuf>;
 }

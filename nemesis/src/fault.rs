@@ -13,20 +13,23 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 use crate::release::Release;
 
-/// Who carries a fault out where a run has several machines ([`far`](crate::far)).
+/// Where a fault is carried out in a multi-machine run (see [`far`](crate::far)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The agent of each machine, for the targets that it has.
+    /// Each machine's agent applies the fault to the targets on that machine.
     Targets,
-    /// The same, and none sees the targets of another: links among the targets are left alone.
+    /// Like `Targets`, but an agent does not see the targets on other machines, so the links
+    /// between targets are not affected.
     TargetsTogether,
-    /// The controller: the fault asks the service, or must see all its targets at once.
+    /// The controller applies the fault, because the fault sends requests to the service or must
+    /// see all of its targets at once.
     Controller,
 }
 
-/// A configured fault. Built from an order's `params` by the [registry](crate::registry).
+/// A configured fault. The [registry](crate::registry) builds it from an order's `params`.
 ///
-/// `install` never says `installed` because a command was attempted: it reads the effect back.
+/// `install` reports `installed` only if it has verified the effect. Running a command is not
+/// enough.
 #[async_trait]
 pub trait Fault: Send + Sync {
     fn kind(&self) -> FaultKind;
@@ -35,101 +38,104 @@ pub trait Fault: Send + Sync {
         Place::Targets
     }
 
-    /// Whether it can be done here at all. Its refusal becomes `skipped(reason)`.
+    /// Checks that the fault can be injected here. If not, it is reported as `skipped(reason)`.
     ///
     /// # Errors
-    /// What is missing, with a hint.
+    /// States what is missing, with a hint.
     fn available(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Result<(), Reason>;
 
-    /// Whether it could take hold on such targets among all workers and nodes of a run, whoever
-    /// else they were. Pure: a run asks before its load.
+    /// Checks that the fault could affect this number and kind of targets in a run with the
+    /// processes `all`. The targets are placeholders for those that are chosen later.
+    ///
+    /// This is called before the load starts, and must have no side effects.
     ///
     /// # Errors
-    /// What is missing.
+    /// States what is missing.
     fn reaches(&self, _all: &[ProcId], _targets: &[ProcId]) -> Result<(), Reason> {
         Ok(())
     }
 
-    /// What it asks of a service beyond its processes. Pure: a run asks before its load.
+    /// Checks that the service supports the operations that the fault needs. This is called before
+    /// the load starts, and must have no side effects.
     ///
     /// # Errors
-    /// What the service lacks.
+    /// States what the service lacks.
     fn suits(&self, _service: Abilities) -> Result<(), Reason> {
         Ok(())
     }
 
-    /// What not every machine has and it needs, as `fencepost doctor` calls it.
+    /// The machine features that the fault requires, by their names in `fencepost doctor`.
     fn takes(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// The release that its targets come back as: a run gets it before its load.
+    /// The release that the targets are restarted with. The run obtains it before the load starts.
     fn release(&self) -> Option<Release> {
         None
     }
 
-    /// Whether its targets die of it.
+    /// Whether the fault kills its targets.
     fn kills(&self) -> bool {
         false
     }
 
-    /// Whether a server that it hits looks dead to the others, which may then promote one of their
-    /// own.
+    /// Whether an affected server looks dead to its peers, which may then promote another server.
     fn promotes(&self) -> bool {
         false
     }
 
-    /// Whether it is aimed at a leader so that another takes over: where nobody can, it shows
-    /// nothing.
+    /// Whether the fault targets a leader in order to make another server take over. Such a fault
+    /// tests nothing if no server can.
     fn deposes(&self) -> bool {
         false
     }
 
-    /// Installs it, and reads back that it took hold.
+    /// Installs the fault, and verifies that it took effect.
     async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed;
 
-    /// How long its preparation takes as a rule, at most: it is ordered so much before its effect
-    /// is due, and waits for [`Order::its_time`] in between.
+    /// The longest time that the fault normally needs to prepare. The scheduler issues the order
+    /// this much early, and the prepared fault then waits in [`Order::its_time`].
     fn lead(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// How much longer than others it may take to install, for each of its targets: it waits for a
-    /// server to start.
+    /// Extra time allowed per target, for a fault whose install waits for a server to start.
     fn time_per_target(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Whether a server that it is aimed at may end by itself because of it, then or later: a full
-    /// disk, a disk that has forgotten something. Any other server that ends is a finding.
+    /// Whether a target server may exit because of the fault, during it or later. For example, its
+    /// disk may be full or may have lost data. Any other server exit is reported as a finding.
     fn may_end(&self) -> bool {
         false
     }
 
-    /// Every worker and node whose running, traffic or clock it bends; the targets by default.
+    /// Every worker and node whose execution, traffic or clock the fault affects. By default these
+    /// are the targets.
     fn affects(&self, _env: &dyn Env, _order: &Order, targets: &[Proc]) -> Vec<ProcId> {
         targets.iter().map(|p| p.id).collect()
     }
 }
 
-/// What an install leaves behind: a receipt, and a handle whenever there is anything to undo
-/// (also when the receipt is indeterminate).
+/// The result of an install. It has a handle whenever there is something to undo, even if the
+/// receipt is indeterminate.
 pub struct Installed {
     pub receipt: Receipt,
     pub handle: Option<Box<dyn Handle>>,
-    /// When all of it was in place, where proving it took longer: `for` counts from then.
+    /// When the fault became fully active, if verifying it took longer. The fault's duration
+    /// (`for`) counts from this time.
     pub since: Option<Instant>,
 }
 
 impl Installed {
-    /// In place since then.
+    /// Sets the time at which the fault became active.
     #[must_use]
     pub fn since(mut self, at: Instant) -> Self {
         self.since = Some(at);
         self
     }
 
-    /// Nothing was done, so that nothing needs undoing.
+    /// A result with nothing to undo.
     pub fn nothing(receipt: Receipt) -> Self {
         Installed {
             receipt,
@@ -147,10 +153,10 @@ impl Installed {
     }
 }
 
-/// A fault that holds. Dropping it heals as well as can be done without waiting
-/// and without proof: [`Handle::heal`] is the normal way.
+/// An active fault. It is normally healed with [`Handle::heal`]. Dropping it heals on a best-effort
+/// basis, without waiting or verifying.
 #[async_trait]
 pub trait Handle: Send {
-    /// Undoes the fault and reads back that it is gone. After it, dropping does nothing.
+    /// Undoes the fault and verifies that it is gone. Dropping the handle afterwards does nothing.
     async fn heal(&mut self, env: &dyn Env) -> Receipt;
 }

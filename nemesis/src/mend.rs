@@ -15,11 +15,11 @@ use crate::process::Stat;
 use crate::receipt::Reason;
 use crate::vdso::patch;
 
-/// Continues a stopped process, and gives it its true clocks again. Answers whether there was
-/// something to do.
+/// Resumes a process if it is stopped, and restores its clocks if they are skewed. Returns whether
+/// either was needed.
 ///
 /// # Errors
-/// When its clocks cannot be given back.
+/// If its clocks cannot be restored.
 pub fn process(pid: i32) -> Result<bool, Reason> {
     let bent = patch::found(pid)?;
     if let Some(patched) = &bent {
@@ -27,17 +27,17 @@ pub fn process(pid: i32) -> Result<bool, Reason> {
     }
     let stopped = Stat::of(pid).is_some_and(|s| s.is_stopped());
     if stopped {
-        // Gone meanwhile: then there is nobody to continue.
+        // An error means that the process has exited in the meantime.
         let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
     }
     Ok(stopped || bent.is_some())
 }
 
-/// Removes the firewall tables and chains of a run from a network namespace. Answers how many there
+/// Removes a run's firewall tables and chains from a network namespace, and returns how many there
 /// were.
 ///
 /// # Errors
-/// When the namespace cannot be entered, or a rule cannot be removed.
+/// If the namespace cannot be entered, or a rule cannot be removed.
 pub fn rules(netns: &Path, run_id: &str) -> Result<usize, Reason> {
     let file = File::open(netns)?;
     let run = run_id.to_owned();
@@ -52,7 +52,7 @@ pub fn rules(netns: &Path, run_id: &str) -> Result<usize, Reason> {
 }
 
 fn remove(run: &str) -> Result<usize, Reason> {
-    // Without the tool no fault can have left anything.
+    // If nft is not installed, no fault can have added any rules.
     if nft::have("nft", "nftables").is_err() {
         return Ok(0);
     }
@@ -85,7 +85,7 @@ fn remove(run: &str) -> Result<usize, Reason> {
     Ok(count)
 }
 
-/// `inet fencepost_RUN_f1`, … in a rule set.
+/// Finds the run's tables in a rule set, such as `inet fencepost_RUN_f1`.
 fn tables_of<'a>(rules: &'a str, run: &str) -> Vec<&'a str> {
     let mark = format!(" fencepost_{run}_");
     let named = rules.lines().filter_map(|l| l.strip_prefix("table "));
@@ -95,7 +95,8 @@ fn tables_of<'a>(rules: &'a str, run: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// What takes the chains of a run, and the jumps to them, out of what `iptables -S` lists.
+/// Given the output of `iptables -S`, returns the commands that remove a run's chains and the jumps
+/// to them.
 fn removals(listed: &str, run: &str) -> Vec<String> {
     let mark = format!("fp_{run}_");
     let jumps = listed.lines().filter_map(|l| l.strip_prefix("-A "));

@@ -13,53 +13,54 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::target::Targets;
 
-/// One fault to install, as the schedule drew it.
+/// One fault to install, as chosen by the scheduler.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
     /// `f1`, `f2`, … unique in the run.
     pub id: String,
-    /// Name in the registry.
+    /// The fault's name in the registry.
     pub fault: String,
     pub targets: Targets,
     #[serde(default)]
     pub params: Map<String, Value>,
-    /// Seed for everything that this fault draws: targets, groups, packets.
+    /// The seed for all of the fault's random choices, such as targets, groups and packets.
     pub draw: u64,
-    /// The lock that the triggering event or the plan names: what `holder` speaks of.
+    /// The lock that the target `holder` refers to. It comes from the triggering event or the
+    /// plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<Arc<str>>,
     /// The worker whose event triggered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<u32>,
-    /// What must go on while it holds.
+    /// How available the service must stay while the fault is active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serves: Option<Serves>,
-    /// How long before its effect it is ordered, for what it prepares
+    /// How long before the fault is due the order was issued, so that it can prepare
     /// ([`Fault::lead`](crate::Fault::lead)).
     #[serde(skip)]
     pub ahead: Duration,
-    /// The effect waits for this moment: set by who carries the order out.
+    /// The earliest time at which the fault may take effect. The code that runs the order sets it.
     #[serde(skip)]
     pub not_before: Option<Instant>,
-    /// And for this, where an agent carries it out.
+    /// If an agent runs the order, the fault also waits at this gate.
     #[serde(skip)]
     pub gate: Gate,
 }
 
-/// Somebody else says when an effect may begin; by default nobody.
+/// Lets another task decide when a fault may take effect. The default gate is always open.
 #[derive(Clone, Debug, Default)]
 pub struct Gate(Option<mpsc::UnboundedSender<oneshot::Sender<()>>>);
 
 impl Gate {
-    /// With those who come to wait at it.
+    /// Creates a gate, and a channel that receives a wake-up sender from each waiter.
     pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
         let (gate, waiting) = mpsc::unbounded_channel();
         (Gate(Some(gate)), waiting)
     }
 }
 
-/// It is no part of what an order says.
+/// The gate is ignored when orders are compared.
 impl PartialEq for Gate {
     fn eq(&self, _other: &Self) -> bool {
         true
@@ -67,7 +68,7 @@ impl PartialEq for Gate {
 }
 
 impl Order {
-    /// Waits until the effect may begin.
+    /// Waits until the fault may take effect.
     pub(crate) async fn its_time(&self) {
         if let Some(gate) = &self.gate.0 {
             let (go, opened) = oneshot::channel();
@@ -79,7 +80,7 @@ impl Order {
         }
     }
 
-    /// The generator of this order: the same for the same `draw`.
+    /// Returns a random number generator seeded with `draw`.
     pub fn rng(&self) -> ChaCha8Rng {
         ChaCha8Rng::seed_from_u64(self.draw)
     }

@@ -71,15 +71,15 @@ pub enum Members {
     PidNamespace,
     /// Every process listed in this directory's `cgroup.procs` and below it.
     Cgroup(PathBuf),
-    /// They are on another machine, and only its agent finds them.
+    /// The processes are on another machine, so only its agent can list them.
     Far(Agent),
 }
 
-/// One running node or worker. All pids are pids of its machine.
+/// One running node or worker. Its pids are those on the machine where it runs.
 #[derive(Clone, Debug)]
 pub struct Proc {
     pub id: ProcId,
-    /// Pid of the process that stands for the whole: a worker itself, a container's init.
+    /// The pid of the main process, such as the worker itself or a container's init.
     pub root: i32,
     pub members: Members,
     /// Its network namespace, such as `/proc/PID/ns/net`; `None` when it shares
@@ -87,7 +87,7 @@ pub struct Proc {
     pub netns: Option<PathBuf>,
     /// Its address on the run's network.
     pub addr: Option<IpAddr>,
-    /// TCP port that answers a connection, for probes: a node's service port.
+    /// A TCP port that probes can connect to. For a node, this is its service port.
     pub port: Option<u16>,
 }
 
@@ -112,7 +112,7 @@ impl Proc {
         procs.iter().map(|p| p.id).collect()
     }
 
-    /// Who reaches it, where it is on another machine.
+    /// The agent that manages the process, if it is on another machine.
     pub fn agent(&self) -> Option<&Agent> {
         match &self.members {
             Members::Far(agent) => Some(agent),
@@ -142,7 +142,8 @@ impl Proc {
             .collect())
     }
 
-    /// Whether the root runs (a zombie does not). One on another machine did when it was listed.
+    /// Whether the root process is running and not a zombie. A process on another machine counts as
+    /// alive, because it was when it was listed.
     pub fn alive(&self) -> bool {
         self.agent().is_some() || Stat::of(self.root).is_some_and(|s| s.is_alive())
     }
@@ -157,7 +158,8 @@ pub struct Stat {
     pub ppid: i32,
     pub pgrp: i32,
     pub session: i32,
-    /// Start time in clock ticks since boot: with the pid, names one process for good.
+    /// The start time in clock ticks since boot. Together with the pid, it identifies a process
+    /// uniquely.
     pub start: u64,
 }
 

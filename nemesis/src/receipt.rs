@@ -7,7 +7,7 @@ use fencepost_history::body::FaultStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// Why something cannot be done: one lower-case line with a hint.
+/// Explains why something cannot be done, in one lower-case line with a hint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason(pub String);
 
@@ -29,10 +29,10 @@ impl<E: std::error::Error> From<E> for Reason {
     }
 }
 
-/// Proof of one install or heal.
+/// The verified result of one install or heal.
 ///
-/// `evidence` holds what was read back (states, probe results, offsets), per
-/// target where there are several.
+/// `evidence` holds what was observed, such as thread states, probe results or clock offsets. It is
+/// keyed by target if there are several.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Receipt {
     pub status: FaultStatus,

@@ -25,7 +25,8 @@ pub enum BuildError {
     Params { name: String, text: String },
 }
 
-/// The line of one fault: `name => module::Type`; the module's `ABOUT` describes it.
+/// Builds the table from one `name => module::Type` line per fault. The module's `ABOUT` is the
+/// fault's description.
 macro_rules! faults {
     ($($name:literal => $module:ident::$fault:ident,)*) => {
         /// Every fault, in the order of docs/reference/faults.md.

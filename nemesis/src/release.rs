@@ -3,23 +3,24 @@
 
 use std::cmp::Ordering;
 
-/// What a node is to come back as.
+/// The release that a node is restarted with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// Such as `3.5`: what its version must begin with.
+    /// A prefix of the version, such as `3.5`.
     pub number: String,
-    /// Somebody else's image that has it, by name and tag.
+    /// The name and tag of a third-party image that contains the release.
     pub image: Option<String>,
 }
 
-/// `3.4.23` is a `3.4`; `3.40.1` is not.
+/// Whether `version` belongs to the release `wanted`. `3.4.23` belongs to `3.4`, but `3.40.1` does
+/// not.
 pub fn is_release(version: &str, wanted: &str) -> bool {
     version
         .strip_prefix(wanted)
         .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// Whether `release` is older than `version`, newer, or the one that it is of.
+/// Compares `release` with `version`. They are equal if the version belongs to the release.
 pub fn compare(release: &str, version: &str) -> Ordering {
     let numbers = |text: &str| -> Vec<u64> {
         let parts = text.split(|c: char| !c.is_ascii_digit());

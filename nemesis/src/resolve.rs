@@ -12,12 +12,12 @@ use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 use crate::target::{Target, minority};
 
-/// Turns an order's words into processes, sorted by id (nodes first), each once.
+/// Resolves an order's targets to distinct processes, sorted by id with nodes first.
 ///
-/// Draws depend on `order.draw` alone, so a replayed order hits the same nodes.
+/// Random choices depend only on `order.draw`, so a replayed order hits the same nodes.
 ///
 /// # Errors
-/// When a word means nobody now: no leader known, no holder, no such node.
+/// If a target currently matches no process, for example because there is no leader or holder.
 pub(crate) async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, Reason> {
     let procs = env.procs();
     let nodes: Vec<ProcId> = procs
@@ -78,11 +78,11 @@ pub(crate) async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, R
         .collect()
 }
 
-/// [`resolve`], again and again for a while: a lock has no holder between two holds, and a cluster
-/// no leader during an election.
+/// Retries [`resolve`] for up to `wait`, because a lock has no holder between two grants and a
+/// cluster has no leader during an election.
 ///
 /// # Errors
-/// The last reason, when the words still mean nobody after `wait`.
+/// The last error, if the targets still match no process after `wait`.
 pub(crate) async fn resolve_within(
     env: &dyn Env,
     order: &Order,

@@ -22,28 +22,28 @@ use crate::{registry, resolve};
 /// Longest time that one install or heal may take before it is called indeterminate.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How long a target such as `holder` may mean nobody before the fault is skipped.
+/// How long a target such as `holder` may match no process before the fault is skipped.
 const NOBODY: Duration = Duration::from_secs(1);
 
-/// How far an install or a heal came: a `fault` event of the history.
+/// The progress or result of an install or heal. It becomes a `fault` event in the history.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub id: String,
     pub fault: String,
-    /// `None` of a fault that could not be built, which is skipped.
+    /// `None` if the fault could not be built, in which case it is skipped.
     pub kind: Option<FaultKind>,
     pub action: Action,
     pub targets: Vec<ProcId>,
     pub affects: Vec<ProcId>,
     /// [`Fault::may_end`].
     pub may_end: bool,
-    /// [`Order::serves`], in the events of its installation.
+    /// The value of [`Order::serves`]. It is set only in install events.
     pub serves: Option<Serves>,
-    /// `started`, then the receipt's status.
+    /// `started` at first, and the receipt's status once the step has finished.
     pub status: FaultStatus,
     pub reason: Option<Reason>,
     pub receipt: Map<String, Value>,
-    /// When its effect began, where that is known better than by the time of this report.
+    /// When the fault took effect, if that is known more precisely than the time of this report.
     pub since: Option<Instant>,
 }
 
@@ -55,7 +55,7 @@ impl Report {
         self
     }
 
-    /// What its event carries.
+    /// Converts the report to the body of a history event.
     pub fn body(&self) -> Body {
         let names = |ids: &[ProcId]| ids.iter().map(|id| id.to_string().into()).collect();
         Body::Fault(Box::new(Told {
@@ -73,7 +73,7 @@ impl Report {
         }))
     }
 
-    /// Whether it tells of an install, not of a heal.
+    /// Whether this reports an install rather than a heal.
     pub fn installs(&self) -> bool {
         self.action == Action::Install
     }
@@ -105,10 +105,10 @@ struct Holding {
     started: Report,
 }
 
-/// All faults of a run. Dropping it heals whatever still holds.
+/// Manages all faults of a run. Dropping it heals those that are still active.
 ///
-/// Use: `prepare` → record `started()` → `install` → record the report; later
-/// `heal_started` → record → `heal` → record.
+/// To install a fault, call `prepare`, record `started()`, call `install` and record its report. To
+/// heal it, record `heal_started`, call `heal` and record its report.
 pub struct Nemesis {
     env: Arc<dyn Env>,
     holding: BTreeMap<String, Holding>,
@@ -122,10 +122,11 @@ impl Nemesis {
         }
     }
 
-    /// Builds the fault and finds its targets.
+    /// Builds the fault and resolves its targets.
     ///
     /// # Errors
-    /// The report to record instead (`skipped`), when there is no such fault or target.
+    /// Returns a `skipped` report to record if the fault is unknown or unavailable, or has no
+    /// target.
     pub async fn prepare(&mut self, order: Order) -> Result<Prepared, Box<Report>> {
         let mut started = Report {
             id: order.id.clone(),
@@ -195,12 +196,12 @@ impl Nemesis {
         report
     }
 
-    /// The event to record before a heal; `None` when nothing holds under this id.
+    /// The event to record before a heal, or `None` if no fault with this id is active.
     pub fn heal_started(&self, id: &str) -> Option<&Report> {
         self.holding.get(id).map(|h| &h.started)
     }
 
-    /// Heals one fault; `None` when nothing holds under this id.
+    /// Heals one fault. Returns `None` if no fault with this id is active.
     pub async fn heal(&mut self, id: &str) -> Option<Report> {
         let mut h = self.holding.remove(id)?;
         let receipt = match tokio::time::timeout(LIMIT, h.handle.heal(&*self.env)).await {
@@ -213,7 +214,7 @@ impl Nemesis {
         Some(h.started.result(receipt))
     }
 
-    /// Ids of the faults that hold now.
+    /// The ids of the active faults.
     pub fn holding(&self) -> Vec<String> {
         self.holding.keys().cloned().collect()
     }
@@ -233,7 +234,7 @@ mod tests {
         (s, pid, Nemesis::new(TestEnv::of([p]).shared()))
     }
 
-    /// The value of its event, as the history has it.
+    /// Returns the value of the report's event, as written to the history.
     fn written(report: &Report) -> Value {
         let mut text = Vec::new();
         fencepost_history::json::write_value(&mut text, &report.body().encode());
@@ -295,8 +296,8 @@ mod tests {
         }
     }
 
-    /// Kill, pause, start, resume on one node (list of known bugs, B34): what is down cannot be
-    /// paused, and a resume never reaches the process that was started meanwhile.
+    /// Kills, pauses, restarts and resumes one node. A dead node cannot be paused, and a resume
+    /// must not reach a process that was started after the pause.
     #[test]
     fn faults_on_one_node_know_its_state() {
         let s = Started::shell("sleep 600");

@@ -10,20 +10,20 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::process::ProcId;
 
-/// One word. `one`, `minority`, `majority`, `all`, `leader` and `followers` speak of nodes,
-/// `holder`, `waiter`, `trigger` and `workers` of workers.
+/// One target selector. `one`, `minority`, `majority`, `all`, `leader` and `followers` select
+/// nodes. `holder`, `waiter`, `trigger` and `workers` select workers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
-    /// One node, drawn.
+    /// One random node.
     One,
-    /// ⌊(n−1)/2⌋ nodes, at least one, drawn.
+    /// ⌊(n−1)/2⌋ random nodes, but at least one.
     Minority,
-    /// ⌊n/2⌋+1 nodes, drawn.
+    /// ⌊n/2⌋+1 random nodes.
     Majority,
     /// Every node.
     All,
-    /// The node that leads now, as the service says.
+    /// The node that the service currently reports as its leader.
     Leader,
     /// Every node but the leader.
     Followers,
@@ -37,7 +37,7 @@ pub enum Target {
     Workers,
     /// Every node and worker of a machine: `engine:N`.
     Engine(u32),
-    /// Its nodes: `engine:N:nodes`.
+    /// Every node of a machine: `engine:N:nodes`.
     EngineNodes(u32),
     Proc(ProcId),
 }
@@ -56,7 +56,7 @@ const WORDS: [(&str, Target); 10] = [
 ];
 
 impl Target {
-    /// Whether the word speaks of servers.
+    /// Whether this target selects servers.
     pub fn is_node(&self) -> bool {
         use Target::{Holder, Proc, Trigger, Waiter, Workers};
         !matches!(
@@ -121,13 +121,14 @@ impl From<Target> for String {
     }
 }
 
-/// One word or a list of words; a list means their union.
+/// One target or a list of targets. A list selects their union.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Default)]
 #[serde(transparent)]
 pub struct Targets(pub Vec<Target>);
 
 impl Targets {
-    /// Whom the words may mean in a run of this size: as many as they would hit, whoever those are.
+    /// Returns placeholder processes of the number and kind that the targets would select in a run
+    /// of this size. The actual processes may differ.
     pub fn such(&self, nodes: u32, workers: u32) -> Vec<ProcId> {
         let some = |n: usize| (0..n.min(nodes as usize) as u32).map(ProcId::Node);
         let n = nodes as usize;
@@ -135,7 +136,7 @@ impl Targets {
         for word in &self.0 {
             match word {
                 Target::One | Target::Leader => all.extend(some(1)),
-                // Who is there depends on the swarm.
+                // The nodes on a machine depend on the swarm, so assume half of them.
                 Target::Engine(_) | Target::EngineNodes(_) => all.extend(some(n.div_ceil(2))),
                 Target::Minority => all.extend(some(minority(n))),
                 Target::Majority => all.extend(some(n / 2 + 1)),
@@ -160,7 +161,7 @@ impl<'de> Deserialize<'de> for Targets {
     }
 }
 
-/// Reads both shapes by hand: an untagged enum would hide which word is wrong.
+/// Deserializes one target or a list. An untagged enum would not report which target is invalid.
 struct Words;
 
 impl<'de> Visitor<'de> for Words {

@@ -22,7 +22,7 @@ use crate::receipt::Reason;
 use crate::release::Release;
 use crate::vdso::readback;
 
-/// A child in a process group of its own; the whole group dies with it.
+/// A child in its own process group. Dropping it kills the whole group.
 pub(crate) struct Started {
     pub child: Child,
 }
@@ -47,7 +47,7 @@ impl Started {
         self.child.id().cast_signed()
     }
 
-    /// Whether its clocks can be read, once it is what it was started as.
+    /// Waits until the child's clocks can be read, which may fail until it has called exec.
     pub(crate) fn clocks(&self) -> Result<(), Reason> {
         let read = || readback::clocks(self.pid()).map(drop);
         for _ in 0..40 {
@@ -88,19 +88,19 @@ pub(crate) struct TestEnv {
     pub procs: Mutex<BTreeMap<ProcId, Proc>>,
     pub leader: Option<ProcId>,
     pub holder: Option<ProcId>,
-    /// Starts `sleep` anew when asked to restart, if true.
+    /// If true, a restart starts a new `sleep`.
     pub restarts: bool,
-    /// Makes the copies that it is asked for.
+    /// If true, snapshots succeed.
     pub copies: bool,
-    /// What can be done to servers elsewhere, if they are.
+    /// The actions that are possible on the servers, if they are external.
     pub elsewhere: Option<Vec<Deed>>,
-    /// What was done last.
+    /// The last action on an external server.
     pub done: Mutex<Option<Deed>>,
     pub started: Mutex<Vec<(ProcId, Data, Started)>>,
     pub membership: Option<Box<dyn Membership>>,
-    /// Nodes become the release that is chosen for them.
+    /// If true, nodes report the release that was chosen for them.
     pub changes_release: bool,
-    /// Of the nodes that are not 1.9.
+    /// The releases of the nodes that no longer run 1.9.
     pub chosen: Mutex<BTreeMap<ProcId, String>>,
 }
 
@@ -113,8 +113,8 @@ impl TestEnv {
         }
     }
 
-    /// With so many nodes that can be started again; they run as long as the first part of the
-    /// answer lives.
+    /// Creates an environment with `count` restartable nodes, which run until the returned children
+    /// are dropped.
     pub(crate) fn with_nodes(count: u32) -> (Vec<Started>, Self) {
         let running: Vec<_> = (0..count).map(|_| Started::shell("sleep 600")).collect();
         let mut env = Self::of((0..).zip(&running).map(|(n, s)| s.proc(ProcId::Node(n))));
@@ -122,14 +122,14 @@ impl TestEnv {
         (running, env)
     }
 
-    /// With two nodes of a service that is [`Unmoved`].
+    /// Creates an environment with two nodes of the [`Unmoved`] service.
     pub(crate) fn unmoved() -> (Vec<Started>, Self) {
         let (running, mut env) = Self::with_nodes(2);
         env.membership = Some(Box::new(Unmoved));
         (running, env)
     }
 
-    /// The data of each start so far.
+    /// The data that each restart so far has used.
     pub(crate) fn started_with(&self) -> Vec<Data> {
         let started = self.started.lock().unwrap();
         started.iter().map(|(_, data, _)| data.clone()).collect()
@@ -140,7 +140,7 @@ impl TestEnv {
     }
 }
 
-/// A service that says yes to everything and changes nothing.
+/// A service that accepts every request and changes nothing.
 struct Unmoved;
 
 #[async_trait]
@@ -302,7 +302,7 @@ impl Releases for TestEnv {
     }
 }
 
-/// An order with these words as target.
+/// Builds an order for this fault and target.
 pub(crate) fn order(fault: &str, target: &str, params: serde_json::Value) -> Order {
     Order {
         id: "f1".into(),
@@ -316,7 +316,7 @@ pub(crate) fn order(fault: &str, target: &str, params: serde_json::Value) -> Ord
     }
 }
 
-/// A runtime for one test.
+/// Runs a future on a new single-threaded runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -16,11 +16,11 @@ use tokio::sync::watch;
 
 use crate::receipt::Reason;
 
-/// A connection.
+/// A bidirectional byte stream to or from an agent.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
-/// Makes authenticated connections to agents, in bounded time.
+/// Opens authenticated connections to agents, with a timeout.
 #[async_trait]
 pub trait Dial: Send + Sync {
     async fn dial(&self, to: SocketAddr) -> io::Result<Box<dyn Stream>>;
@@ -35,10 +35,10 @@ pub struct Engine {
     pub addr: SocketAddr,
 }
 
-/// Messages on a connection.
+/// A connection that carries one JSON message per line.
 pub struct Wire {
     stream: BufReader<Box<dyn Stream>>,
-    /// What has come of the next line.
+    /// The part of the next line that has been received so far.
     line: Vec<u8>,
 }
 
@@ -50,8 +50,10 @@ impl Wire {
         }
     }
 
+    /// Sends one message.
+    ///
     /// # Errors
-    /// When the connection is broken.
+    /// If the connection is broken.
     pub async fn send(&mut self, message: &(impl Serialize + Sync)) -> Result<(), Reason> {
         let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
@@ -59,10 +61,10 @@ impl Wire {
         Ok(self.stream.flush().await?)
     }
 
-    /// The next message. Cancel safe.
+    /// Receives the next message. This method is cancel safe.
     ///
     /// # Errors
-    /// When the connection has ended, or the message is no `T`.
+    /// If the connection is closed, or the message is not a valid `T`.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T, Reason> {
         match self.stream.read_until(b'\n', &mut self.line).await {
             Ok(1..) => Ok(serde_json::from_slice(&std::mem::take(&mut self.line))?),
@@ -71,13 +73,13 @@ impl Wire {
         }
     }
 
-    /// The connection itself, for what is no message.
+    /// Returns the underlying stream, to send raw data instead of messages.
     pub fn into_stream(self) -> impl Stream {
         self.stream
     }
 }
 
-/// The agent of an engine, as others reach it. Clones share their connections.
+/// A client for the agent on one machine. Clones share a pool of connections.
 #[derive(Clone)]
 pub struct Agent {
     pub engine: Engine,
@@ -96,10 +98,10 @@ impl Agent {
         }
     }
 
-    /// Asks, and reads the answer: a `Result<T, Reason>`.
+    /// Sends a request and returns the response, which the agent sends as a `Result<T, Reason>`.
     ///
     /// # Errors
-    /// The agent's own, or that it was not reached; with the engine's name.
+    /// If the agent returns an error or is unreachable. The error names the engine.
     pub async fn call<T: DeserializeOwned>(
         &self,
         ask: &(impl Serialize + Sync),
@@ -109,10 +111,10 @@ impl Agent {
         Ok(answer)
     }
 
-    /// As [`Agent::call`], for a conversation that goes on.
+    /// Like [`Agent::call`], but also returns the connection so that the conversation can continue.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for [`Agent::call`].
     pub async fn begin<T: DeserializeOwned>(
         &self,
         ask: &(impl Serialize + Sync),
@@ -130,20 +132,20 @@ impl Agent {
         .await
     }
 
-    /// Keeps a connection whose conversation is over for the next one.
+    /// Returns a connection to the pool after its conversation has ended.
     pub(super) fn give_back(&self, wire: Wire) {
         self.idle().push(wire);
     }
 
-    /// Nobody waits for it any more.
+    /// Marks the agent as lost, which fails all pending and future calls to it.
     pub fn give_up(&self) {
         self.given_up.send_replace(true);
     }
 
-    /// Does the work, as long as the agent is not given up.
+    /// Runs `work`, and cancels it if the agent is marked as lost.
     ///
     /// # Errors
-    /// The work's own, or that; with the engine's name.
+    /// If `work` fails or the agent is lost. The error names the engine.
     pub async fn unless_lost<T>(
         &self,
         work: impl Future<Output = Result<T, Reason>>,

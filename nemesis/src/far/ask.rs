@@ -13,21 +13,22 @@ use crate::order::Order;
 use crate::process::ProcId;
 use crate::receipt::Receipt;
 
-/// The beginning of a conversation. All but the first are about the network namespace of a process.
+/// The request that starts a conversation. Every variant except `Share` acts on the network
+/// namespace of a process.
 #[derive(Serialize, Deserialize)]
 pub enum Ask {
-    /// Answers whether it is available. One `Reply` then installs it and a later one heals it, as
-    /// does hanging up.
+    /// Offers a fault to the agent, which responds whether it is available. The next `Reply`
+    /// installs the fault. A later `Reply` heals it, and so does closing the connection.
     Share(Box<Share>),
     ForeignRules(ProcId),
     Apply(ProcId, String),
     DeleteTable(ProcId, String),
-    /// Answers the addresses of a UDP socket and of a TCP listener, then carries the socket's
-    /// datagrams.
+    /// Opens a UDP socket and a TCP listener. The agent responds with their addresses, and then
+    /// relays the socket's datagrams.
     End(ProcId),
-    /// Answers how a connection to each fares.
+    /// Tries to connect to each address. The agent responds with the results.
     Connect(ProcId, Vec<SocketAddr>),
-    /// Answers the address of a listener, then carries its first connection.
+    /// Opens a listener. The agent responds with its address, and then relays the first connection.
     Accept(ProcId),
 }
 
@@ -36,26 +37,27 @@ pub enum Ask {
 pub struct Share {
     pub(super) order: Order,
     pub(super) targets: Vec<ProcId>,
-    /// Whom the fault sees, with the engine of those that are not the agent's own.
+    /// The processes that are visible to the fault. Those on other machines include their engine.
     pub(super) procs: Vec<(ProcId, Option<IpAddr>, Option<Engine>)>,
     pub(super) ttl: Duration,
 }
 
-/// What an agent says while it installs or heals. Each but the last waits for a [`Reply`].
+/// A message from an agent that is installing or healing a fault. After every message except
+/// `Done`, the agent waits for a [`Reply`].
 #[derive(Serialize, Deserialize)]
 pub(super) enum Said {
-    /// It has prepared, and waits for its time.
+    /// The agent has prepared the fault, and waits for permission to activate it.
     Ready,
     Start(ProcId, Data),
     ServerTime(ProcId),
     Done {
         receipt: Receipt,
         holds: bool,
-        /// For how long it has been in place.
+        /// How long the fault has been active.
         age: Option<Duration>,
     },
 }
 
-/// With a length of time where that was asked for.
+/// The controller's reply to an agent. The duration is used only for `Said::ServerTime`.
 pub(super) type Reply = Result<Duration, String>;
 pub(super) const GO: Reply = Ok(Duration::ZERO);

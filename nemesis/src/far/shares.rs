@@ -20,7 +20,8 @@ use crate::order::Order;
 use crate::process::Proc;
 use crate::receipt::{Reason, Receipt};
 
-/// The same fault by the agents of its targets; the fault itself where it needs none.
+/// Wraps the fault so that the agents on its targets' machines carry it out. Returns the fault
+/// unchanged if it needs no agent.
 pub(crate) fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault> {
     match fault.place() != Place::Controller && targets.iter().any(|p| p.agent().is_some()) {
         true => Box::new(Shared(fault)),
@@ -31,7 +32,7 @@ pub(crate) fn or_here(fault: Box<dyn Fault>, targets: &[Proc]) -> Box<dyn Fault>
 struct Shared(Box<dyn Fault>);
 
 impl Shared {
-    /// Nothing is done anywhere unless it is available everywhere.
+    /// Offers each agent its share. Nothing is installed unless every agent accepts.
     async fn offer(
         &self,
         env: &dyn Env,
@@ -64,7 +65,7 @@ impl Shared {
                     procs.push((p.id, p.addr, other));
                 }
             }
-            // Else every engine would lose the same packets.
+            // Each engine gets its own seed. Otherwise all engines would drop the same packets.
             let draw = order.draw.wrapping_add(agent.engine.index.into());
             let ask = Ask::Share(Box::new(Share {
                 order: Order {
@@ -94,7 +95,7 @@ impl Fault for Shared {
         self.0.time_per_target()
     }
 
-    /// The agents say so when it is installed.
+    /// Always succeeds, because the agents check availability during the install.
     fn available(&self, _env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
         Ok(())
     }
@@ -128,10 +129,10 @@ impl Handle for Parts {
     }
 }
 
-/// Lets all agents install, or heal, at once.
+/// Lets all agents install or heal their shares concurrently.
 async fn step(mut parts: Vec<Part>, env: &dyn Env, order: &Order) -> Installed {
-    // Whoever still prepares has a receiver: one agent's effect would spoil what another measures
-    // before its own.
+    // Each agent holds a receiver until it has prepared, and none activates the fault before all
+    // are ready. An early fault would distort another agent's baseline measurement.
     let preparing = watch::Sender::new(());
     let mut talks = Vec::new();
     for Part { agent, wire } in &mut parts {
@@ -140,7 +141,7 @@ async fn step(mut parts: Vec<Part>, env: &dyn Env, order: &Order) -> Installed {
     let done = join_all(talks).await;
     let (mut receipts, mut holding, mut since) = (Vec::new(), Vec::new(), None);
     for (part, done) in parts.into_iter().zip(done) {
-        // Of an agent that fell silent nobody knows: it may hold.
+        // If an agent stopped responding, assume that its fault may be active.
         let (receipt, holds, at) = done.unwrap_or_else(|r| (Receipt::indeterminate(r), true, None));
         receipts.push(receipt);
         since = since.max(at);
@@ -160,7 +161,8 @@ async fn step(mut parts: Vec<Part>, env: &dyn Env, order: &Order) -> Installed {
     Installed { since, ..installed }
 }
 
-/// Answers its receipt, whether anything holds, and since when at the latest.
+/// Drives one agent through an install or heal. Returns its receipt, whether the fault is still
+/// active, and the latest time at which it can have taken effect.
 async fn talk(
     wire: &mut Wire,
     env: &dyn Env,
@@ -202,7 +204,7 @@ async fn talk(
     }
 }
 
-/// Proven only where both are.
+/// Merges two receipts. The result is indeterminate if their statuses differ.
 pub(super) fn both(mut one: Receipt, other: Receipt) -> Receipt {
     if one.status != other.status {
         one.status = FaultStatus::Indeterminate;

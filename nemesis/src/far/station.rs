@@ -25,12 +25,13 @@ use crate::registry::build_fault;
 pub struct Station {
     here: Arc<dyn Env>,
     dial: Arc<dyn Dial>,
-    /// A partition is healed also where the process has died meanwhile.
+    /// The namespaces are kept open, so that a partition can be healed after its process has died.
     namespaces: Mutex<BTreeMap<ProcId, (NetNs, IpAddr)>>,
 }
 
 impl Station {
-    /// `here` has this machine's processes and their data; `dial` reaches the other agents.
+    /// `here` provides this machine's processes and their data. `dial` connects to the other
+    /// agents.
     pub fn new(here: Arc<dyn Env>, dial: Arc<dyn Dial>) -> Self {
         Station {
             here,
@@ -39,10 +40,10 @@ impl Station {
         }
     }
 
-    /// One conversation, to its end.
+    /// Serves one conversation until it ends.
     ///
     /// # Errors
-    /// What is to be answered instead; the connection is of no use after that.
+    /// The caller must send the error as the response. The connection cannot be reused after that.
     pub async fn serve(&self, ask: Ask, wire: &mut Wire) -> Result<(), Reason> {
         match ask {
             Ask::Share(share) => self.share(*share, wire).await,
@@ -148,14 +149,14 @@ struct Talk<'a> {
 }
 
 impl Talk<'_> {
-    /// Begins the work when the controller says so, and passes on what it asks meanwhile.
+    /// Starts `work` when the controller says so, and forwards its requests to the controller.
     async fn when_told<T>(
         &mut self,
         mut work: impl Future<Output = T> + Unpin,
     ) -> Result<T, Reason> {
         self.wire.receive::<Reply>().await?.map_err(Reason)?;
         loop {
-            // The work may have stopped waiting for an answer.
+            // Failed sends are ignored, because `work` may no longer be waiting for the reply.
             tokio::select! {
                 done = &mut work => return Ok(done),
                 Some(go) = self.ready.recv() => {
@@ -175,7 +176,7 @@ impl Talk<'_> {
     }
 }
 
-/// The run as a share sees it.
+/// The `Env` in which an agent runs its share of a fault.
 struct ShareEnv<'a> {
     station: &'a Station,
     share: &'a Share,
@@ -231,7 +232,7 @@ impl Env for ShareEnv<'_> {
 
 #[async_trait]
 impl Restart for ShareEnv<'_> {
-    /// The controller knows it from `Fault::kills`.
+    /// Does nothing, because the controller already expects the exit from `Fault::kills`.
     fn expect_exit(&self, _id: ProcId) {}
 
     async fn snapshot(&self, _id: ProcId) -> Result<(), String> {

@@ -17,7 +17,7 @@ use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
 use crate::{Env, Members, Nemesis, Proc, ProcId, Reason, Receipt, Report};
 
-/// An agent's port is its index.
+/// Two fake agents. The port in an agent's address is its index here.
 #[derive(Default)]
 struct Stations(OnceLock<[Arc<Station>; 2]>);
 
@@ -38,7 +38,7 @@ impl Dial for Stations {
     }
 }
 
-/// The first is on engine 0, the others on engine 1.
+/// Builds a controller with the first process on engine 0 and the others on engine 1.
 fn controller(procs: &[Proc]) -> (Nemesis, [Agent; 2]) {
     let dial = Arc::new(Stations::default());
     let station = |own: &[Proc]| {

@@ -31,10 +31,10 @@ pub(crate) fn admin(env: &dyn Env) -> Result<&dyn Admin, Reason> {
         .ok_or_else(|| Reason(format!("this system {CANNOT}")))
 }
 
-/// A fault that is nothing but a request to the service.
+/// A fault that consists only of a request to the service.
 #[async_trait]
 pub trait Request: Send + Sync {
-    /// Asks, and reads the change back before `end`.
+    /// Sends the request, and verifies the change before the deadline `end`.
     async fn ask(env: &dyn Env, order: &Order, targets: &[Proc], end: Instant) -> Installed;
 }
 
@@ -69,15 +69,15 @@ impl<R: Request> Fault for R {
     }
 }
 
-/// The server for the try of this number: all that run in turn, since only one of them may take the
-/// request.
+/// Picks the server for this attempt. It cycles through the running servers, because only one of
+/// them may accept the request.
 pub(crate) fn via(env: &dyn Env, attempt: usize) -> ProcId {
     let all = Proc::ids(&env.procs()).into_iter();
     let nodes = all.filter(|id| matches!(id, ProcId::Node(_)));
     nodes.cycle().nth(attempt).unwrap_or(ProcId::Node(0))
 }
 
-/// A change that stays, with what was read before and after it.
+/// Builds the result of a permanent change from the values that were read before and after it.
 pub(crate) fn for_good(seen: Result<[impl Into<Value>; 2], Reason>) -> Installed {
     let receipt = seen.map_or_else(Receipt::indeterminate, |[was, is]| {
         let seen = [("was".into(), was.into()), ("is".into(), is.into())];

@@ -23,7 +23,7 @@ use crate::vdso::readback;
 
 pub(crate) const ABOUT: &str = "skew a process's clocks with a jump, a drift or a strobe";
 
-/// A reading may be this far off what was asked for, nanoseconds.
+/// The tolerance for a clock reading, in nanoseconds.
 const SLACK: i64 = 2_000_000;
 const WAIT: Duration = Duration::from_secs(3);
 
@@ -31,11 +31,11 @@ const WAIT: Duration = Duration::from_secs(3);
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Clock {
     clock: Which,
-    /// Seconds added; negative goes back.
+    /// Seconds to add. A negative value moves the clock back.
     jump_s: f64,
-    /// Speed: 1.5 is half again as fast, 0.5 half as fast. 0 (absent) means 1.
+    /// The clock's speed: 1.5 is 50% faster and 0.5 is half speed. The default, 0, means 1.
     rate: f64,
-    /// If given, the jump comes and goes each time this many milliseconds are over.
+    /// If set, the jump is switched on and off at this interval in milliseconds.
     strobe_ms: f64,
 }
 
@@ -135,7 +135,7 @@ async fn bend(env: &dyn Env, targets: &[Proc], bends: Bends, install: Install) -
             Err(r) => (bent, Err(r)),
         }
     };
-    // Tracing and stopping belong to one thread and block it.
+    // Tracing and stopping a process are blocking calls that must stay on one thread.
     let Ok((bent, seen)) = tokio::task::spawn_blocking(work).await else {
         return Installed::nothing(Receipt::indeterminate(Reason::new(
             "the patching thread panicked",
@@ -170,8 +170,8 @@ async fn bend(env: &dyn Env, targets: &[Proc], bends: Bends, install: Install) -
     Installed::new(receipt, bent)
 }
 
-/// What the servers say through their own protocol, minus our clock, nanoseconds. Those that do
-/// not tell are left out.
+/// Asks each server for its time, and returns its offset from our clock in nanoseconds. Servers
+/// that do not report a time are omitted.
 async fn server_offsets(env: &dyn Env, targets: &[Proc]) -> Vec<(ProcId, i64)> {
     let mut all = Vec::new();
     let Some(clock) = env.server_clock() else {
@@ -191,7 +191,7 @@ fn millis(nanos: i64) -> f64 {
     (nanos as f64 / 1e4).round() / 100.0
 }
 
-/// Processes whose clocks are bent.
+/// Processes whose clocks are skewed.
 struct Bent {
     procs: Vec<Proc>,
     patched: Vec<Patched>,
@@ -206,7 +206,7 @@ impl Bent {
             for pid in p.pids()? {
                 match self.put_into(pid, install) {
                     Ok(shown) => seen.insert(pid.to_string(), shown),
-                    // A short-lived child that has ended meanwhile.
+                    // Ignore a short-lived child that has exited in the meantime.
                     Err(_) if pid != p.root && Stat::of(pid).is_none_or(|s| !s.is_alive()) => None,
                     Err(r) => return Err(r),
                 };
@@ -222,11 +222,11 @@ impl Bent {
         self.shows(pid)
     }
 
-    /// Reads the clocks of a process until they show that they are bent as asked.
+    /// Reads a process's clocks until they show the requested skew, or the wait times out.
     fn shows(&self, pid: i32) -> Result<Value, Reason> {
         let deadline = Instant::now() + WAIT;
         let asked = [self.bends.wall, self.bends.monotonic];
-        // What each clock has been seen to be, surely: bent, true.
+        // For each clock, whether it has been seen provably skewed, and provably unskewed.
         let mut seen = [(false, false); 2];
         loop {
             let readings = read_both(pid)?;
@@ -255,7 +255,8 @@ impl Bent {
         }
     }
 
-    /// Whether a server's own word agrees, roughly: a server may keep its time for a moment.
+    /// Whether the offset that a server reports roughly matches the skew. The tolerance is wide
+    /// because a server may cache its time briefly.
     fn agrees(&self, offset: i64) -> bool {
         let b = &self.bends.wall;
         let now = bend::wall_now();
@@ -263,7 +264,7 @@ impl Bent {
         b.period != 0 || b.rate != 0 || (offset - asked).abs() < 1_000_000_000
     }
 
-    /// Also takes the code out of processes that were forked meanwhile.
+    /// Removes the patch, also from processes that were forked while the fault was active.
     fn take_out(&mut self) -> Result<Vec<i32>, Reason> {
         for p in &self.procs {
             for pid in p.pids().unwrap_or_default() {
@@ -301,7 +302,7 @@ impl Bent {
                 continue;
             };
             let told = if stat.is_stopped() {
-                // It cannot run; that its bytes are the original ones has been seen.
+                // A stopped process cannot read its clock, but its original bytes are verified.
                 json!({ "bytes_identical": true, "stopped": true })
             } else {
                 if let Err(r) = true_before(pid) {
@@ -315,7 +316,7 @@ impl Bent {
     }
 }
 
-/// One clock as the process read it, between two readings of our own; nanoseconds.
+/// A process's reading of one clock, and our own readings before and after it, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     before: i64,
@@ -324,10 +325,10 @@ struct Reading {
 }
 
 impl Reading {
-    /// Whether it can be what the bend makes of a time in between, and whether it can be the true
-    /// time. On a busy machine it can be both.
+    /// Returns whether the reading is consistent with the skewed time, and whether it is consistent
+    /// with the true time. On a busy machine both can be true.
     fn could_be(&self, b: &Bend) -> (bool, bool) {
-        // A strobe may change its state in between: then with its offset all along.
+        // A strobe may toggle between our readings, so compare as if the offset were constant.
         let held = Bend { period: 0, ..*b };
         (
             self.within(held.apply(self.before), held.apply(self.after)),
@@ -344,7 +345,7 @@ impl Reading {
     }
 }
 
-/// Wall and monotonic clock of a process.
+/// Reads the wall clock and the monotonic clock of a process.
 fn read_both(pid: i32) -> Result<[Reading; 2], Reason> {
     let before = [bend::wall_now(), bend::monotonic_now()];
     let (wall, mono) = readback::clocks(pid)?;
@@ -393,7 +394,7 @@ impl Handle for Bent {
 impl Drop for Bent {
     fn drop(&mut self) {
         if !self.patched.is_empty() {
-            // Without a report there is nobody to tell; the code ends with the process anyway.
+            // A drop cannot report errors, and the patch disappears with the process anyway.
             let _ = self.take_out();
         }
     }

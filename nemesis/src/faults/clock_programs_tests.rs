@@ -14,11 +14,11 @@ use super::*;
 use crate::testing::{Started, TestEnv, block_on};
 use crate::vdso::image::Image;
 
-/// Seconds that a program is ahead of us, as it says.
+/// Returns how many seconds the program's reported time is ahead of ours.
 type Ahead<'a> = &'a dyn Fn() -> i64;
 
-/// A jump of an hour and back, several times, under load: the program must live, and tell the bent
-/// time, and nobody else may.
+/// Jumps the clock by an hour or two and back, several times, under load. The program must survive
+/// and report the skewed time, and no other process may be affected.
 fn rides_it_out(s: &Started, clock: &str, tells: Option<Ahead>) {
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
@@ -99,7 +99,7 @@ fn a_go_server_rides_it_out() {
     rides_it_out(&s, "both", None);
 }
 
-/// How far ahead a program is that writes its seconds to this file, again and again.
+/// Returns how far ahead a program is, given the file to which it keeps writing its time.
 fn ahead_by(said: &Path) -> impl Fn() -> i64 {
     let deadline = Instant::now() + Duration::from_secs(30);
     while !said.exists() && Instant::now() < deadline {
@@ -114,14 +114,14 @@ fn ahead_by(said: &Path) -> impl Fn() -> i64 {
     }
 }
 
-/// No library stands between such a program and the vDSO.
+/// A static Go program calls the vDSO directly, without a C library.
 #[test]
 #[ignore = "needs ptrace and go"]
 fn a_static_go_program_tells_the_bent_time() {
     require_clock_faults();
     require(&["go"]);
     let dir = tempfile::tempdir().unwrap();
-    // It never sleeps by its own clock, which may be set back.
+    // The program does not time its sleep by its own clock, which the test may set back.
     let program = "package main\nimport (\"fmt\"; \"os\"; \"syscall\"; \"time\")\n\
         func main() { for { os.WriteFile(os.Args[1], []byte(fmt.Sprintln(time.Now().Unix())), 0o600)\n\
         syscall.Nanosleep(&syscall.Timespec{Nsec: 1e6}, nil) } }\n";
@@ -144,8 +144,8 @@ fn a_java_program_tells_the_bent_time() {
     require(&["java", "javac"]);
     let dir = tempfile::tempdir().unwrap();
     let source = dir.path().join("Tick.java");
-    // The wall clock alone: a JVM waits until absolute times of the monotonic clock, which would be
-    // an hour away.
+    // Skew only the wall clock. A JVM waits for absolute times on the monotonic clock, which would
+    // then be an hour away.
     let program = "class Tick { public static void main(String[] a) throws Exception {\n\
         var file = java.nio.file.Path.of(a[0]);\n\
         while (true) { System.nanoTime(); long now = System.currentTimeMillis();\n\

@@ -22,7 +22,7 @@ pub(super) async fn install(env: &TestEnv, p: &Proc, params: Value) -> Installed
     fault.install(env, &o, targets).await
 }
 
-/// Processes that read the clock all the time, so that stops hit threads inside the vDSO.
+/// Starts processes that read the clock constantly, so that they are often stopped in the vDSO.
 fn busy() -> Started {
     let reads = "perl -MTime::HiRes=time -e 'while (1) { time }'";
     require(&["perl"]);
@@ -88,7 +88,7 @@ fn a_patch_that_does_nothing_is_not_called_installed() {
     let s = Started::shell("sleep 600");
     let p = s.proc(N);
     let env = TestEnv::of([p.clone()]);
-    // Until its exec it has our vDSO, at another address.
+    // Wait for the exec. Until then the child has our vDSO, at another address.
     s.clocks().unwrap();
     let was = Image::of(s.pid()).unwrap();
     for params in every_shape() {
@@ -111,7 +111,7 @@ fn a_patch_that_does_nothing_is_not_called_installed() {
     }
 }
 
-/// A shell that has children of its own: not one that is about to execute something.
+/// Whether this is a shell with children, as opposed to a fork that is about to call exec.
 fn is_shell(pid: &i32) -> bool {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
     children.is_ok_and(|c| !c.trim().is_empty())
@@ -121,7 +121,7 @@ fn is_shell(pid: &i32) -> bool {
 #[ignore = "needs ptrace"]
 fn forks_inherit_and_are_healed_and_drop_heals() {
     require_clock_faults();
-    // The subshell is forked without an exec, after the bend: it keeps the bent vDSO.
+    // The subshell is forked after the fault and does not exec, so it inherits the patched vDSO.
     let s = Started::shell("sleep 1; (while :; do sleep 0.05; done) & wait");
     std::thread::sleep(Duration::from_millis(50));
     let p = s.proc(N);
@@ -141,7 +141,7 @@ fn forks_inherit_and_are_healed_and_drop_heals() {
         };
         let child = loop {
             let others = p.pids().unwrap().into_iter().filter(|pid| *pid != p.root);
-            // `sleep` is forked and executes anew; the subshell stays what it was forked as.
+            // `sleep` gets a fresh vDSO when it calls exec, so look for the subshell.
             if let Some(child) = others.filter(is_shell).find(bent) {
                 break child;
             }

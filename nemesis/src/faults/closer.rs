@@ -23,30 +23,30 @@ use crate::net::sockets::Connection;
 /// Which connections are closed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum When {
-    /// Those that are open at the beginning, at once.
+    /// Connections that are open when the fault starts are closed immediately.
     Now,
-    /// Each, so long after it was opened; or after the beginning, if it was open then.
+    /// Each connection is closed this long after it was opened, or after the start of the fault if
+    /// it was already open.
     After(Duration),
-    /// Each, once it has carried so many bytes one way.
+    /// Each connection is closed once it has carried this many bytes in the given direction.
     Bytes(u32, Direction),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rule {
     pub when: When,
-    /// How long after the other end the target learns of it; `Duration::MAX`: when the fault
-    /// heals.
+    /// How long after the peer the target is notified. `Duration::MAX` means when the fault is
+    /// healed.
     pub lag: Duration,
 }
 
 enum State {
-    /// `first` are the sequence numbers from which bytes count: of those that come, and of those
-    /// that leave.
+    /// `first` holds the incoming and outgoing sequence numbers from which bytes are counted.
     Open {
         closes: Option<Duration>,
         first: [Option<u32>; 2],
     },
-    /// The target may know of it from `told` on.
+    /// The target may be notified from the time `told`.
     Closed { told: Duration },
 }
 
@@ -54,15 +54,16 @@ pub(crate) struct Closer {
     rule: Rule,
     peers: Vec<IpAddr>,
     connections: HashMap<Connection, State>,
-    /// One counts only while the state of its connection names its time: ports are used again.
+    /// Pending timers. Ports are reused, so a timer is valid only while its connection's state has
+    /// the same time.
     timers: BTreeSet<(Duration, Connection)>,
     outbox: Vec<Vec<u8>>,
-    /// How many were closed.
+    /// The number of connections closed so far.
     pub count: Arc<AtomicU64>,
 }
 
 impl Closer {
-    /// Of the connections that are `open`, those to `peers` are concerned.
+    /// `open` lists the existing connections. Only those to `peers` are affected.
     pub(crate) fn new(rule: Rule, peers: &[IpAddr], open: &[Connection]) -> Self {
         let mut closer = Closer {
             rule,
@@ -142,8 +143,8 @@ impl Closer {
     }
 }
 
-/// What may still pass of a segment that reaches the limit. Counted by sequence numbers, so that
-/// bytes that are sent again count once.
+/// If the segment reaches the byte limit, returns the part of its payload that may still pass.
+/// Bytes are counted by sequence number, so retransmissions count once.
 fn last_bytes<'a>(
     when: When,
     leaves: bool,
@@ -177,8 +178,8 @@ impl Policy for Closer {
         }
     }
 
-    /// At the end nothing more is closed, and the target learns of all that was: what it answers
-    /// then reaches the other end's kernel, which resets it.
+    /// When the fault ends, no more connections are closed, and the target is notified of all the
+    /// closed ones. Its response then reaches the peer's kernel, which sends a reset.
     fn due(&mut self, now: Duration) -> Vec<Vec<u8>> {
         while let Some((at, c)) = self.timers.first().copied()
             && at <= now
@@ -205,7 +206,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// With one connection to a peer, and one to somebody else.
+    /// Builds a `Closer` with one connection to a peer and one to an unrelated host.
     fn closer(when: When, lag: Duration) -> (Closer, Connection) {
         let [near, far, other] =
             ["10.0.0.1:7", "10.0.0.2:9", "10.0.0.3:9"].map(|a| a.parse().unwrap());

@@ -37,13 +37,13 @@ use crate::receipt::{Reason, Receipt};
 pub(crate) const ABOUT: &str =
     "reset TCP connections, immediately or after a delay or byte count, or leave them half-open";
 
-/// For our own connections, and the rules.
+/// Time to open the probe connections and to read the existing firewall rules.
 const LEAD: Duration = Duration::from_millis(150);
-/// How long what must come may take on a busy machine.
+/// How long to wait for an expected event on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long what must not come is waited for.
+/// How long to wait to confirm that an event does not happen.
 const SILENCE: Duration = Duration::from_millis(200);
-/// The proof lasts as long, and sends as much.
+/// Upper limits for the parameters, because verification waits as long and sends as many bytes.
 const MOST_MS: u64 = 5_000;
 const MOST_BYTES: u32 = 100_000;
 
@@ -57,14 +57,14 @@ pub(crate) struct ConnectionClose {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Params {
-    /// Connections between the targets and these.
+    /// The fault closes the connections between the targets and these processes.
     from: From,
     after_ms: Option<u64>,
     after_bytes: Option<u32>,
-    /// Which bytes count.
+    /// The direction in which `after_bytes` is counted.
     direction: Option<Direction>,
     how: How,
-    /// Of a slow close.
+    /// For a slow close, how much later than the peer the target gets its reset.
     delay_ms: Option<u64>,
 }
 
@@ -111,7 +111,7 @@ impl TryFrom<Params> for ConnectionClose {
 }
 
 impl ConnectionClose {
-    /// Everything but the effect: until a queue is read, the rules let packets pass.
+    /// Sets up the fault without activating it. The rules let packets pass until a queue is read.
     async fn prepare(
         &self,
         run_id: &str,
@@ -197,8 +197,8 @@ impl Fault for ConnectionClose {
         nft::have("iptables", "iptables")
     }
 
-    /// A worker at the other end loses its connections too; a server there serves all others as
-    /// before.
+    /// Includes workers at the other end, which lose their connections too. A server at the other
+    /// end is not included, because it keeps serving all other clients.
     fn affects(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Vec<ProcId> {
         let mut hit = Proc::ids(targets);
         let peers = cuts::others(self.from, &Proc::ids(&env.procs()), &hit).unwrap_or_default();
@@ -226,7 +226,8 @@ struct Closing {
 }
 
 struct Site {
-    /// Dropped before the queue, whose last packets tell the target of its half-open connections.
+    /// Must be dropped before the queue, whose final packets notify the target of its half-open
+    /// connections.
     divert: Divert,
     queue: Option<Running>,
     count: Arc<AtomicU64>,
@@ -299,13 +300,13 @@ impl Site {
         if !self.divert.left_no_trace().await {
             return Err(Reason::new("firewall rules differ from those before"));
         }
-        // One of them was ours.
+        // Do not count the probe connection.
         let closed = count.saturating_sub(1);
         Ok(json!({ "closed": closed, "carried_bytes": bytes, "rules_identical": true }))
     }
 }
 
-/// A connection of our own: its end beside the target, and the other.
+/// A probe connection. `near` is in the target's namespace, and `far` is in the peer's.
 struct Own {
     near: TcpStream,
     far: TcpStream,
@@ -325,9 +326,10 @@ impl Own {
         Ok(Own { near, far })
     }
 
-    /// Whether so many bytes arrive; `more` are sent with the last of them, and left unread.
+    /// Sends `bytes` bytes and returns whether they arrive. Another `more` bytes are sent with the
+    /// last piece and left unread.
     async fn carries(&mut self, bytes: u32, more: usize, way: Direction) -> bool {
-        /// One segment at a time, so that no queue overflows.
+        /// Bytes per write. Sending one segment at a time keeps the queues from overflowing.
         const PIECE: usize = 1000;
         let (from, to) = match way {
             Direction::In => (&mut self.far, &mut self.near),
@@ -345,7 +347,8 @@ impl Own {
         matches!(timeout(PATIENCE, all).await, Ok(Ok(_)))
     }
 
-    /// Times are held to their lower bounds only: a busy machine makes nothing early.
+    /// Verifies that the connection is closed as `rule` says. Only the lower bounds of the times
+    /// are checked, because a busy machine can delay a reset but cannot make it early.
     async fn is_closed(
         &mut self,
         rule: Rule,
@@ -383,7 +386,7 @@ impl Own {
     }
 }
 
-/// When a reset came, if that is the next thing to come.
+/// Waits for the next event on the connection, and returns its time if it is a reset.
 async fn reset(end: &mut TcpStream, within: Duration) -> Option<Instant> {
     let error = timeout(within, end.read(&mut [0])).await.ok()?.err()?;
     (error.kind() == ErrorKind::ConnectionReset).then(Instant::now)

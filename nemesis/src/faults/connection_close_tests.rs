@@ -5,7 +5,7 @@ use super::*;
 use crate::testing::net::Rig;
 use crate::testing::{TestEnv, block_on, order};
 
-/// The target, its peer, and one whose connections are not concerned.
+/// The target, its peer, and a process whose connections are not affected.
 const IDS: [ProcId; 3] = [ProcId::Worker(0), ProcId::Node(0), ProcId::Worker(1)];
 
 fn fault(params: &Value) -> (ConnectionClose, Order) {
@@ -57,7 +57,8 @@ fn every_kind_shows_and_heals_and_spares_other_connections() {
     });
 }
 
-/// The status of a fault that was asked for, where another is done, or none.
+/// Returns the status that verifying the fault `asked` gives if `done` was injected instead, or
+/// nothing was.
 async fn claimed(rig: &Rig, env: &TestEnv, asked: &Value, done: Option<Value>) -> FaultStatus {
     let (asked, o) = fault(asked);
     let mut closing = asked

@@ -15,19 +15,20 @@ use crate::receipt::Reason;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Shape {
-    /// The targets, still together, against everyone else that `from` names: with target `one` it
-    /// is isolate-one, with `minority` a minority, with `leader` isolate-leader.
+    /// Separates the targets, as one group, from all other processes that `from` selects. For
+    /// example, the target `one` isolates one node, `minority` a minority and `leader` the leader.
     #[default]
     Isolate,
-    /// The targets in two halves, drawn.
+    /// Splits the targets into two random halves.
     Halves,
-    /// Two halves that share one node, which sees both.
+    /// Splits the targets into two halves and one node that can reach both.
     Bridge,
-    /// Every node sees a majority, no two the same one. At least 4 nodes.
+    /// Every node can reach a majority, but no two nodes reach the same one. Needs at least 4
+    /// nodes.
     MajoritiesRing,
 }
 
-/// Whom `isolate` cuts the targets from.
+/// The processes that `isolate` separates the targets from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum From {
@@ -43,32 +44,32 @@ pub(crate) enum From {
 pub(crate) enum Direction {
     #[default]
     Both,
-    /// The targets hear nothing (of two halves: the first hears nothing of the second).
+    /// The targets receive nothing. With two halves, the first receives nothing from the second.
     In,
-    /// The targets are not heard.
+    /// Nothing that the targets send arrives.
     Out,
 }
 
-/// Whom `from` names among `all`, but for the targets themselves.
+/// Returns the processes in `all` that `from` selects, excluding the targets.
 ///
 /// # Errors
-/// When that is nobody.
+/// If there are none.
 pub(crate) fn others(
     from: From,
     all: &[ProcId],
     targets: &[ProcId],
 ) -> Result<Vec<ProcId>, Reason> {
-    // Nothing that is drawn matters to this shape.
+    // This shape does not depend on random choices, so any generator will do.
     let rng = &mut Order::default().rng();
     let links = cuts(Shape::Isolate, Direction::Out, from, all, targets, rng)?;
     let others: BTreeSet<ProcId> = links.into_iter().map(|(_, other)| other).collect();
     Ok(others.into_iter().collect())
 }
 
-/// The cut directions among `all`.
+/// Returns the directed links to cut between the processes in `all`.
 ///
 /// # Errors
-/// When there are too few targets for the shape, or nothing would be cut.
+/// If there are too few targets for the shape, or no link would be cut.
 pub(crate) fn cuts(
     shape: Shape,
     direction: Direction,

@@ -24,7 +24,7 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "fill the file system that holds a server's data";
 
-/// A larger file system is not one that was made for this.
+/// Size limit in bytes. A larger file system cannot be one that was mounted for this fault.
 const LARGEST: u64 = 1 << 30;
 const FILL: &str = ".fencepost-fill";
 
@@ -62,7 +62,7 @@ impl Fault for Disk {
     }
 }
 
-/// The data directory of a node, as we reach it, if it may be filled.
+/// Returns our path to a node's data directory, after checking that it is safe to fill.
 fn place(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     let reached = reached(env, p)?;
     let root = PathBuf::from(format!("/proc/{}/root", p.root));
@@ -91,19 +91,19 @@ fn free(dir: &Path) -> Result<u64, Reason> {
     Ok(s.blocks_free() * s.fragment_size())
 }
 
-/// Whether a page more can be written there.
+/// Checks that a small file can still be written in the directory.
 fn writable(dir: &Path) -> Result<(), std::io::Error> {
     let path = dir.join(PROBE);
     let done = File::create(&path).and_then(|mut f| {
         f.write_all(&[0x5a; 8192])?;
         f.sync_all()
     });
-    // Where it could not even be created there is nothing to remove.
+    // The removal fails harmlessly if the file could not be created.
     let _ = fs::remove_file(&path);
     done
 }
 
-/// File systems that are full; dropping it makes room again.
+/// The file systems that were filled. Dropping this frees the space again.
 struct Full {
     files: Vec<(ProcId, PathBuf, File)>,
 }
@@ -123,7 +123,7 @@ impl Full {
         writable(dir).map_err(|e| Reason(format!("{id}: no write possible before: {e}")))?;
         let path = dir.join(FILL);
         let file = File::create(&path)?;
-        // Reached later through the open directory, also when the node's process is another.
+        // Keep the file open, so that it is still reachable after the node has restarted.
         self.files.push((id, path, file.try_clone()?));
         let mut filled = 0;
         let mut step = free(dir)?.saturating_sub(leave).max(4096);
@@ -147,7 +147,7 @@ impl Full {
     fn empty(&mut self) -> Result<Vec<(ProcId, PathBuf)>, Reason> {
         let mut done = Vec::new();
         for (id, path, file) in self.files.drain(..) {
-            // Frees the blocks even where the path leads elsewhere by now.
+            // Truncating frees the blocks even if the path no longer leads to this file.
             file.set_len(0)?;
             match fs::remove_file(&path) {
                 Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e.into()),
@@ -188,7 +188,7 @@ impl Handle for Full {
 
 impl Drop for Full {
     fn drop(&mut self) {
-        // Without a report there is nobody to tell; the file system ends with the run anyway.
+        // A drop cannot report errors, and the file system is removed with the run anyway.
         let _ = self.empty();
     }
 }

@@ -28,22 +28,23 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "flip bits in a server's files, while it is stopped or running";
 
-/// What was written within this time of the last write is what the node works with.
+/// A file counts as in use if it was modified within this time of the node's last write.
 const RECENT: Duration = Duration::from_secs(2);
 const BLOCK: usize = 4096;
 
-/// So many blocks at the end of a log are what it wrote last.
+/// The number of blocks at the end of a log that count as recently written.
 const LAST: usize = 16;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DiskCorrupt {
-    /// Which files, as paths in the data directory with `*` and `?`; the ends of those written
-    /// last when not given.
+    /// A pattern for paths in the data directory, with `*` and `?` as wildcards. By default the
+    /// ends of the most recently written files are corrupted.
     files: Option<String>,
-    /// How many bits of each target.
+    /// The number of bits to flip for each target.
     bits: u32,
-    /// Under the running server; else it is killed for it, and started when the fault is healed.
+    /// Whether to corrupt the files while the server runs. Otherwise it is killed first, and
+    /// restarted when the fault is healed.
     live: bool,
 }
 
@@ -95,7 +96,7 @@ impl Fault for DiskCorrupt {
     }
 }
 
-/// How a byte is changed.
+/// Writes one byte at an offset. Tests substitute their own function.
 type Write = fn(&File, u8, u64) -> io::Result<()>;
 
 fn write(file: &File, byte: u8, at: u64) -> io::Result<()> {
@@ -110,7 +111,7 @@ async fn install(
     targets: &[Proc],
     write: Write,
 ) -> Installed {
-    // An open directory is reached when the process is gone, through whose root it was found.
+    // The directory is found through the process's root, so open it before the process is killed.
     let open = |p: &Proc| -> Result<_, Reason> { Ok((p.id, File::open(reached(env, p)?)?)) };
     let dirs: Vec<(ProcId, File)> = match targets.iter().map(open).collect() {
         Ok(dirs) => dirs,
@@ -138,7 +139,7 @@ async fn install(
     down
 }
 
-/// One bit, and the byte that it is in.
+/// The location of a flipped bit, and its byte before and after the flip.
 #[derive(Debug, Serialize)]
 struct Flipped {
     file: PathBuf,
@@ -177,7 +178,7 @@ impl DiskCorrupt {
         Ok(all)
     }
 
-    /// Relative to the directory, in the order of names.
+    /// Returns the files that may be corrupted, relative to `dir` and sorted by name.
     fn chosen(&self, dir: &Path) -> Result<Vec<PathBuf>, Reason> {
         let mut all = files_in(dir)?;
         all.retain(|(path, m)| m.len() > 0 && holds_data(&dir.join(path)));
@@ -219,7 +220,8 @@ fn holds_data(path: &Path) -> bool {
     File::open(path).is_ok_and(|file| blocks(&file).is_ok_and(|all| !all.is_empty()))
 }
 
-/// Where there is anything but zeros: logs are made long before they are written.
+/// Returns the offsets of the blocks that are not all zeros. Logs are often preallocated with zeros
+/// long before they are written.
 fn blocks(file: &File) -> io::Result<Vec<u64>> {
     let mut found = Vec::new();
     let mut data = vec![0; 256 * BLOCK];
@@ -238,7 +240,8 @@ fn blocks(file: &File) -> io::Result<Vec<u64>> {
     }
 }
 
-/// A byte that is not zero, in the last so many blocks that have one, or anywhere.
+/// Picks the offset of a random nonzero byte. If `last` is given, only that many of the last
+/// nonzero blocks are considered.
 fn written_byte(file: &File, last: Option<usize>, rng: &mut impl Rng) -> Result<u64, Reason> {
     let emptied = || Reason::new("a file was emptied meanwhile");
     let mut blocks = blocks(file)?;
@@ -260,7 +263,7 @@ fn byte(file: &File, at: u64) -> io::Result<u8> {
     Ok(byte[0])
 }
 
-/// `*` is any text, `?` one byte; `/` is nothing special.
+/// Matches a glob, in which `*` matches any text, including `/`, and `?` matches one byte.
 fn matches(pattern: &[u8], path: &[u8]) -> bool {
     match (pattern.split_first(), path.split_first()) {
         (None, rest) => rest.is_none(),
@@ -315,7 +318,7 @@ mod tests {
         let node = Node(env, tempfile::tempdir().unwrap());
         let dir = node.1.path();
         fs::create_dir(dir.join("wal")).unwrap();
-        // What was written long ago, and last.
+        // The log has old data, then recent data, then preallocated zeros.
         let mut log = vec![0; 900_000];
         log[..400_000].fill(0x22);
         log[400_000..500_000].fill(0x11);

@@ -21,16 +21,16 @@ use crate::receipt::{Reason, Receipt};
 pub(crate) const ABOUT: &str =
     "fail a server's reads, writes or fsyncs with EIO, once or repeatedly";
 
-/// How long a node may take to meet the one failure.
+/// How long to wait for a node to hit a one-time failure.
 const SOON: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DiskError {
-    /// Which operations: all when not given.
+    /// The operations that fail. The default is all of them.
     ops: Vec<Op>,
-    /// The next one only.
+    /// Whether only the next operation fails.
     once: bool,
 }
 
@@ -111,14 +111,14 @@ async fn install(
     }
 }
 
-/// Disks that fail.
+/// The disks on which the fault is active.
 struct Failing {
     disks: Vec<Layered>,
     ops: Vec<Op>,
 }
 
 impl Failing {
-    /// Whether our own operations fail on every disk.
+    /// Verifies that probe operations fail on every disk.
     fn shown(&self) -> Result<Receipt, Reason> {
         let mut evidence = Map::new();
         for disk in &self.disks {
@@ -133,7 +133,7 @@ impl Failing {
         Ok(Receipt::installed().evidence(evidence))
     }
 
-    /// Waits until every node has met its one failure.
+    /// Waits until every node has hit its one-time failure.
     fn met_one(&self, since: Instant) -> Result<Receipt, Reason> {
         let mut evidence = Map::new();
         for disk in &self.disks {
@@ -175,7 +175,7 @@ impl Failing {
     }
 }
 
-/// With which error an operation of our own fails, if it does.
+/// Runs a probe operation, and returns its errno if it fails.
 fn failure(disk: &Layered, op: Op) -> Option<i32> {
     let failed = disk.probe(op).into_iter().find_map(Result::err);
     failed.map(|e| e.raw_os_error().unwrap_or(0))

@@ -25,7 +25,7 @@ pub(crate) const ABOUT: &str = "ignore a server's fsyncs, so that the next kill 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DiskLostFsync {
-    /// What was synced is kept: an honest disk at a power cut.
+    /// Whether synced data is kept, as on a correct disk in a power cut.
     honest: bool,
 }
 
@@ -39,7 +39,7 @@ impl Fault for DiskLostFsync {
         &["fuse"]
     }
 
-    /// A server may refuse to serve on with less than it had acknowledged.
+    /// A server may refuse to run after it has lost data that it had acknowledged.
     fn may_end(&self) -> bool {
         !self.honest
     }
@@ -87,7 +87,7 @@ async fn install(
     }
 }
 
-/// Disks that lie, each with what it had lost before.
+/// The disks on which the fault is active, each with its loss counters from before the fault.
 struct Lying {
     disks: Vec<(Layered, Lost)>,
 }
@@ -113,7 +113,8 @@ impl Lying {
     fn end(&self, running: &[bool]) -> Result<Receipt, Reason> {
         let mut evidence = Map::new();
         for ((disk, before), runs) in self.disks.iter().zip(running) {
-            // Killed, and not started yet: it shall not find what it lost.
+            // The node was killed and is still down. Cut the power now, so that it restarts without
+            // the lost writes.
             if !runs {
                 disk.cut_power()?;
             }
@@ -171,13 +172,13 @@ mod tests {
         DiskLostFsync { honest }
     }
 
-    /// What whoever starts the node again does first.
+    /// Simulates the power cut that precedes every restart of a node.
     fn cut(node: &Node) {
         let control = Control::open(&node.data).unwrap();
         control.ask(&Command::Cut { file: None }).unwrap();
     }
 
-    /// A log with an entry from before, one that is synced, and one that is not.
+    /// Appends one synced and one unsynced entry to a log that already has an entry.
     fn write(node: &Node) -> File {
         let mut log = File::options();
         let mut log = log.append(true).open(node.data.join("log")).unwrap();
@@ -234,7 +235,7 @@ mod tests {
         assert_eq!(log, "before synced written");
     }
 
-    /// Killed during the fault, and started again after it.
+    /// The node is killed during the fault, and restarted after it.
     #[test]
     #[ignore = "needs root and FUSE"]
     fn a_node_that_is_down_when_it_heals_has_lost_it_too() {

@@ -22,19 +22,19 @@ pub(crate) const ABOUT: &str = "delay a server's reads, writes or fsyncs";
 /// Each probe is delayed by the median latency. Several are taken, because the disk itself varies.
 const PROBES: usize = 9;
 
-/// The disk may be slow for a moment by itself.
+/// The number of measurements after healing, because the real disk may be slow for a moment.
 const TRIES: usize = 5;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DiskSlow {
-    /// Which operations: all when not given.
+    /// The operations to delay. The default is all of them.
     ops: Vec<Op>,
-    /// Each takes so much longer …
+    /// A fixed delay for each operation, in milliseconds.
     ms: f64,
-    /// … or half of them take less than this longer,
+    /// The median of a random delay, as an alternative to `ms`.
     median_ms: f64,
-    /// and one in a hundred more than this.
+    /// The 99th percentile of the random delay.
     p99_ms: f64,
 }
 
@@ -120,11 +120,11 @@ async fn install(
     }
 }
 
-/// Disks that are slow, each with how long its operations took before.
+/// The slowed disks, each with the latency of its operations before the fault.
 struct Slow {
     disks: Vec<(Layered, Vec<f64>)>,
     ops: Vec<Op>,
-    /// What is less shows nothing.
+    /// The smallest increase in latency that counts as evidence of the fault.
     least_ms: f64,
 }
 
@@ -209,7 +209,7 @@ impl Handle for Slow {
     }
 }
 
-/// The median of the probes.
+/// Returns the median duration of the probe operations.
 fn typical_ms(disk: &Layered, op: Op) -> Result<f64, Reason> {
     let took: std::io::Result<Vec<Duration>> = disk.probe(op).into_iter().collect();
     let mut took = took.map_err(|e| Reason(format!("{}: no {}: {e}", disk.id, op.name())))?;

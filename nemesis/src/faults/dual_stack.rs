@@ -15,8 +15,8 @@ use crate::net::probe::Link;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-/// Installs with `procs` as they are and, at the same time, with those that have one of `links`
-/// over IPv6 too, by their IPv6 addresses.
+/// Installs a fault by calling `on` with `procs`. If any of `links` also exists over IPv6, `on` is
+/// called concurrently with the processes on those links, using their IPv6 addresses.
 pub(crate) async fn install<F>(
     procs: Vec<Proc>,
     links: &[Link],
@@ -43,7 +43,7 @@ where
     }
 }
 
-/// The targets as `procs` have them; without those that are not there.
+/// Returns the entries of `procs` for the targets, skipping targets that it does not contain.
 pub(crate) fn among(procs: &[Proc], targets: &[Proc]) -> Result<Vec<Proc>, Reason> {
     let same = |t: &Proc| procs.iter().find(|p| p.id == t.id).cloned();
     let found: Vec<Proc> = targets.iter().filter_map(same).collect();
@@ -56,7 +56,8 @@ pub(crate) fn among(procs: &[Proc], targets: &[Proc]) -> Result<Vec<Proc>, Reaso
 async fn over_ipv6(procs: &[Proc], links: &[Link]) -> Result<Vec<Proc>, Reason> {
     let mut six = Vec::new();
     for p in procs {
-        // Who lacks either is refused by the fault itself, where it matters.
+        // Skip a process with no address or namespace. The fault itself rejects it if it needs
+        // them.
         if let (Some(addr @ IpAddr::V4(_)), Ok(ns)) = (p.addr, NetNs::of(p)) {
             let addr = ns.enter(move || beside(addr)).await?;
             six.extend(addr.map(|_| Proc { addr, ..p.clone() }));
@@ -71,8 +72,8 @@ async fn over_ipv6(procs: &[Proc], links: &[Link]) -> Result<Vec<Proc>, Reason> 
     Ok(six)
 }
 
-/// The IPv6 address of the interface that has this one. Link-local ones are on every interface, and
-/// nobody is known by them.
+/// Returns the IPv6 address of the interface that has `addr`. Link-local addresses are ignored,
+/// because every interface has one and no server is addressed by it.
 fn beside(addr: IpAddr) -> Result<Option<IpAddr>, Reason> {
     let all: Vec<InterfaceAddress> = getifaddrs()?.collect();
     let four = |i: &InterfaceAddress| Some(IpAddr::V4(i.address?.as_sockaddr_in()?.ip()));
@@ -86,7 +87,7 @@ fn beside(addr: IpAddr) -> Result<Option<IpAddr>, Reason> {
     Ok(six.find(|a| !a.is_unicast_link_local()).map(IpAddr::V6))
 }
 
-/// Proven only where both are.
+/// Merges the IPv4 and IPv6 receipts. The fault is verified only if both are.
 fn both(mut four: Receipt, six: Receipt) -> Receipt {
     if let (None, Some(why)) = (&four.reason, six.reason) {
         four.status = FaultStatus::Indeterminate;
@@ -127,8 +128,7 @@ mod tests {
             let add = || nft::run("ip", &["addr", "add", &addr, "dev", "eth0", "nodad"], "");
             rig.ns(i).run(add).expect("this test needs IPv6");
         }
-        // A link that has just come up may lose the first search for a neighbour, and the next is a
-        // second later.
+        // A new link may lose its first neighbour solicitation, and the retry comes a second later.
         block_on(async {
             let link = (ProcId::Node(0), ProcId::Node(1));
             let six = over_ipv6(&rig.procs, &[link]).await.unwrap();

@@ -15,11 +15,11 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-/// How long a server may take to fall silent, or to answer again.
+/// How long a server may take to stop responding, or to respond again.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// The fault that does the same to servers elsewhere; the fault itself where its targets are
-/// processes here.
+/// If a pause or kill targets external servers, returns a fault that runs the user's hooks instead.
+/// Otherwise returns the fault unchanged.
 pub(crate) fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) -> Box<dyn Fault> {
     let nodes = targets.iter().any(|p| matches!(p.id, ProcId::Node(_)));
     match (env.elsewhere().filter(|_| nodes), fault.kind()) {
@@ -35,7 +35,7 @@ pub(crate) fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) ->
     }
 }
 
-/// A deed that others do, and the one that takes it back.
+/// A fault that runs one hook to install it, and a second hook to heal it.
 struct Asked {
     kind: FaultKind,
     deeds: (Deed, Deed),
@@ -71,7 +71,8 @@ impl Fault for Asked {
     }
 }
 
-/// Does it to each, whatever becomes of another, and waits until all of them answer, or none.
+/// Runs the hook for every server, even if it fails for one. Then waits until all servers respond
+/// if `serves` is true, or until none does if it is false.
 async fn all(
     elsewhere: &dyn Elsewhere,
     ids: &[ProcId],
@@ -154,7 +155,7 @@ mod tests {
         let mut done = block_on(fault.install(&env, &o, &targets));
         assert_eq!(done.receipt.status, FaultStatus::Installed);
         assert_eq!(done.receipt.evidence["node:0"]["answers"], false);
-        // The process that stands for it here was not touched.
+        // The local placeholder process was not stopped.
         assert!(!crate::process::Stat::of(p.root).unwrap().is_stopped());
         let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
         assert_eq!(healed.status, FaultStatus::Healed);

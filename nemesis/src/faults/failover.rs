@@ -25,14 +25,14 @@ const WAIT: Duration = Duration::from_secs(10);
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Failover {
     how: How,
-    /// The node that is to lead; the system chooses where it is absent.
+    /// The node that should become the leader. By default the service chooses.
     to: Option<ProcId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum How {
-    /// A transfer where the system can, else a promotion.
+    /// A transfer if the service supports it, and otherwise a promotion.
     #[default]
     Any,
     Transfer,
@@ -76,8 +76,8 @@ impl Fault for Failover {
             return Installed::nothing(Receipt::skipped(Reason::new("nobody says who leads")));
         };
         let before = hint.leader().await;
-        // Who is made primary while nobody is must be named: else the old one, come back, would
-        // look like it.
+        // If there is no leader, the new primary must be named. Otherwise the old one coming back
+        // would look like a successful promotion.
         if before.is_none() && (self.how != How::Promote || self.to.is_none()) {
             let r = "no node leads now: a promotion then needs `how = \"promote\"` and `to`";
             return Installed::nothing(Receipt::skipped(Reason::new(r)));
@@ -120,7 +120,7 @@ async fn changed(
         .proof("is", now)
 }
 
-/// Leadership has been asked to move.
+/// The handle of a requested leadership change.
 struct Moved;
 
 #[async_trait]
@@ -154,7 +154,7 @@ mod tests {
     struct Cluster {
         leader: Mutex<Option<ProcId>>,
         obeys: bool,
-        /// Its replicas can be promoted; else it hands leadership over.
+        /// If true, the service promotes replicas. Otherwise it transfers leadership.
         promotes: bool,
     }
 

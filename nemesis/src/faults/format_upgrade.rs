@@ -75,7 +75,7 @@ impl Fault for FormatUpgrade {
     }
 }
 
-/// Puts the new format in force, unless a server is left that does not know it.
+/// Activates the new format, unless some server does not support it yet.
 async fn raise(env: &dyn Env, end: Instant) -> Result<(), Reason> {
     let admin = admin(env)?;
     let mut nodes = Proc::ids(&env.procs());

@@ -25,11 +25,11 @@ const WAIT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Kill {
-    /// What the process finds when it starts again; `snapshot` wants an earlier fault `snapshot`.
+    /// The data that the process restarts with. `snapshot` requires an earlier `snapshot` fault.
     data: Data,
     /// `kill` (default) or `term`.
     signal: How,
-    /// Never start it again: the fault then ends with the run.
+    /// Never restart the process, so that the fault lasts until the end of the run.
     stay_down: bool,
 }
 
@@ -59,7 +59,7 @@ impl Fault for Kill {
         true
     }
 
-    /// A server may refuse to serve on with less than it had acknowledged.
+    /// A server may refuse to run after it has lost data that it had acknowledged.
     fn may_end(&self) -> bool {
         self.data != Data::Kept
     }
@@ -78,8 +78,8 @@ impl Fault for Kill {
 
     async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
         let receipt = end(env, targets, self.signal).await;
-        // Whoever starts may be given the lowest address that is free: in this order each comes
-        // back to its own.
+        // A starting process may get the lowest free address. Restarting in address order gives
+        // each one its old address back.
         let mut targets: Vec<&Proc> = targets.iter().collect();
         targets.sort_by_key(|p| p.addr);
         let old = targets.iter().map(|p| (p.id, p.root)).collect();
@@ -88,7 +88,7 @@ impl Fault for Kill {
     }
 }
 
-/// Signals until no process of the targets is left.
+/// Sends the signal until all of the targets' processes have exited.
 pub(super) async fn end(env: &dyn Env, targets: &[Proc], how: How) -> Receipt {
     if let Some(r) = env.restart() {
         targets.iter().for_each(|p| r.expect_exit(p.id));
@@ -98,7 +98,7 @@ pub(super) async fn end(env: &dyn Env, targets: &[Proc], how: How) -> Receipt {
         How::Term => Signal::SIGTERM,
     };
     let send = |pid| {
-        // Gone already is as good: what counts is read back.
+        // The process may already be gone. The exit is verified afterwards either way.
         let _ = kill(Pid::from_raw(pid), signal);
     };
     end_within(targets, send, WAIT).await
@@ -135,10 +135,10 @@ async fn end_within(targets: &[Proc], send: impl Fn(i32), wait: Duration) -> Rec
     }
 }
 
-/// Processes that are down. Dropping it starts nothing: a run that ends has no use for them.
+/// The killed processes. Dropping this does not restart them, because the run is then ending.
 struct Down {
     old: Vec<(ProcId, i32)>,
-    /// `None`: never start again.
+    /// The data to restart with, or `None` if the processes stay down.
     data: Option<Data>,
 }
 

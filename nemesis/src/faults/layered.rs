@@ -15,7 +15,7 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-/// The data directory of a node, as we reach it.
+/// Returns the path through which we reach a node's data directory.
 pub(crate) fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     let dir = env.data_dir().and_then(|d| d.data_dir(p.id));
     let dir = dir.ok_or_else(|| Reason(format!("{} has no data directory", p.id)))?;
@@ -23,8 +23,8 @@ pub(crate) fn reached(env: &dyn Env, p: &Proc) -> Result<PathBuf, Reason> {
     Ok(root.join(dir.strip_prefix("/").unwrap_or(&dir)))
 }
 
-/// The layered disk of one target, with a rule of ours or none. Dropping it takes the rule back. It
-/// outlives the target's process, as the disk does.
+/// A connection to one target's layered disk, on which a fault can put one rule. Dropping it
+/// removes the rule. Like the disk itself, it outlives the target's process.
 pub(crate) struct Layered {
     pub id: ProcId,
     rule: String,
@@ -32,14 +32,15 @@ pub(crate) struct Layered {
     probes: Vec<Probe>,
 }
 
-/// How a rule is put on a disk: [`Layered::put`], but where a test suppresses the effect.
+/// A function that puts a rule on a disk. This is [`Layered::put`], except in tests that suppress
+/// the effect.
 pub(crate) type Put = fn(&Layered, Rule) -> Result<(), Reason>;
 
 impl Layered {
-    /// The disks of all targets of an order, each with so many probes.
+    /// Opens the disk of every target, each with `probes` probe files.
     ///
     /// # Errors
-    /// Where the data of one of them is on a disk of another kind.
+    /// If a target's data is not on a layered disk.
     pub(crate) fn all(
         env: &dyn Env,
         order: &Order,
@@ -52,10 +53,10 @@ impl Layered {
             .collect()
     }
 
-    /// `rule` names what is put there: the id of the order.
+    /// Opens one target's disk. `rule` is the name for the fault's rule, which is the order's id.
     ///
     /// # Errors
-    /// Where the target's data is on a disk of another kind.
+    /// If the target's data is not on a layered disk.
     pub(crate) fn of(env: &dyn Env, p: &Proc, rule: &str, probes: usize) -> Result<Self, Reason> {
         let dir = reached(env, p)?;
         let control = Control::open(&dir).map_err(|e| match e.kind() {
@@ -81,19 +82,19 @@ impl Layered {
         self.ask(&Command::Put { id, rule }).map(drop)
     }
 
-    /// What the rule has met so far.
+    /// Counts the operations that the rule has matched so far.
     pub(crate) fn met(&self) -> Result<Met, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Ask { id })?.met)
     }
 
-    /// Takes the rule back, and says what it met.
+    /// Removes the rule, and returns the counts of the operations that it matched.
     pub(crate) fn take(&self) -> Result<Met, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Take { id })?.met)
     }
 
-    /// What the disk has lost so far.
+    /// Counts the files and bytes that the disk has lost so far.
     pub(crate) fn lost(&self) -> Result<Lost, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Ask { id })?.lost)
@@ -108,8 +109,8 @@ impl Layered {
         said.map_err(|e| Reason(format!("the disk of {} does not answer: {e}", self.id)))
     }
 
-    /// What becomes of a probe when the power is cut: whether what was synced is there, and what
-    /// was written after it.
+    /// Simulates a power cut for a probe file. Returns whether its synced data survived, and
+    /// whether the data written after the sync did.
     pub(crate) fn outlives_the_power(&self) -> Result<Outlives, Reason> {
         let gone = || Reason(format!("{} has no probe", self.id));
         let Probe(file) = self.probes.first().ok_or_else(gone)?;
@@ -129,7 +130,8 @@ impl Layered {
         })
     }
 
-    /// How each probe fared with an operation, all at the same time.
+    /// Runs the operation on all probe files concurrently, and returns each one's duration or
+    /// error.
     pub(crate) fn probe(&self, op: Op) -> Vec<io::Result<Duration>> {
         std::thread::scope(|s| {
             let begun: Vec<_> = self
@@ -152,12 +154,12 @@ pub(crate) struct Outlives {
 
 impl Drop for Layered {
     fn drop(&mut self) {
-        // Where nobody answers, the disk is gone, and its rules with it.
+        // If the request fails, the disk is gone and so are its rules.
         let _ = self.take();
     }
 }
 
-/// A file without a name on the disk: nobody has to clean up after it.
+/// A probe file on the disk. It is unlinked at once, so it needs no cleanup.
 struct Probe(File);
 
 impl Probe {
@@ -185,7 +187,7 @@ impl Probe {
     }
 }
 
-/// Runs what waits for a disk where it holds nobody up.
+/// Runs blocking disk I/O on a separate thread, so that it does not stall other tasks.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Reason> + Send + 'static,
 ) -> Result<T, Reason> {

@@ -39,7 +39,7 @@ async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {
     members.map(voter).collect()
 }
 
-/// How many voted before, and how many do now.
+/// Adds the members, and returns the number of voters before and after.
 async fn add(env: &dyn Env, new: &[ProcId], end: Instant) -> Result<[usize; 2], Reason> {
     let admin = admin(env)?;
     let was = until(end, "nobody lists the members", |n| {

@@ -96,7 +96,8 @@ impl Change for MemberReplace {
         if others.is_empty() {
             return Err(Reason::new("no other server runs"));
         }
-        // In turn: some services change their members at the leader only.
+        // Try the servers in turn, because some services accept membership changes only at the
+        // leader.
         let via = |n: usize| others[n % others.len()];
 
         let old = until(end, "is no member", |n| voter(cluster, via(n), id)).await?;
@@ -119,7 +120,8 @@ fn cluster(env: &dyn Env) -> Result<&dyn Membership, String> {
         .ok_or_else(|| format!("this system {CANNOT}"))
 }
 
-/// The one member at `node`, which votes, as `via` lists it.
+/// Returns the member on `node`, as listed by `via`. Fails unless there is exactly one and it is a
+/// voter.
 async fn voter(cluster: &dyn Membership, via: ProcId, node: ProcId) -> Result<Member, String> {
     let mut there = cluster.members(via).await?;
     there.retain(|m| m.node == node);
@@ -148,7 +150,7 @@ mod tests {
     use crate::receipt::Receipt;
     use crate::testing::{TestEnv, block_on};
 
-    /// Says yes to everything, and does what its fields say.
+    /// A fake cluster that accepts every request, but acts only as its fields say.
     struct Cluster {
         list: Mutex<Vec<Member>>,
         removes: bool,
@@ -178,7 +180,8 @@ mod tests {
         }
     }
 
-    /// Both receipts of replacing all of three nodes, and with what data nodes were started.
+    /// Replaces all three nodes. Returns the install and heal receipts, and the data that each node
+    /// was restarted with.
     fn replace_all(removes: bool, adds: Option<bool>) -> (Receipt, Receipt, Vec<Data>) {
         let (_running, mut env) = TestEnv::with_nodes(3);
         let member = |n: u32| Member {

@@ -22,7 +22,7 @@ use crate::release::{Release, compare, is_release};
 pub(crate) const ABOUT: &str =
     "restart servers one at a time on a newer release, keeping their data";
 
-/// How long the targets may take to tell what they are, before anything is done.
+/// How long the targets may take to report their versions before the fault starts.
 const ASKED: Duration = Duration::from_secs(20);
 
 pub(crate) type NodeUpgrade = OtherRelease<true>;
@@ -31,7 +31,7 @@ pub(crate) type NodeUpgrade = OtherRelease<true>;
 #[serde(deny_unknown_fields)]
 pub(crate) struct OtherRelease<const NEWER: bool> {
     release: String,
-    /// Where that release is in an image of somebody else's.
+    /// A third-party image that contains the release.
     image: Option<String>,
     /// `term` (default) or `kill`.
     signal: Option<How>,
@@ -45,7 +45,8 @@ impl<const NEWER: bool> OtherRelease<NEWER> {
         }
     }
 
-    /// Whether it leads the way that its name says, for every target.
+    /// Checks that the release is newer than every target's version for an upgrade, or older for a
+    /// downgrade.
     async fn fits(&self, env: &dyn Env, targets: &[Proc]) -> Result<(), Reason> {
         let (way, word) = match NEWER {
             true => (Ordering::Greater, "a newer"),
@@ -154,7 +155,7 @@ mod tests {
     use crate::registry::build_fault;
     use crate::testing::{TestEnv, block_on, order};
 
-    /// The receipts of a fault on all nodes, which are 1.9.0 at first.
+    /// Runs a fault on all nodes, which start at version 1.9.0, and returns its receipts.
     fn run(env: &TestEnv, fault: &str, release: &str) -> (Receipt, Option<Receipt>) {
         let o = order(fault, "all", json!({ "release": release }));
         let fault = build_fault(fault, &o.params).unwrap();

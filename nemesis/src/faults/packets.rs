@@ -36,19 +36,19 @@ pub(crate) const ABOUT: &str =
 const REPLY: Duration = Duration::from_millis(400);
 const FEW: u32 = 20;
 
-/// For the measuring of whole links, and the rules of others.
+/// Time to take the baseline measurements and to read the existing firewall rules.
 const LEAD: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Packets {
-    /// On links between the targets and these.
+    /// The fault affects the links between the targets and these processes.
     from: From,
     /// `out` (default): packets that leave the targets; `in`: packets that come to them.
     direction: Direction,
-    /// Links among the targets stay whole.
+    /// If true, links between the targets are not affected.
     together: bool,
-    /// What happens to them.
+    /// What happens to the packets.
     shape: Shape,
 }
 
@@ -64,7 +64,7 @@ impl Default for Packets {
 }
 
 impl Packets {
-    /// Those on the other ends of one target's bent links.
+    /// Returns the processes at the other end of one target's affected links.
     fn peers(&self, all: &[Proc], targets: &[Proc], hit: &Proc) -> Result<Vec<ProcId>, Reason> {
         let side = match self.together {
             true => Proc::ids(targets),
@@ -81,7 +81,8 @@ impl Packets {
         }
     }
 
-    /// Dropped replies are packets that come in, whatever `direction` says.
+    /// The effective direction. `drop_replies` always acts on incoming packets, whatever
+    /// `direction` is.
     fn way(&self) -> Direction {
         if self.shape.drop_replies {
             Direction::In
@@ -182,7 +183,8 @@ async fn bend(
         });
     }
     bent.probe = Probe::open(&probed).await?;
-    // The link was whole: few packets tell, and an event that set this off does not wait.
+    // A few packets are enough for the baseline of a healthy link, and a fault that an event
+    // triggered must start quickly.
     let before = bent.measure(FEW).await?;
     let mut probes = Vec::new();
     for site in &bent.sites {
@@ -207,7 +209,7 @@ async fn bend(
 }
 
 struct Site {
-    /// Dropped before the queue, which then lets pass what it holds.
+    /// Must be dropped before the queue, which then releases the packets that it holds.
     divert: Divert,
     before: Option<Shown>,
     /// The link that is measured.
@@ -261,7 +263,7 @@ impl Bent {
                 site.link.0.to_string(),
                 json!({ "before": was, "during": is, "queue": tally, "over": site.link.1 }),
             );
-            // A busy machine can look like a bent one: what was seen must also be our doing.
+            // A busy machine can mimic the fault, so also require that our queue saw the packets.
             let idle = (tally.seen == 0).then_some("no packet came to our queue");
             let lacks = idle.or_else(|| is.lacks(was, &self.fault.shape));
             fails.extend(lacks.map(|f| format!("{}: {f}", site.link.0)));
@@ -306,7 +308,7 @@ impl Handle for Bent {
             site.queue = None;
         }
         let mut receipt = Receipt::healed();
-        // A busy machine delays and loses packets by itself: look more than once.
+        // A busy machine also delays and loses packets, so measure up to three times.
         for _ in 0..3 {
             let shown = match self.measure(u32::MAX).await {
                 Ok(shown) => shown,

@@ -32,7 +32,7 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "block traffic between servers, or between workers and servers";
 
-/// For the probes of whole links, and the rules of others.
+/// Time to probe the healthy links and to read the existing firewall rules.
 const LEAD: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -48,7 +48,7 @@ pub(crate) struct Partition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum How {
-    /// Silence.
+    /// The packet is dropped silently.
     #[default]
     Drop,
     /// TCP is answered with a reset; everything else is dropped.
@@ -213,7 +213,8 @@ fn rules(
         };
         let text = lines.entry(place).or_default();
         if other.is_ipv6() && text.is_empty() {
-            // As ARP passes: without it a cut of one direction would soon be one of both.
+            // Let neighbour discovery pass, as ARP does for IPv4. Otherwise a one-way partition
+            // would soon block both directions.
             text.push_str("icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept\n");
         }
         if how == How::Reset {
@@ -235,17 +236,17 @@ fn rules(
 struct Site {
     id: ProcId,
     firewall: Firewall,
-    /// The namespace's rules but ours.
+    /// The namespace's rules before the fault, excluding those of Fencepost.
     was: String,
 }
 
-/// A partition that holds.
+/// An active partition.
 struct Held {
     table: String,
     sites: Vec<Site>,
     links: BTreeSet<Link>,
     probe: Probe,
-    /// Links over which datagrams passed before.
+    /// The links on which datagrams arrived before the fault.
     before: BTreeSet<Link>,
 }
 
@@ -344,7 +345,7 @@ impl Handle for Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // Without a report there is nobody to tell; the namespaces end with the run anyway.
+        // A drop cannot report errors, and the namespaces are removed with the run anyway.
         for site in self.sites.drain(..) {
             site.firewall.drop_table(self.table.clone());
         }

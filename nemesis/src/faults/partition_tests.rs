@@ -34,7 +34,7 @@ fn rig_of(ids: &[ProcId]) -> (Rig, TestEnv) {
     (rig, env)
 }
 
-/// The cut itself, at once.
+/// Installs the partition immediately.
 async fn cut(
     table: String,
     procs: &[Proc],
@@ -97,7 +97,7 @@ fn cuts_prove_and_heal_for_every_shape() {
     });
 }
 
-/// Every shape with every way and direction, over five nodes and a worker.
+/// Every shape with each blocking method and direction, for five nodes and a worker.
 fn all_kinds() -> Vec<(&'static str, serde_json::Value)> {
     let shapes = [
         ("node:0", "isolate", "nodes"),
@@ -123,7 +123,7 @@ fn all_kinds() -> Vec<(&'static str, serde_json::Value)> {
     kinds
 }
 
-/// What `cut` is given for a kind of partition.
+/// Returns the arguments of `cut` for one kind of partition.
 async fn links_of(
     env: &TestEnv,
     target: &str,
@@ -143,7 +143,7 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
     let ids: Vec<ProcId> = nodes.chain([ProcId::Worker(0)]).collect();
     let (rig, env) = rig_of(&ids);
     let before = rules_of(&rig);
-    /// All rules but those against the last of the nodes that a namespace is cut from.
+    /// Applies all rules except those that block the last peer of each namespace.
     fn most(commands: &str) -> Result<(), Reason> {
         let mut rules = commands
             .lines()
@@ -200,11 +200,11 @@ fn every_kind_is_told_from_rules_that_do_nothing_or_too_little() {
 fn rules_that_cut_more_than_was_asked_are_not_called_installed() {
     let (rig, _env) = rig();
     let links = BTreeSet::from([(IDS[0], IDS[1]), (IDS[1], IDS[0])]);
-    /// Everything is dropped, whoever sends it.
+    /// Applies rules that drop packets from every sender.
     fn all(commands: &str) -> Result<(), Reason> {
         nft::apply(&commands.replacen("ip saddr", "drop\nip saddr", 1))
     }
-    // The third one is there to lose what it should not.
+    // The third process is included so that it loses packets that it should not.
     let both = links.iter().copied().chain([(IDS[2], IDS[1])]).collect();
     let done = block_on(cut(
         "fencepost_t_f1".into(),

@@ -20,13 +20,14 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "pause processes (SIGSTOP), then resume them (SIGCONT)";
 
-/// How long a stop or a continue may take to show; a thread in state `D` stops late.
+/// How long a process may take to stop or resume. A thread in state `D` stops late.
 const WAIT: Duration = Duration::from_secs(3);
-/// A stop that does not show for so long is taken back for a moment: whoever called vfork waits in
-/// state `D` until its child calls exec, which a child that was stopped just before it never does.
+/// If the targets have not stopped after this long, they are resumed briefly and stopped again. A
+/// caller of vfork waits in state `D` until its child calls exec, which never happens if the child
+/// was stopped just before.
 const ANEW: Duration = Duration::from_millis(50);
 
-/// No parameters.
+/// The `pause` fault, which has no parameters.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pause {}
@@ -64,7 +65,7 @@ impl Fault for Pause {
 
 type Send = fn(i32, Signal);
 
-/// A process that died meanwhile needs no signal: what counts is read back afterwards.
+/// Sends a signal and ignores errors. The process may have died, and the effect is verified later.
 fn send(pid: i32, signal: Signal) {
     let _ = kill(Pid::from_raw(pid), signal);
 }
@@ -93,7 +94,7 @@ async fn stop(targets: &[Proc], send: Send) -> Installed {
                 Err(e) => return Installed::new(Receipt::indeterminate(e), stopped),
             };
             for pid in pids {
-                // Noted before the signal, so that a drop at any moment continues it.
+                // Record the pid before signalling, so that a drop at any point resumes it.
                 if let Some(s) = Stat::of(pid) {
                     stopped.pids.insert(pid, s.start);
                 }
@@ -121,8 +122,8 @@ async fn stop(targets: &[Proc], send: Send) -> Installed {
     }
 }
 
-/// States of every thread of `p`: whether all are `want` (and there is one), and
-/// `{"pid": "TTT"}` as evidence.
+/// Returns whether `p` has threads and all are in state `want`, and their states as evidence in the
+/// form `{"pid": "TTT"}`.
 fn states(p: &Proc, want: char) -> (bool, Value) {
     let mut all = true;
     let mut seen = Map::new();
@@ -139,7 +140,7 @@ fn stopped_pids(p: &Proc) -> Result<Vec<i32>, Reason> {
     Ok(p.pids()?.into_iter().filter(stopped).collect())
 }
 
-/// Holds processes stopped.
+/// The paused processes. Dropping this resumes them.
 struct Stopped {
     procs: Vec<Proc>,
     /// Pids that we stopped, each with its start time, so that a reused pid is left alone.
@@ -154,7 +155,7 @@ impl Stopped {
                 (self.send)(*pid, Signal::SIGCONT);
             }
         }
-        // Forked between our listing and the stop of the group.
+        // Also resume processes that were forked between listing the pids and stopping the group.
         for pid in self
             .procs
             .iter()

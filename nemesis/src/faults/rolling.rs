@@ -18,16 +18,17 @@ use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-/// Longest time for one node: as long as a service may take to start.
+/// The time limit for one node, which is as long as a service may take to start.
 pub(crate) const EACH: Duration = Duration::from_secs(60);
-/// Longest time for all of them to answer when the fault is healed.
+/// The time limit for all nodes to respond when the fault is healed.
 const SERVING: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// What is done to each node.
+/// A change that is applied to one node at a time.
 #[async_trait]
 pub(crate) trait Change: Send + Sync + 'static {
-    /// Makes the change and reads it back by `end`. Answers what the server was and what it is.
+    /// Makes the change and verifies it before the deadline `end`. Returns the server's version or
+    /// id from before and after.
     async fn make(
         &self,
         env: &dyn Env,
@@ -35,11 +36,12 @@ pub(crate) trait Change: Send + Sync + 'static {
         end: Instant,
     ) -> Result<(String, String), Reason>;
 
-    /// What the server says it is; an error unless it serves.
+    /// Returns the version or id that the server reports. Fails unless the server is serving.
     async fn read(&self, env: &dyn Env, node: ProcId) -> Result<String, String>;
 }
 
-/// Stops at the first node that fails: one more might cost the quorum.
+/// Applies the change to each target in turn. Stops at the first failure, because a second one
+/// could cost the quorum.
 pub(crate) async fn roll(
     change: impl Change,
     env: &dyn Env,
@@ -108,8 +110,8 @@ pub(crate) async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(),
         .map_err(|e| Reason(format!("did not start: {e}")))
 }
 
-/// Stops it and starts it on its data. As a service manager does: who does not end in time is
-/// killed.
+/// Restarts a node on its existing data. As under a service manager, a process that does not exit
+/// in time is killed.
 pub(crate) async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), Reason> {
     if stop(env, node, how).await.is_err() {
         stop(env, node, How::Kill).await?;
@@ -117,8 +119,8 @@ pub(crate) async fn restart(env: &dyn Env, node: &Proc, how: How) -> Result<(), 
     start(env, node.id, Data::Kept).await
 }
 
-/// Tries, with the number of the try, until it succeeds. At `end` the reason is `what`, with the
-/// last error.
+/// Calls `attempt` with the attempt's number until it succeeds. If the deadline `end` passes, the
+/// error is `what` followed by the last failure.
 pub(crate) async fn until<T, F>(
     end: Instant,
     what: &str,

@@ -12,32 +12,35 @@ use serde::{Deserialize, Serialize};
 use crate::net::packet::{Packet, Segment};
 use crate::net::queue::{Fate, Policy};
 
-/// How packets are bent. All zero: nothing happens.
+/// The traffic shaping settings. If all are zero, packets are not affected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Shape {
     /// Every packet waits this long.
     pub delay_ms: f64,
-    /// … give or take up to this much, uniformly. Packets keep their order.
+    /// The delay varies uniformly by up to this much in either direction. Packets keep their
+    /// order.
     pub jitter_ms: f64,
-    /// Share of packets that vanish, 0 to 1.
+    /// The fraction of packets that are dropped, from 0 to 1.
     pub loss: f64,
-    /// Share of packets that arrive twice, 0 to 1. Outgoing packets only.
+    /// The fraction of packets that arrive twice, from 0 to 1. Applies only to outgoing packets.
     pub duplicate: f64,
-    /// Share of packets that are held back while others overtake them, 0 to 1.
+    /// The fraction of packets that are held back while others overtake them, from 0 to 1.
     pub reorder: f64,
-    /// How long those are held back.
+    /// How long a reordered packet is held back.
     pub reorder_by_ms: f64,
-    /// Bytes a second that pass, 0 for no limit. The queue behind it grows without bound.
+    /// The bandwidth in bytes per second, or 0 for no limit. Excess packets queue without bound.
     pub rate: u64,
-    /// TCP segments with payload that reach the targets vanish; all others pass: requests are
-    /// applied and acknowledged, their replies never come.
+    /// Drops incoming TCP segments that have a payload, and passes all others. The targets'
+    /// requests are applied and acknowledged by TCP, but the replies never arrive.
     pub drop_replies: bool,
 }
 
 impl Shape {
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// What is out of range.
+    /// Names the setting that is invalid.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (name, share) in [
             ("loss", self.loss),
@@ -88,8 +91,8 @@ struct Draw {
 }
 
 impl Draw {
-    /// Every packet draws the same number of times, so that the fate of the nth depends on the seed
-    /// and n alone.
+    /// Every packet consumes the same number of random values, so that the fate of the nth packet
+    /// depends only on the seed and n.
     fn random(shape: &Shape, rng: &mut impl Rng) -> Draw {
         Draw {
             lost: unit(rng) < shape.loss,
@@ -99,7 +102,8 @@ impl Draw {
         }
     }
 
-    /// Probes take turns, so that any four in a row show every effect of the shape, however rare.
+    /// Probes get the effects in rotation, so that any four consecutive probes show every effect of
+    /// the shape, however rare.
     fn for_probe(shape: &Shape, number: u32) -> Draw {
         let turn = number % 4;
         Draw {
@@ -111,13 +115,13 @@ impl Draw {
     }
 }
 
-/// The state behind a [`Shape`].
+/// Applies a [`Shape`] to a stream of packets.
 pub(crate) struct Shaper {
     shape: Shape,
     rng: ChaCha8Rng,
-    /// The sockets that send the probes which prove the fault.
+    /// The sockets that send the probes for verifying the fault.
     probes: Vec<SocketAddr>,
-    /// When the last packet that keeps its order leaves.
+    /// The departure time of the last packet that is not reordered.
     last: Duration,
     /// When the link is free again.
     free: Duration,
@@ -147,7 +151,7 @@ impl Shaper {
 }
 
 impl Policy for Shaper {
-    /// Decides on a packet that came at `now`.
+    /// Decides what happens to a packet that arrived at `now`.
     fn fate(&mut self, now: Duration, packet: &[u8]) -> Fate {
         let probe = self.probe_number(packet);
         let s = &self.shape;

@@ -7,25 +7,25 @@ use std::time::Duration;
 use super::shape::Shape;
 use crate::net::measure::{Behaviour, Load};
 
-/// Payload of our own packets, bytes.
+/// The payload of a probe packet, in bytes.
 const SIZE: usize = 1000;
-/// How long a packet may take on a busy machine without being bent.
+/// How long an unaffected packet may take on a busy machine.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// Probes per link. Their fates are fixed, so a rare effect needs no more of them.
+/// Probes per link. They are treated deterministically, so even a rare effect needs no more.
 const PROBES: f64 = 20.0;
 
-/// What one link showed.
+/// The measurements of one link.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
 pub(crate) struct Shown {
     #[serde(flatten)]
     pub udp: Behaviour,
-    /// A request over TCP arrived; its reply arrived.
+    /// Whether a TCP request arrived. `answered` says the same of its reply.
     pub asked: bool,
     pub answered: bool,
 }
 
-/// What to send so that the effect of a shape shows.
+/// Chooses the test traffic that makes a shape's effects measurable.
 pub(crate) fn load(s: &Shape) -> Load {
     let mut packets = PROBES;
     let mut tail = PATIENCE;
@@ -45,7 +45,8 @@ pub(crate) fn load(s: &Shape) -> Load {
 }
 
 impl Shown {
-    /// What of the shape is *not* to be seen, compared with before.
+    /// Compares with the baseline, and describes the first effect of the shape that is *not*
+    /// visible.
     pub(crate) fn lacks(&self, before: &Shown, shape: &Shape) -> Option<&'static str> {
         if shape.drop_replies {
             return match (self.asked, self.answered) {
@@ -77,8 +78,8 @@ impl Shown {
         None
     }
 
-    /// Whether round trips show the delay. The shortest one tells, unless the jitter may take all
-    /// of the delay away.
+    /// Whether the round trips show the delay. This uses the shortest one, or the median if jitter
+    /// can cancel most of the delay.
     fn is_late(&self, before: &Shown, shape: &Shape) -> bool {
         let least = shape.delay_ms - shape.jitter_ms;
         if least < shape.delay_ms / 4.0 {
@@ -87,7 +88,7 @@ impl Shown {
         self.udp.min_ms >= least * 0.9 && self.udp.min_ms - before.udp.min_ms >= least * 0.5
     }
 
-    /// After healing: whether anything of the shape is left.
+    /// Whether any effect of the shape is still visible after healing.
     pub(crate) fn still_bent(&self, before: &Shown, shape: &Shape) -> bool {
         let slow = shape.delay_ms > 0.0 && self.is_late(before, shape);
         let loses = self.udp.loss() > before.udp.loss().max(shape.loss / 2.0);

@@ -15,7 +15,7 @@ use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "copy a server's data, so that a later kill can roll it back";
 
-/// No parameters.
+/// The `snapshot` fault, which has no parameters.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Snapshot {}

@@ -9,31 +9,37 @@ use std::path::Path;
 
 use super::rule::{Answer, Command};
 
-/// Below the root of the disk; no directory lists it, and only root may open it.
+/// The name of the control file in the disk's root directory. It is not listed, and only root may
+/// open it.
 pub(crate) const CONTROL: &str = ".fencepost-disk";
 
-/// A file by which a fault looks whether it took hold, in the data directory of a node. A layered
-/// disk does not count what is done to it.
+/// The name of the probe file with which a fault verifies its effect, in a node's data directory. A
+/// layered disk does not count operations on it.
 pub(crate) const PROBE: &str = ".fencepost-probe";
 
-/// No answer is longer.
+/// The maximum size of a response, in bytes.
 const ANSWER: usize = 4096;
 
-/// Stays open when the node's process, through whose root it was found, is gone.
+/// The open control file. It stays usable after the node's process, through whose root it was
+/// opened, has exited.
 #[derive(Debug)]
 pub struct Control(File);
 
 impl Control {
+    /// Opens the control file in `root`.
+    ///
     /// # Errors
-    /// `NotFound` where the directory is not the root of a layered disk.
+    /// `NotFound` if the directory is not the root of a layered disk.
     pub fn open(root: &Path) -> io::Result<Self> {
         let path = root.join(CONTROL);
         let file = File::options().read(true).write(true).open(path)?;
         Ok(Control(file))
     }
 
+    /// Sends a command and reads its response.
+    ///
     /// # Errors
-    /// When the disk's process is gone.
+    /// If the process that serves the disk has exited.
     pub fn ask(&self, command: &Command) -> io::Result<Answer> {
         self.0.write_all_at(&serde_json::to_vec(command)?, 0)?;
         let mut answer = vec![0; ANSWER];

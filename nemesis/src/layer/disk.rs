@@ -19,12 +19,12 @@ use super::rule::{Answer, Command, Lost, Met, Op};
 use super::rules::{Fate, Rules};
 use super::unkept::Unkept;
 
-/// Nothing is remembered by the kernel but pages that were read: names and sizes are asked for each
+/// Zero, so that the kernel caches only pages that were read, and asks for names and sizes each
 /// time.
 pub(crate) const TTL: Duration = Duration::ZERO;
 pub(crate) const BORN: Generation = Generation(0);
 
-/// No file has this number.
+/// The control file's inode number, which no real file has.
 pub(crate) const CONTROL_INO: INodeNo = INodeNo(u64::MAX);
 
 pub(crate) struct Disk {
@@ -36,8 +36,10 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Creates a disk that stores its files in `below`.
+    ///
     /// # Errors
-    /// When there is no such directory.
+    /// If the directory does not exist.
     pub(crate) fn over(below: &Path) -> io::Result<Self> {
         Ok(Disk {
             inodes: Inodes::new(below)?,
@@ -48,7 +50,8 @@ impl Disk {
         })
     }
 
-    /// Does an operation, or has it fail; `answer` is called once its time has come.
+    /// Performs or fails an operation as the rules say, and calls `answer` after any injected
+    /// delay.
     pub(crate) fn bent<T: Send + 'static>(
         &self,
         op: Op,
@@ -70,7 +73,7 @@ impl Disk {
         after(wait, move || answer(done));
     }
 
-    /// What is written into the control file.
+    /// Handles a write to the control file by running the command in it.
     pub(crate) fn command(&self, handle: FileHandle, text: &[u8]) -> io::Result<()> {
         let command = serde_json::from_slice(text)?;
         let open = self.handles.get(handle)?;
@@ -82,7 +85,7 @@ impl Disk {
         Ok(())
     }
 
-    /// What is read there.
+    /// Handles a read of the control file, which returns the response to the last command.
     pub(crate) fn answer(&self, handle: FileHandle, offset: u64, size: u32) -> io::Result<Vec<u8>> {
         let open = self.handles.get(handle)?;
         let Handle::Control(answer) = &*open else {
@@ -118,7 +121,8 @@ impl Disk {
         Ok(Answer { met, lost })
     }
 
-    /// To be called before a file is changed otherwise than by a write: between these offsets.
+    /// Saves a range of a file in the undo log if a rule may lose writes. Call this before changing
+    /// a file by anything other than a write.
     pub(crate) fn changes(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         match self.rules.forget() {
             true => self.unkept.before(file, from, to),
@@ -126,7 +130,7 @@ impl Disk {
         }
     }
 
-    /// Makes something, for whoever asks for it.
+    /// Creates a directory entry with `make`, owned by the user who sent the request.
     pub(crate) fn make(
         &self,
         req: &Request,
@@ -158,7 +162,7 @@ impl Disk {
         let file = options.open(path)?;
         let attr = self.made(req, parent, name)?;
         let probe = name == PROBE;
-        // A probe shall meet the disk, and not the kernel's memory of it.
+        // A probe must reach the disk rather than the page cache.
         let how = match probe {
             true => FopenFlags::FOPEN_DIRECT_IO,
             false => FopenFlags::empty(),
@@ -172,7 +176,7 @@ impl Disk {
         if change.uid.is_some() || change.gid.is_some() {
             std::os::unix::fs::chown(&path, change.uid, change.gid)?;
         }
-        // After the owner, whose change takes set-user-id bits away.
+        // Set the mode after the owner, because changing the owner clears the set-user-id bits.
         if let Some(mode) = change.mode {
             fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))?;
         }
@@ -229,8 +233,8 @@ fn moment(at: TimeOrNow) -> SystemTime {
     }
 }
 
-/// Held back on a thread of its own: the one that took the operation serves others meanwhile. There
-/// are never more than threads of the node that wait for their disk.
+/// Calls `answer` after `wait` on a new thread, so that the FUSE thread can serve other requests.
+/// There is at most one such thread for each node thread that is waiting for the disk.
 fn after(wait: Duration, answer: impl FnOnce() + Send + 'static) {
     if wait.is_zero() {
         return answer();
@@ -239,11 +243,11 @@ fn after(wait: Duration, answer: impl FnOnce() + Send + 'static) {
         std::thread::sleep(wait);
         answer();
     };
-    // An answer that is dropped is an error to whoever waits for it.
+    // If the thread cannot start, the reply is dropped and the waiting caller gets an error.
     let _ = std::thread::Builder::new().spawn(late);
 }
 
-/// What the control file looks like.
+/// The attributes of the control file.
 pub(crate) fn control() -> FileAttr {
     FileAttr {
         ino: CONTROL_INO,

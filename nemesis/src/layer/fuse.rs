@@ -27,7 +27,7 @@ const LARGEST_WRITE: u32 = 1 << 20;
 
 impl Filesystem for Disk {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // What it asks for instead is as good.
+        // If this size is rejected, the default works just as well.
         let _ = config.set_max_write(LARGEST_WRITE);
         Ok(())
     }
@@ -165,7 +165,7 @@ impl Filesystem for Disk {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        // Who asks for more than a plain rename has to do without on many file systems.
+        // Only plain renames are supported. Programs must cope with that on many file systems.
         if !flags.is_empty() {
             return reply.error(Errno::EINVAL);
         }
@@ -181,7 +181,7 @@ impl Filesystem for Disk {
             let handle = self.handles.add(Handle::Control(Mutex::default()));
             return reply.opened(handle, FopenFlags::FOPEN_DIRECT_IO);
         }
-        // Where to append, and what else `flags` say, the kernel sees to.
+        // The kernel handles appending and the other open flags.
         let writes = flags.acc_mode() != OpenAccMode::O_RDONLY;
         let file = self.inodes.place(ino);
         let file = file.and_then(|p| File::options().read(true).write(writes).open(p.path()));
@@ -420,7 +420,7 @@ impl Filesystem for Disk {
     }
 }
 
-/// As much as there is, and no less.
+/// Reads until `data` is full or the file ends.
 fn read_full(file: &File, data: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut have = 0;
     while have < data.len() {

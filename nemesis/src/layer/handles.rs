@@ -20,15 +20,15 @@ pub(crate) struct Entry {
 pub(crate) enum Handle {
     File {
         file: File,
-        /// A fault looks here whether it took hold.
+        /// Whether this is a probe file, with which a fault verifies its effect.
         probe: bool,
     },
     Directory {
         file: File,
-        /// As they were when their reading began.
+        /// The directory's entries at the time when reading began.
         entries: Mutex<Vec<Entry>>,
     },
-    /// With the answer to the last command.
+    /// The control file, with the response to the last command.
     Control(Mutex<Vec<u8>>),
 }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fuser::{FileAttr, FileType, INodeNo};
 use parking_lot::Mutex;
 
-/// A file by a descriptor that can do nothing but name it.
+/// An `O_PATH` descriptor, which identifies a file but cannot read or write it.
 #[derive(Clone, Debug)]
 pub(crate) struct Place(Arc<File>);
 
@@ -25,17 +25,17 @@ impl Place {
         Ok(Place(Arc::new(file)))
     }
 
-    /// By which the file itself is reached, as long as this value lives.
+    /// A path to the file that is valid as long as this value lives.
     pub(crate) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
 
-    /// Of a directory: where that name is in it.
+    /// The path of `name` in this directory.
     pub(crate) fn below(&self, name: &OsStr) -> PathBuf {
         self.path().join(name)
     }
 
-    /// Of a symbolic link.
+    /// The target of this symbolic link.
     pub(crate) fn target(&self) -> io::Result<OsString> {
         Ok(nix::fcntl::readlinkat(&*self.0, "")?)
     }
@@ -47,7 +47,8 @@ impl Place {
 
 struct Known {
     place: Place,
-    /// How often the kernel was told of it, less what it has forgotten.
+    /// The kernel's lookup count: the lookups that returned this inode, minus those it has
+    /// forgotten.
     lookups: u64,
 }
 
@@ -76,7 +77,7 @@ impl Inodes {
         known.ok_or_else(|| io::Error::from_raw_os_error(libc::ESTALE))
     }
 
-    /// Finds a name in a directory, for the kernel to know.
+    /// Looks up a name in a directory for the kernel, and increments the inode's lookup count.
     pub(crate) fn enter(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let place = Place::of(&self.place(parent)?.below(name))?;
         let attr = self.attr(&place.metadata()?);
@@ -98,7 +99,7 @@ impl Inodes {
         }
     }
 
-    /// The kernel's number of a file: its own one, but for the root's.
+    /// The inode number that the kernel sees. It is the underlying file's, except for the root.
     pub(crate) fn number(&self, ino: u64) -> INodeNo {
         match ino == self.root_ino {
             true => INodeNo::ROOT,

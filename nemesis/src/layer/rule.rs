@@ -8,7 +8,7 @@ use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 
 words! {
-    /// What a program asks of its disk.
+    /// A kind of disk operation.
     #[derive(PartialOrd, Ord)]
     Op {
         Read = "read",
@@ -18,8 +18,8 @@ words! {
     }
 }
 
-/// A log-normal distribution, given by what half and what 99 % of the draws stay below. Both the
-/// same: no draw differs.
+/// A log-normal distribution, defined by its median and 99th percentile. If the two are equal, the
+/// latency is constant.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Latency {
     pub median_ms: f64,
@@ -27,8 +27,8 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// A killed process waits for the operation that it is in: nothing may take longer than a kill
-    /// waits.
+    /// The maximum delay. A killed process first finishes its current operation, so the delay must
+    /// be shorter than the time that the `kill` fault waits.
     pub(crate) const MOST_MS: f64 = 5_000.0;
 
     /// Standard deviations from the median to the 99th percentile.
@@ -45,7 +45,7 @@ impl Latency {
     }
 }
 
-/// Box and Muller's transform of two uniform draws.
+/// Draws a standard normal value with the Box-Muller transform.
 fn normal(rng: &mut impl Rng) -> f64 {
     let (a, b): (f64, f64) = (rng.random(), rng.random());
     (-2.0 * (1.0 - a).ln()).sqrt() * (std::f64::consts::TAU * b).cos()
@@ -54,30 +54,30 @@ fn normal(rng: &mut impl Rng) -> f64 {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
-    /// Takes so much longer.
+    /// The operation is delayed by this latency.
     Slow(Latency),
-    /// Fails with EIO, and does nothing.
+    /// The operation fails with EIO and has no effect.
     Fail {
-        /// The first one only; probes are left alone.
+        /// If true, only the first operation fails, and probes never do.
         once: bool,
     },
-    /// Is lost when the power is cut.
+    /// The written data is lost in a simulated power cut.
     Forget {
-        /// But for what was synced.
+        /// If true, synced data is kept.
         honest: bool,
     },
 }
 
-/// What one fault does, until it is taken back.
+/// The effect of one fault on a disk, which lasts until the rule is removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
     pub on: Vec<Op>,
     pub effect: Effect,
-    /// For what is drawn.
+    /// The seed for random latencies.
     pub seed: u64,
 }
 
-/// How many operations a rule has met, those of probes left out.
+/// How many operations a rule has matched, not counting probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Met {
     pub read: u64,
@@ -99,16 +99,16 @@ impl Met {
     }
 }
 
-/// What was gone when the power was.
+/// The data lost in simulated power cuts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
     pub files: u64,
-    /// Bytes that are others than those that were written.
+    /// The number of bytes that differ from what was written.
     pub bytes: u64,
 }
 
-/// What is written into the control file, each by one write. Each is answered, by an [`Answer`] in
-/// JSON that is read there.
+/// A command, which is sent in a single write to the control file. Reading the file then returns an
+/// [`Answer`] as JSON.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Command {
@@ -122,7 +122,8 @@ pub enum Command {
     Take {
         id: String,
     },
-    /// Cuts the power: files are as they were last safe. Of one file only, if its number is given.
+    /// Simulates a power cut, which reverts files to their last durable contents. If an inode
+    /// number is given, only that file is reverted.
     Cut {
         file: Option<u64>,
     },
@@ -130,9 +131,9 @@ pub enum Command {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// By the rule that the command names.
+    /// The operations matched by the rule that the command names.
     pub met: Met,
-    /// By all cuts so far, but for those of one file.
+    /// The data lost in all power cuts so far, excluding those limited to one file.
     pub lost: Lost,
 }
 

@@ -13,11 +13,11 @@ use super::rule::{Effect, Met, Op, Rule};
 /// What happens to one operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fate {
-    /// Its answer is held back for so long.
+    /// How long the response is delayed.
     pub wait: Duration,
-    /// It is not done, and answered with EIO.
+    /// Whether the operation fails with EIO instead of being performed.
     pub fails: bool,
-    /// Its effect is lost at the next cut of power.
+    /// Whether its effect is lost in the next power cut.
     pub forgets: Option<Forgets>,
 }
 
@@ -69,7 +69,7 @@ impl Rules {
         Met::default()
     }
 
-    /// What a rule has met so far; nothing where there is none of that id.
+    /// Counts the operations that a rule has matched so far. All counts are zero for an unknown id.
     pub(crate) fn met(&self, id: &str) -> Met {
         self.0
             .lock()
@@ -77,7 +77,7 @@ impl Rules {
             .map_or(Met::default(), |live| live.met)
     }
 
-    /// Ends a rule, and says what it met.
+    /// Removes a rule, and returns the counts of the operations that it matched.
     pub(crate) fn take(&self, id: &str) -> Met {
         self.0
             .lock()

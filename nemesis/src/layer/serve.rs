@@ -15,25 +15,25 @@ use nix::sys::stat::{Mode, umask};
 
 use super::disk::Disk;
 
-/// So many operations at once; one that waits takes no thread of these.
+/// The number of FUSE threads. A delayed operation does not occupy one.
 const THREADS: usize = 2;
 
-/// Lays a disk with what is in `below` over the directory `at`, and serves it until that is
-/// unmounted. `at` is a path in the mount namespace `inside`, where that is not our own.
+/// Mounts a disk backed by the directory `below` at `at`, and serves it until it is unmounted. If
+/// `inside` is given, `at` is a path in that mount namespace.
 ///
 /// # Errors
-/// Without the right to mount, or `/dev/fuse`.
+/// If mounting is not permitted, or `/dev/fuse` is missing.
 pub fn serve(below: &Path, at: &Path, inside: Option<&Path>) -> io::Result<()> {
-    // Each file that the kernel remembers is an open one here.
+    // Every inode that the kernel caches needs an open descriptor here.
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
-    // The kernel has taken off already what whoever creates a file does not want.
+    // The kernel has already applied the umask of the process that creates a file.
     umask(Mode::empty());
     let disk = Disk::over(below)?;
     let device = File::options().read(true).write(true).open("/dev/fuse")?;
     let namespace = inside.map(File::open).transpose()?;
-    // Only a thread goes there: our own /proc, by which files are reached, is not that of a
-    // container.
+    // Only one thread enters the namespace. We reach files through our own /proc, which differs
+    // from a container's.
     let there = std::thread::scope(|s| s.spawn(|| lay(&device, at, namespace.as_ref())).join());
     there.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts panicked")))?;
     let mut config = Config::default();

@@ -85,7 +85,7 @@ fn met(control: &Control) -> Met {
     control.ask(&Command::Ask { id: "f".into() }).unwrap().met
 }
 
-/// Each call that a service may rest its promise on reaches the disk.
+/// Every system call that a service may rely on for durability reaches the disk as an fsync.
 #[test]
 #[ignore = "needs root and FUSE"]
 fn every_way_to_sync_is_seen() {

@@ -16,11 +16,11 @@ use super::rule::Lost;
 
 const PAGE: u64 = 4096;
 
-/// One file as it is on the platter.
+/// The last durable contents of one file.
 struct Kept {
     file: File,
     size: u64,
-    /// Those that were written since, by number.
+    /// The old contents of the pages that have changed since, by page number.
     pages: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -33,7 +33,7 @@ impl Kept {
         })
     }
 
-    /// Keeps what is between two offsets, before it is changed.
+    /// Saves the pages between two offsets before they are changed.
     fn save(&mut self, from: u64, to: u64) -> io::Result<()> {
         let to = to.min(self.size);
         if from >= to {
@@ -47,8 +47,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Puts the file back, and counts the bytes that this changes: none where it has no name any
-    /// more.
+    /// Restores the file, and returns how many bytes that changed. Returns 0 for an unlinked file.
     fn restore(&self) -> io::Result<u64> {
         let now = self.file.metadata()?;
         let size = now.len();
@@ -71,15 +70,16 @@ fn read_page(file: &File, number: u64, size: u64) -> io::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// The files of one disk, by inode.
+/// The undo log of one disk, by inode number.
 #[derive(Default)]
 pub(crate) struct Unkept(Mutex<HashMap<u64, Kept>>);
 
 impl Unkept {
-    /// To be called before bytes of a file are changed, or cut off: up to `to`.
+    /// Saves the range `from..to` of a file. Call this before the range is overwritten or
+    /// truncated.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub(crate) fn before(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         let mut all = self.0.lock();
         let kept = match all.entry(file.metadata()?.ino()) {
@@ -89,24 +89,25 @@ impl Unkept {
         kept.save(from, to)
     }
 
-    /// The file is safe as it is now.
+    /// Marks the file's current contents as durable.
     ///
     /// # Errors
-    /// When the file is no file.
+    /// If the file's metadata cannot be read.
     pub(crate) fn synced(&self, file: &File) -> io::Result<()> {
         self.0.lock().remove(&file.metadata()?.ino());
         Ok(())
     }
 
-    /// Everything is safe as it is now.
+    /// Marks the current contents of all files as durable.
     pub(crate) fn keep(&self) {
         self.0.lock().clear();
     }
 
-    /// The power is gone: files are as they were last safe; of one of them only, if it is named.
+    /// Simulates a power cut by reverting all files, or just the inode `only`, to their last
+    /// durable contents.
     ///
     /// # Errors
-    /// When a file cannot be put back.
+    /// If a file cannot be restored.
     pub(crate) fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
         let mut all = self.0.lock();
         let gone: Vec<Kept> = match only {
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use crate::order::Order;
 
-    /// With its name, which it has for as long.
+    /// Creates a temporary file, which stays linked as long as the returned path lives.
     fn file() -> (File, tempfile::TempPath) {
         tempfile::NamedTempFile::new().unwrap().into_parts()
     }
@@ -179,7 +180,7 @@ mod tests {
         assert!(all(&log).is_empty());
     }
 
-    /// Against a copy of the whole file.
+    /// Compares the result with a copy of the whole file.
     #[test]
     fn whatever_was_written_and_cut_comes_back() {
         let rng = &mut Order::default().rng();

@@ -17,7 +17,7 @@ pub(crate) type Hook = (&'static str, &'static str);
 pub(crate) const OUT: Hook = ("OUTPUT", "-d");
 pub(crate) const IN: Hook = ("INPUT", "-s");
 
-/// The table `mangle` of one version of IP, in the calling thread's namespace.
+/// The `mangle` table for one IP version, in the calling thread's namespace.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mangle {
     V4,
@@ -25,8 +25,10 @@ pub(crate) enum Mangle {
 }
 
 impl Mangle {
+    /// Runs one iptables command on this table.
+    ///
     /// # Errors
-    /// When the tool is missing or refuses.
+    /// If iptables is missing or fails.
     pub(crate) fn run(self, line: &str) -> Result<String, Reason> {
         let tool = match self {
             Mangle::V4 => "iptables",
@@ -39,7 +41,7 @@ impl Mangle {
         nft::run(tool, &args, "")
     }
 
-    /// As nft lists it.
+    /// The table's name as nft lists it.
     pub(crate) fn table(self) -> &'static str {
         match self {
             Mangle::V4 => "table ip mangle",
@@ -47,10 +49,10 @@ impl Mangle {
         }
     }
 
-    /// iptables makes its table on first use and leaves it, empty, behind.
+    /// Deletes the table if it has no rules. iptables creates it on first use and never removes it.
     ///
     /// # Errors
-    /// When a tool is missing or refuses.
+    /// If iptables or nft is missing or fails.
     pub(crate) fn delete_if_empty(self) -> Result<(), Reason> {
         if !self.run("-S")?.contains("-A ") && nft::rules()?.contains(self.table()) {
             nft::apply(&format!("delete {}\n", self.table()))?;
@@ -62,21 +64,21 @@ impl Mangle {
 /// The rules of one fault in one namespace. Dropping it removes them.
 pub(crate) struct Divert {
     pub ns: NetNs,
-    /// Of the queue.
+    /// The NFQUEUE number.
     pub number: u16,
     mangle: Mangle,
     chain: String,
-    /// Those that may lead to our chain now.
+    /// The built-in chains that may currently jump to our chain.
     hooks: &'static [Hook],
-    /// The rules of others.
+    /// The rules that existed before the fault, excluding those of Fencepost.
     was: String,
 }
 
 impl Divert {
-    /// For the version of IP that the address of `p` has. Changes nothing yet.
+    /// Prepares rules for the IP version of the address of `p`, without changing anything yet.
     ///
     /// # Errors
-    /// When `p` has no namespace of its own.
+    /// If `p` has no network namespace of its own.
     pub(crate) async fn prepare(p: &Proc, run_id: &str, order: &Order) -> Result<Self, Reason> {
         let ns = NetNs::of(p)?;
         let (mangle, first) = match p.addr {
@@ -95,10 +97,10 @@ impl Divert {
         })
     }
 
-    /// Leads the packets to or from `peers` to the queue.
+    /// Diverts the packets to or from `peers` to the queue.
     ///
     /// # Errors
-    /// When iptables refuses.
+    /// If iptables fails.
     pub(crate) async fn add(
         &mut self,
         hooks: &'static [Hook],
@@ -110,7 +112,7 @@ impl Divert {
         let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
         let mut lines = vec![format!("-N {chain}")];
         if mangle == Mangle::V6 {
-            // Neighbours find each other as they do by ARP, which no rule of IPv4 sees.
+            // Exempt neighbour discovery. Its IPv4 counterpart, ARP, bypasses iptables too.
             lines.push(format!("-A {chain} -p ipv6-icmp -j RETURN"));
         }
         for (hook, side) in hooks {
@@ -121,10 +123,10 @@ impl Divert {
         self.ns.enter(add).await
     }
 
-    /// Takes the rules away again; also when only some of them were made.
+    /// Removes the rules, even if only some of them were added.
     ///
     /// # Errors
-    /// When iptables refuses.
+    /// If iptables fails.
     pub(crate) fn remove(&mut self) -> Result<(), Reason> {
         let (chain, mangle) = (&self.chain, self.mangle);
         self.ns.run(|| {
@@ -132,7 +134,7 @@ impl Divert {
                 return Ok(());
             }
             for (hook, _) in self.hooks {
-                // It may be missing where the install failed half-way.
+                // The jump may be missing if the install failed halfway.
                 let _ = mangle.run(&format!("-D {hook} -j {chain}"));
             }
             mangle.run(&format!("-F {chain}"))?;
@@ -146,7 +148,7 @@ impl Divert {
         Ok(())
     }
 
-    /// Whether the rules of others are byte for byte as before.
+    /// Whether the rules that Fencepost does not own are exactly as they were before the fault.
     pub(crate) async fn left_no_trace(&self) -> bool {
         let now = self.ns.enter(nft::foreign_rules).await;
         now.is_ok_and(|now| now == self.was)
@@ -155,7 +157,7 @@ impl Divert {
 
 impl Drop for Divert {
     fn drop(&mut self) {
-        // Without a report there is nobody to tell; the namespaces end with the run anyway.
+        // A drop cannot report errors, and the namespaces are removed with the run anyway.
         let _ = self.remove();
     }
 }

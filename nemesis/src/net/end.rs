@@ -22,9 +22,9 @@ use crate::far::{Agent, Ask, Wire};
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-/// How long a probe waits for what should arrive.
+/// How long a probe waits for a packet that should arrive.
 pub(crate) const WAIT: Duration = Duration::from_millis(400);
-/// Bytes: more than any probe sends at once.
+/// The buffer size in bytes, which exceeds anything that a probe sends at once.
 const MOST: usize = 2048;
 
 pub(crate) struct End {
@@ -43,10 +43,10 @@ enum Sockets {
     },
 }
 
-/// A number, and zeros up to its size.
+/// A probe datagram. Its payload is `number`, padded with zeros to `size` bytes.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Datagram {
-    /// Where it goes, or came from.
+    /// The destination of a sent datagram, or the source of a received one.
     pub peer: SocketAddr,
     pub number: u32,
     pub size: usize,
@@ -75,8 +75,10 @@ impl End {
         Ok(End { udp, tcp, sockets })
     }
 
+    /// Sends a datagram from this endpoint.
+    ///
     /// # Errors
-    /// When its agent is gone: that is no loss on the link.
+    /// If the endpoint's agent is gone, which must not be mistaken for packet loss.
     pub(crate) async fn send(&self, datagram: Datagram) -> Result<(), Reason> {
         match &self.sockets {
             Sockets::Near(near) => {
@@ -93,7 +95,7 @@ impl End {
         matches!(self.sockets, Sockets::Far { .. })
     }
 
-    /// One that has arrived, without waiting.
+    /// Returns a datagram that has already arrived, without waiting.
     pub(crate) fn receive(&self) -> Option<Datagram> {
         match &self.sockets {
             Sockets::Near(near) => near.receive(),
@@ -101,12 +103,12 @@ impl End {
         }
     }
 
-    /// Late arrivals of an earlier probe say nothing about the next one.
+    /// Discards late datagrams from an earlier probe, so that they do not affect the next one.
     pub(crate) fn drain(&self) {
         while self.receive().is_some() {}
     }
 
-    /// How a connection to each fares, in a word.
+    /// Tries to connect to each address, and returns a word for each result, such as `refused`.
     pub(crate) async fn connect_all(&self, to: Vec<SocketAddr>) -> Result<Vec<String>, Reason> {
         match &self.sockets {
             Sockets::Near(near) => Ok(connect_all(&near.ns, &to).await),
@@ -114,14 +116,16 @@ impl End {
         }
     }
 
-    /// Empties the listener's queue for [`End::connection`]. An agent listens anew for that.
+    /// Empties the listener's backlog, as [`End::connection`] requires. A remote endpoint needs
+    /// nothing, because its agent opens a new listener for each connection.
     pub(crate) async fn hang_up(&self) {
         if let Sockets::Near(near) = &self.sockets {
             while let Ok(Ok(_)) = timeout(Duration::ZERO, near.tcp.accept()).await {}
         }
     }
 
-    /// Both ends of a new connection, this one first; `None` where none comes about.
+    /// Opens a connection and returns both ends, this one first. Returns `None` if it cannot be
+    /// established.
     pub(crate) async fn connection(
         &self,
         other: &End,
@@ -150,7 +154,8 @@ impl End {
                 let Ok(Ok(())) = timeout(wait, wire.receive()).await else {
                     return Ok(None);
                 };
-                // A connection on loopback fares as the agent's end does.
+                // Represent the remote end by a loopback connection that mirrors what the agent
+                // sees.
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
                 let there = TcpStream::connect(listener.local_addr()?).await?;
                 let (mirror, _) = listener.accept().await?;
@@ -167,7 +172,7 @@ pub(crate) fn place_of(p: &Proc) -> Result<(NetNs, IpAddr), Reason> {
     Ok((NetNs::of(p)?, p.addr.ok_or_else(none)?))
 }
 
-/// Sockets on this machine.
+/// The sockets of an endpoint on this machine.
 pub(crate) struct Near {
     ns: NetNs,
     udp: UdpSocket,
@@ -196,7 +201,7 @@ impl Near {
     async fn send(&self, datagram: Datagram) {
         let mut bytes = datagram.number.to_be_bytes().to_vec();
         bytes.resize(datagram.size.clamp(bytes.len(), MOST), 0);
-        // A rule may refuse the send itself (EPERM): that is a loss too.
+        // A firewall rule may fail the send with EPERM, which counts as packet loss too.
         let _ = self.udp.send_to(&bytes, datagram.peer).await;
     }
 
@@ -254,7 +259,8 @@ enum Segment {
     Closed,
 }
 
-/// Both ways, until either side ends. A reset arrives as a reset, and nothing else does.
+/// Relays a connection in both directions until either side ends it. A reset is relayed as a reset,
+/// and any other ending as a normal close.
 async fn carry_connection(mut tcp: TcpStream, wire: &mut Wire) -> Result<(), Reason> {
     tcp.set_nodelay(true)?;
     let mut bytes = [0; MOST];
@@ -298,7 +304,7 @@ async fn tcp_socket(ns: &NetNs, from: IpAddr) -> Result<TcpSocket, Reason> {
     Ok(TcpSocket::from_std_stream(fd.into()))
 }
 
-/// As [`End::connect_all`].
+/// Implements [`End::connect_all`] for a namespace on this machine.
 pub(crate) async fn connect_all(ns: &NetNs, to: &[SocketAddr]) -> Vec<String> {
     join_all(to.iter().map(|to| connect(ns, *to))).await
 }

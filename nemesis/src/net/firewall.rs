@@ -7,7 +7,8 @@ use crate::far::{Agent, Ask};
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-/// How commands are carried out on this machine: [`nft::apply`], unless a test suppresses them.
+/// A function that runs nft commands on this machine. This is [`nft::apply`], except in tests that
+/// suppress the effect.
 pub(crate) type Apply = fn(&str) -> Result<(), Reason>;
 
 #[derive(Clone)]
@@ -45,7 +46,7 @@ impl Firewall {
         }
     }
 
-    /// The same for whoever cannot wait, and has nobody to tell of a failure.
+    /// Deletes the table on a best-effort basis, for a caller that cannot await or report errors.
     pub(crate) fn drop_table(self, table: String) {
         if let Self::Near(ns) = &self {
             let _ = ns.run(|| nft::delete_table(&table));

@@ -12,32 +12,32 @@ use super::end::Datagram;
 use super::probe::{Link, Probe};
 use crate::receipt::Reason;
 
-/// What to send.
+/// The test traffic to send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub packets: u32,
     pub gap: Duration,
-    /// Payload of each, bytes.
+    /// The payload of each packet, in bytes.
     pub size: usize,
-    /// How long to wait for the last to come back.
+    /// How long to wait for the last packet to return.
     pub tail: Duration,
 }
 
-/// What came of it. Each packet goes there, is echoed, and comes back.
+/// The measurements of a link. Each packet is echoed by the far end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Behaviour {
     pub sent: u32,
     /// Distinct packets that came back.
     pub back: u32,
-    /// Second copies, at either end.
+    /// Duplicates received at either end.
     pub copies: u32,
     /// Packets that came back after one that was sent later.
     pub overtaken: u32,
     /// Median round trip, milliseconds.
     pub rtt_ms: f64,
-    /// Shortest round trip, milliseconds: a busy machine makes this one least longer.
+    /// Shortest round trip in milliseconds. This is the figure that a busy machine distorts least.
     pub min_ms: f64,
-    /// From the first to the last packet that came back, milliseconds.
+    /// Milliseconds between the first and the last packet that came back.
     pub spread_ms: f64,
 }
 
@@ -48,10 +48,10 @@ impl Behaviour {
 }
 
 impl Probe {
-    /// Sends `load` over a link and back.
+    /// Sends `load` over a link and back, and measures it.
     ///
     /// # Errors
-    /// When a socket fails in another way than losing packets.
+    /// If a socket fails for a reason other than packet loss.
     pub(crate) async fn behaviour(&self, link: Link, load: Load) -> Result<Behaviour, Reason> {
         let (near, far) = self.both(link)?;
         near.drain();
@@ -113,10 +113,11 @@ impl Probe {
         Ok(seen)
     }
 
-    /// Both ends of a new TCP connection, the near one first; `None` where none comes about.
+    /// Opens a TCP connection and returns both ends, the near one first. Returns `None` if it
+    /// cannot be established.
     ///
     /// # Errors
-    /// When sockets cannot be made.
+    /// If a socket cannot be created.
     pub(crate) async fn connection(
         &self,
         link: Link,
@@ -126,11 +127,10 @@ impl Probe {
         near.connection(far, wait).await
     }
 
-    /// Asks over a new TCP connection and waits for the reply: (the request arrived there, the
-    /// reply arrived here).
+    /// Sends a request and a reply over a new TCP connection, and returns whether each arrived.
     ///
     /// # Errors
-    /// When sockets cannot be made.
+    /// If a socket cannot be created.
     pub(crate) async fn ask(&self, link: Link, wait: Duration) -> Result<(bool, bool), Reason> {
         let Some((mut here, mut there)) = self.connection(link, wait).await? else {
             return Ok((false, false));

@@ -6,21 +6,22 @@ use std::process::{Command, Stdio};
 
 use crate::receipt::Reason;
 
-/// Where firewall tools are, also for users whose PATH has no sbin.
+/// Directories that are added to PATH to find the firewall tools, since a user's PATH may lack
+/// sbin.
 const SBIN: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 
-/// `nft -f -` with these commands: all or nothing.
+/// Applies these commands atomically with `nft -f -`.
 ///
 /// # Errors
-/// When nft is missing or refuses.
+/// If nft is missing or fails.
 pub(crate) fn apply(commands: &str) -> Result<(), Reason> {
     run("nft", &["-f", "-"], commands).map(|_| ())
 }
 
-/// Deletes a table of the family `inet`, unless it was never made or is gone already.
+/// Deletes a table of the `inet` family. It is not an error if the table does not exist.
 ///
 /// # Errors
-/// When nft is missing or refuses.
+/// If nft is missing or fails.
 pub(crate) fn delete_table(table: &str) -> Result<(), Reason> {
     match apply(&format!("delete table inet {table}\n")) {
         Err(_) if !rules()?.contains(table) => Ok(()),
@@ -28,25 +29,25 @@ pub(crate) fn delete_table(table: &str) -> Result<(), Reason> {
     }
 }
 
-/// All rules without counters, as text.
+/// Lists all rules as text, without counters.
 ///
 /// # Errors
-/// When nft is missing or refuses.
+/// If nft is missing or fails.
 pub(crate) fn rules() -> Result<String, Reason> {
     run("nft", &["-s", "list", "ruleset"], "")
 }
 
-/// [`rules`] without what faults of ours have put there: faults may overlap, and each
-/// compares what others own.
+/// Like [`rules`], but omits the rules of Fencepost's own faults. Faults may overlap, so each
+/// checks only that the remaining rules are unchanged.
 ///
 /// # Errors
-/// As [`rules`].
+/// The same as for [`rules`].
 pub(crate) fn foreign_rules() -> Result<String, Reason> {
     rules().map(|text| foreign(&text))
 }
 
-/// Leaves out tables `fencepost_…`, chains `fp_…` with the jumps to them, and a table in which
-/// nothing but such chains was.
+/// Removes the `fencepost_…` tables, the `fp_…` chains and the jumps to them, and any table that
+/// contained only such chains.
 fn foreign(text: &str) -> String {
     let mut all = String::new();
     let mut table: Vec<&str> = Vec::new();
@@ -88,20 +89,20 @@ fn without_ours<'a>(table: &[&'a str]) -> (Vec<&'a str>, bool) {
     (kept, ours)
 }
 
-/// Whether a tool can be started at all.
+/// Checks that a tool is installed.
 ///
 /// # Errors
-/// A hint on how to get it.
+/// Names the package to install.
 pub(crate) fn have(tool: &str, package: &str) -> Result<(), Reason> {
     run(tool, &["--version"], "")
         .map(|_| ())
         .map_err(|_| Reason(format!("{tool} is missing: install the package {package}")))
 }
 
-/// Runs a tool with `input`; gives its output.
+/// Runs a tool with `input` on stdin, and returns its stdout.
 ///
 /// # Errors
-/// When it cannot be started or exits with an error: its first line of complaint.
+/// If the tool cannot be started or fails. The error has the first line of its stderr.
 pub(crate) fn run(tool: &str, args: &[&str], input: &str) -> Result<String, Reason> {
     let path = std::env::var("PATH").unwrap_or_default();
     let failed = |e: &dyn std::fmt::Display| Reason(format!("{tool}: {e}"));

@@ -10,16 +10,18 @@ use nix::sched::{CloneFlags, setns};
 use crate::process::Proc;
 use crate::receipt::Reason;
 
-/// A network namespace, kept open: it outlives the process whose it was.
+/// An open network namespace, which stays alive after its process exits.
 #[derive(Clone, Debug)]
 pub(crate) struct NetNs {
     file: Arc<File>,
 }
 
 impl NetNs {
+    /// Opens the network namespace of a process.
+    ///
     /// # Errors
-    /// When the process shares our own network (a fault there would hit everyone), or its
-    /// namespace cannot be opened.
+    /// If the namespace cannot be opened, or if it is our own, where a fault would affect
+    /// everything.
     pub(crate) fn of(p: &Proc) -> Result<NetNs, Reason> {
         let Some(path) = &p.netns else {
             let text = format!("{} has no network namespace of its own", p.id);
@@ -41,11 +43,12 @@ impl NetNs {
         })
     }
 
-    /// Runs `f` inside, on a thread of its own: `setns` moves a thread, and what that thread spawns
-    /// or opens belongs to the namespace from then on.
+    /// Runs `f` in the namespace on a new thread. `setns` moves the whole thread, and anything that
+    /// the thread then spawns or opens belongs to the namespace.
     ///
     /// # Errors
-    /// When entering is refused (it needs `CAP_SYS_ADMIN` over the namespace), or `f` fails.
+    /// If `f` fails, or if entering is not permitted. It requires `CAP_SYS_ADMIN` over the
+    /// namespace.
     pub(crate) fn run<T: Send>(
         &self,
         f: impl FnOnce() -> Result<T, Reason> + Send,
@@ -58,10 +61,10 @@ impl NetNs {
             .unwrap_or_else(|_| Err(Reason::new("a thread inside a network namespace panicked")))
     }
 
-    /// Moves the calling thread into it; it never comes back.
+    /// Moves the calling thread into the namespace permanently.
     ///
     /// # Errors
-    /// When that is refused.
+    /// If that is not permitted.
     pub(crate) fn enter_for_good(&self) -> Result<(), Reason> {
         setns(&*self.file, CloneFlags::CLONE_NEWNET)
             .map_err(|e| Reason(format!("cannot enter a network namespace: {e}")))
@@ -70,7 +73,7 @@ impl NetNs {
     /// [`NetNs::run`] for async callers.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for [`NetNs::run`].
     pub(crate) async fn enter<T: Send + 'static>(
         &self,
         f: impl FnOnce() -> Result<T, Reason> + Send + 'static,

@@ -20,7 +20,7 @@ pub(crate) struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// `None` where it is malformed.
+    /// Returns `None` if the packet is malformed.
     pub(crate) fn parse(packet: &'a [u8]) -> Option<Self> {
         let ip = IpSlice::from_slice(packet).ok()?;
         Some(Packet {
@@ -55,7 +55,7 @@ pub(crate) struct Segment<'a> {
 }
 
 impl<'a> Segment<'a> {
-    /// One without payload.
+    /// Builds a segment with no payload.
     pub(crate) fn bare(from: SocketAddr, to: SocketAddr, flags: u8, seq: u32) -> Self {
         Segment {
             from,
@@ -68,7 +68,7 @@ impl<'a> Segment<'a> {
         }
     }
 
-    /// `None` of other protocols, and where it is malformed.
+    /// Returns `None` if the packet is malformed or is not TCP.
     pub(crate) fn parse(packet: &'a [u8]) -> Option<Self> {
         let ip = Packet::parse(packet)?;
         let tcp = TcpSlice::from_slice(ip.body_of(IpNumber::TCP)?).ok()?;
@@ -93,7 +93,7 @@ impl<'a> Segment<'a> {
         self.flags & flags != 0
     }
 
-    /// The whole IP packet, for a raw socket.
+    /// Encodes the segment as a complete IP packet, for a raw socket.
     pub(crate) fn packet(&self) -> Vec<u8> {
         let v6 = |addr| match addr {
             IpAddr::V4(addr) => addr.to_ipv6_mapped().octets(),

@@ -14,15 +14,15 @@ use super::end::{Datagram, End, WAIT};
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
 
-/// A direction of a link.
+/// One direction of a link: the sender and the receiver.
 pub(crate) type Link = (ProcId, ProcId);
 
 const DATAGRAMS: u32 = 3;
-/// Further ones, each with a wait of its own, where an agent passes them on: it may be kept from
-/// running.
+/// Extra rounds of datagrams, each with its own wait, if an agent relays them. A busy machine may
+/// not schedule the agent in time.
 const BY_AGENTS: u32 = 4;
 
-/// Ends of all links that are to be probed.
+/// The endpoints of all links to be probed.
 pub(crate) struct Probe {
     ends: BTreeMap<ProcId, End>,
 }
@@ -47,11 +47,11 @@ impl Probe {
         Ok((end(a)?, end(b)?))
     }
 
-    /// Sends datagrams over all links at once and sees which arrive. Those over `cut` are not
-    /// expected to.
+    /// Sends datagrams over all links at once, and returns the links on which they arrive. They are
+    /// not expected to arrive on the links in `cut`.
     ///
     /// # Errors
-    /// When a socket fails in another way than losing packets.
+    /// If a socket fails for a reason other than packet loss.
     pub(crate) async fn datagrams(
         &self,
         links: &BTreeSet<Link>,
@@ -103,10 +103,11 @@ impl Probe {
         }
     }
 
-    /// Tries to connect over each link; connections stay in the listener's queue, unaccepted.
+    /// Tries to connect over each link, and returns the results. The connections are not accepted,
+    /// and stay in the listener's backlog.
     ///
     /// # Errors
-    /// When the agent of any end does not answer: its silence is no cut.
+    /// If an endpoint's agent does not respond, which must not be mistaken for a partition.
     pub(crate) async fn connections(
         &self,
         links: &BTreeSet<Link>,

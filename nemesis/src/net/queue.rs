@@ -23,9 +23,10 @@ use super::ns::NetNs;
 use super::packet::Packet;
 use crate::receipt::Reason;
 
-/// Marks the packets that we send ourselves, which pass as they are.
+/// The firewall mark on packets that we send ourselves, which pass unchanged.
 const OURS: u32 = 0xfe9c_e057;
-/// The crate offers no descriptor to wait on; this is how late a packet is seen at worst.
+/// The polling interval, and so the longest delay before a packet is seen. The NFQUEUE crate
+/// exposes no descriptor to wait on.
 const NAP: Duration = Duration::from_micros(300);
 const LONGEST_QUEUE: u32 = 16_384;
 
@@ -33,19 +34,19 @@ const LONGEST_QUEUE: u32 = 16_384;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Drop,
-    /// Let it pass at this time (since the queue began), and once more if `twice`.
+    /// Release the packet at this time since the queue started, and send a duplicate if `twice`.
     Pass {
         at: Duration,
         twice: bool,
     },
 }
 
-/// What a queue does. Times count from its beginning.
+/// Decides what a queue does with each packet. Times count from the start of the queue.
 pub(crate) trait Policy: Send + 'static {
     fn fate(&mut self, now: Duration, packet: &[u8]) -> Fate;
 
-    /// Packets of its own making that are due. Asked a last time, with `Duration::MAX`, when the
-    /// queue ends.
+    /// Returns any packets that the policy wants to inject now. This is called one last time with
+    /// `Duration::MAX` when the queue stops.
     fn due(&mut self, _now: Duration) -> Vec<Vec<u8>> {
         Vec::new()
     }
@@ -69,7 +70,7 @@ pub(crate) struct Tally {
     pub doubled: u64,
 }
 
-/// A running queue. Dropping it lets everything that it holds pass, and ends its thread.
+/// A running queue. Dropping it releases all held packets and stops its thread.
 pub(crate) struct Running {
     stop: Arc<AtomicBool>,
     counts: Arc<Counts>,
@@ -91,7 +92,7 @@ impl Running {
             .spawn(move || {
                 match open(ns, number) {
                     Ok(queue) => {
-                        // The other end waits for this one word.
+                        // `start` waits for this message.
                         let _ = said.send(Ok(()));
                         Work::new(queue, Box::new(policy), counted).run(&stopped);
                     }
@@ -128,18 +129,18 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A panic there has closed the queue already: packets pass.
+            // If the thread panicked, the queue is already closed and packets pass.
             let _ = thread.join();
         }
     }
 }
 
-/// Opens the queue in `ns` for the calling thread alone.
+/// Opens the queue in `ns`, for the calling thread only.
 ///
-/// The crate's socket is not close-on-exec: a process started meanwhile would inherit it, and the
-/// kernel would go on queueing for a reader that never reads. So this thread gets a table of
-/// descriptors of its own, empty but for the standard streams (else it would hold others' pipes
-/// open).
+/// The crate's socket is not close-on-exec. A process started meanwhile would inherit it, and the
+/// kernel would keep queueing packets for a reader that never reads. This thread therefore gets its
+/// own descriptor table. The table holds only the standard streams, so that it does not keep other
+/// threads' pipes open.
 fn open(ns: NetNs, number: u16) -> Result<Queue, Reason> {
     ns.enter_for_good()?;
     drop(ns);
@@ -175,11 +176,12 @@ fn raw_socket(to: IpAddr) -> Result<OwnedFd, Reason> {
 
 struct Work {
     queue: Queue,
-    /// Opened for the first packet that we send: a queue sees one version of IP.
+    /// A raw socket, opened when we first send a packet. One is enough, because a queue sees only
+    /// one IP version.
     raw: Option<OwnedFd>,
     policy: Box<dyn Policy>,
     began: Instant,
-    /// When each held packet leaves; equal times in order of arrival.
+    /// The release times of the held packets. Ties are broken by order of arrival.
     order: BinaryHeap<Reverse<(Duration, u64)>>,
     held: HashMap<u64, (Message, bool)>,
     next: u64,
@@ -212,7 +214,7 @@ impl Work {
         self.release(Duration::MAX);
     }
 
-    /// Reads what has come; whether there was anything.
+    /// Handles the packets that have arrived, and returns whether there were any.
     fn take(&mut self) -> bool {
         let mut came = false;
         // Bounded, so that held packets leave in time under any load.
@@ -270,7 +272,7 @@ impl Work {
         }
     }
 
-    /// Whether it left. What did not is missed in the receipt.
+    /// Sends a packet, and returns whether that succeeded. The receipt does not count failed sends.
     fn send(&mut self, packet: &[u8]) -> bool {
         let Some(Packet { to, .. }) = Packet::parse(packet) else {
             return false;
@@ -280,7 +282,8 @@ impl Work {
             self.raw = opened.ok();
         }
         let to = SockaddrStorage::from(SocketAddr::new(to, 0));
-        // Never waits: what fills the socket's buffer may wait in this very queue.
+        // Never block, because the packets that fill the socket's buffer may be waiting in this
+        // queue.
         let send = |raw: &OwnedFd| sendto(raw.as_raw_fd(), packet, &to, MsgFlags::MSG_DONTWAIT);
         self.raw.as_ref().is_some_and(|raw| send(raw).is_ok())
     }

@@ -8,11 +8,13 @@ use procfs::net::{TcpNetEntries, TcpState};
 
 use crate::receipt::Reason;
 
-/// The end in this namespace, and the other.
+/// A connection's local and remote addresses.
 pub(crate) type Connection = (SocketAddr, SocketAddr);
 
+/// Lists the established connections.
+///
 /// # Errors
-/// When `/proc` cannot be read.
+/// If `/proc` cannot be read.
 pub(crate) fn established() -> Result<Vec<Connection>, Reason> {
     let read = |name| {
         let path = format!("/proc/thread-self/net/{name}");

@@ -16,7 +16,7 @@ pub enum Action {
         id: String,
         why: String,
     },
-    /// Let the operation that waits at a point go on: `{"go":op}` to this worker.
+    /// Resume an operation that is suspended at a point, by sending `{"go":op}` to this worker.
     Go {
         worker: u32,
         op: u64,

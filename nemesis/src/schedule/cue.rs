@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// What a fault can be triggered by. All but `acquire`, `queued`, `point`, `lost` and `exit`
-/// mean that the operation was acknowledged (its `ok` was read).
+/// An event that can trigger a fault. Except for `acquire`, `queued`, `point`, `lost` and `exit`,
+/// each means that the controller has read the operation's `ok` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CueKind {
@@ -14,29 +14,29 @@ pub enum CueKind {
     Acquire,
     /// A worker waits in the service's queue.
     Queued,
-    /// An acquire was answered ok.
+    /// An acquire succeeded.
     Grant,
     Renew,
     Read,
-    /// A write or an `add` was answered ok.
+    /// A write or an `add` succeeded.
     Write,
     Release,
     /// A worker learned that its lease is gone.
     Lost,
-    /// A worker stands at a point, where the schedule asked it to stop.
+    /// A worker has suspended an operation at a named point, as the schedule requested.
     Point,
     /// A worker's process ended.
     Exit,
 }
 
-/// One thing that happened.
+/// An event of the run, as reported to the fault scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cue {
     pub kind: CueKind,
     pub worker: u32,
     pub lock: Option<Arc<str>>,
     pub owner: Option<Arc<str>>,
-    /// For `point`: its name, and the id of the operation that stands there.
+    /// For a `point` event, the point's name and the id of the suspended operation.
     pub point: Option<(Arc<str>, u64)>,
 }
 

@@ -15,17 +15,19 @@ use super::state::{Live, Scheduler, State};
 use crate::process::ProcId;
 
 impl Scheduler {
+    /// Creates a scheduler for these plans.
+    ///
     /// # Errors
-    /// The first plan that makes no sense ([`Plan::check`]).
+    /// The first invalid plan (see [`Plan::check`]).
     pub fn new(plans: Vec<Plan>, seed: u64, ttl: Duration) -> Result<Self, PlanError> {
         Self::build(plans, seed, ttl, None)
     }
 
-    /// The schedule that these lines recorded: time-driven faults at the recorded times,
-    /// event-driven ones on the same events, every draw the same.
+    /// Creates a scheduler that repeats a recorded schedule. Timed faults start at the recorded
+    /// times, triggered faults start on the same events, and all random choices are the same.
     ///
     /// # Errors
-    /// When the lines do not begin with plans of a known format.
+    /// If the first line does not hold plans in a known format.
     pub fn replay(lines: &[Line]) -> Result<Self, SaveError> {
         let Some(Line::Plans {
             format,
@@ -87,19 +89,20 @@ impl Scheduler {
         Ok(s)
     }
 
-    /// Says that this worker cannot stop at this point: its grants trigger instead.
+    /// Records that this worker does not support this point. Its grants trigger the fault instead.
     pub fn lacks_point(&mut self, worker: u32, point: &str) {
         self.lacking.insert((worker, point.into()));
     }
 
-    /// All points that plans wait for: what to ask [`Scheduler::lacks_point`] about.
+    /// The points that the plans wait for. Call [`Scheduler::lacks_point`] for each one that a
+    /// worker does not support.
     pub fn points(&self) -> impl Iterator<Item = &Arc<str>> {
         self.plans
             .iter()
             .filter_map(|l| l.plan.on.as_ref()?.point.as_ref())
     }
 
-    /// Whether a plan has not begun at all, for want of its event.
+    /// Whether a plan has never fired because it is still waiting for its event.
     pub fn awaits_event(&self) -> bool {
         let waits = |l: &Live| matches!(l.state, State::Idle(None) | State::Armed(..));
         self.plans
@@ -107,8 +110,8 @@ impl Scheduler {
             .any(|l| l.plan.on.is_some() && l.nth == 0 && waits(l))
     }
 
-    /// Whether a fault holds, or is being installed, that has an end of its own and must not be cut
-    /// short: one that waits for an event, or the first that an event began.
+    /// Whether an active or starting fault has its own end condition and must not be cut short.
+    /// That is true if it has `until`, or if it is the first firing of a plan with `on` and `for`.
     pub fn awaits_end(&self) -> bool {
         let own_end = |l: &Live| {
             let first = l.plan.on.is_some() && l.plan.hold.is_some() && l.nth == 1;
@@ -117,7 +120,7 @@ impl Scheduler {
         self.plans.iter().any(own_end)
     }
 
-    /// Whether a fault has begun that waits for one server after another to start.
+    /// Whether a rolling fault has started, which waits for the servers to restart one at a time.
     pub fn rolling(&self) -> bool {
         let fired = self.plans.iter().filter(|l| l.nth > 0);
         fired
@@ -143,14 +146,15 @@ impl Scheduler {
         })
     }
 
-    /// Takes note of an event.
+    /// Handles an event of the run, and returns the actions that are now due.
     pub fn on_cue(&mut self, cue: &Cue, now: Duration) -> Vec<Action> {
         let mut taken = false;
         for i in 0..self.plans.len() {
             if let State::Fired(f) = &mut self.plans[i].state {
                 f.on_cue(cue);
             } else if !taken && self.triggers(i, cue, now) {
-                // One operation waits for one `go`: only one plan may take a point.
+                // A suspended operation expects exactly one `go`, so only one plan may claim a
+                // point.
                 taken = cue.kind == CueKind::Point;
                 let live = &self.plans[i];
                 let after = live.plan.after.clone();
@@ -201,7 +205,7 @@ impl Scheduler {
         live.passed > on.skip
     }
 
-    /// Does what is due at `now`.
+    /// Returns the actions that are due at `now`.
     pub fn tick(&mut self, now: Duration) -> Vec<Action> {
         let mut out = Vec::new();
         for i in 0..self.plans.len() {
@@ -233,8 +237,8 @@ impl Scheduler {
         self.plans.iter().filter_map(due).min()
     }
 
-    /// An install came to its end: whom it hit, and since when it is in place if the nemesis holds
-    /// a handle of it.
+    /// Records that an install has finished. `hit` lists its targets. `since` is when it took
+    /// effect, or `None` if it left nothing to heal.
     pub fn settled(
         &mut self,
         id: &str,
@@ -262,7 +266,7 @@ impl Scheduler {
         out
     }
 
-    /// A heal came to its end.
+    /// Records that a heal has finished.
     pub fn healed(&mut self, id: &str, now: Duration) {
         for i in 0..self.plans.len() {
             if let State::Fired(f) = &mut self.plans[i].state
@@ -276,7 +280,8 @@ impl Scheduler {
         }
     }
 
-    /// The load is over: nothing more begins, everything that holds ends.
+    /// Ends the schedule when the load is over. No more faults start, and all active ones are
+    /// healed.
     pub fn end(&mut self, now: Duration) -> Vec<Action> {
         self.ended = true;
         let mut out = Vec::new();

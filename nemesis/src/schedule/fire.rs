@@ -17,11 +17,12 @@ use super::span::Span;
 use super::state::{Scheduler, State};
 use crate::order::Order;
 
-/// With `until`, a fault that nothing ends is healed after this.
+/// The default for `at_most`. A fault whose `until` condition is never met is healed after this
+/// long.
 const AT_MOST: Duration = Duration::from_secs(30);
 
-/// What of a firing a draw is for: each has a random stream of its own, so that one more draw
-/// here changes nothing there.
+/// The purpose of a random choice within a firing. Each purpose has its own random stream, so that
+/// an extra draw for one does not change the others.
 #[derive(Clone, Copy)]
 pub(super) enum Draw {
     Wait = 1,
@@ -38,7 +39,7 @@ impl Scheduler {
         rng
     }
 
-    /// Back to waiting for the next time or event, if there is one.
+    /// Makes plan `i` wait for its next time or event, or marks it done if there is none.
     pub(super) fn rest(&mut self, i: usize, now: Duration) {
         let live = &self.plans[i];
         let once = live.plan.calm.is_none()
@@ -113,7 +114,7 @@ impl Scheduler {
                 draw,
                 lock,
                 trigger,
-                // They are installed in turn: once the last holds, all do.
+                // The faults are installed in order, so all are active once the last one is.
                 serves: serves.filter(|_| at == last),
                 ahead: due.saturating_sub(now),
                 ..Order::default()

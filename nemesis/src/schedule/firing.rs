@@ -10,23 +10,23 @@ use super::cue::{Cue, CueKind};
 use super::plan::Until;
 use crate::process::ProcId;
 
-/// Why a plan fired: what its orders and its end refer to.
+/// The event that made a plan fire. Its targets and its `until` condition refer to this.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cause {
     pub lock: Option<Arc<str>>,
     pub trigger: Option<u32>,
-    /// The operation that waits for `go`: worker and request id.
+    /// The worker and request id of the operation that is waiting for `go`.
     pub waiting: Option<(u32, u64)>,
 }
 
-/// Orders given at one time and what ends them.
+/// The orders that one firing issued, and the conditions that end them.
 #[derive(Clone, Debug)]
 pub(super) struct Firing {
     pub cause: Cause,
-    /// Orders that hold, or whose install is still running; in the order of their installs.
+    /// The ids of the orders that are active or still installing, in order of installation.
     ids: Vec<String>,
     unsettled: BTreeSet<String>,
-    /// Workers that are hit: never "another" worker.
+    /// The affected workers. They do not count as "another" worker for `until`.
     hit: BTreeSet<u32>,
     since: Option<Duration>,
     hold: Option<Duration>,
@@ -65,7 +65,7 @@ impl Firing {
         self.ids.iter().any(|i| i == id)
     }
 
-    /// An install came to its end. True when it was the last of this firing.
+    /// Records that an install has finished. Returns true if it was this firing's last.
     pub(crate) fn settled(
         &mut self,
         id: &str,
@@ -91,7 +91,7 @@ impl Firing {
         self.ids.retain(|i| i != id);
     }
 
-    /// Nothing holds and nothing is being installed.
+    /// Whether no fault of this firing is active or being installed.
     pub(crate) fn is_over(&self) -> bool {
         self.ids.is_empty() && self.unsettled.is_empty()
     }
@@ -114,7 +114,7 @@ impl Firing {
         }
     }
 
-    /// When time alone ends it.
+    /// The time at which the firing ends, unless an event changes that.
     pub(crate) fn due(&self) -> Option<Duration> {
         let since = self.since.filter(|_| !self.healing)?;
         match (self.until, self.hold) {
@@ -124,7 +124,7 @@ impl Firing {
         }
     }
 
-    /// Why it has to end now, if it has to.
+    /// If the firing must end now, returns the reason.
     pub(crate) fn ripe(&self, now: Duration) -> Option<&'static str> {
         (self.due()? <= now).then_some(match self.until {
             None => "its time is over",
@@ -133,7 +133,7 @@ impl Firing {
         })
     }
 
-    /// The ids to heal, the last installed first; once only.
+    /// Returns the ids to heal, in reverse order of installation. Later calls return nothing.
     pub(crate) fn heal(&mut self) -> Vec<String> {
         if self.healing || !self.unsettled.is_empty() {
             return Vec::new();

@@ -14,52 +14,58 @@ use crate::fault::Fault;
 use crate::registry::{self, BuildError};
 use crate::target::Targets;
 
-/// One `[[faults]]` table. What: `fault` (with `target`, `params`), or `mix`; more that holds
-/// at the same time in `with`. When: `at`, or `calm`, or `on`. How long: `for`, `until`, `at_most`.
+/// One `[[faults]]` table.
+///
+/// `fault` (with `target` and `params`) or `mix` says what to inject, and `with` adds simultaneous
+/// faults. `at`, `calm` or `on` says when. `for`, `until` and `at_most` say for how long.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
-    /// Name in the registry.
+    /// The fault's name in the registry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     pub target: Targets,
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub params: Map<String, Value>,
-    /// Instead of `fault`: each time, one of these is drawn by weight.
+    /// An alternative to `fault`. Each firing picks one of these at random, by weight.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mix: Vec<Choice>,
     /// Installed and healed together with the fault.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<Piece>,
-    /// The lock that `holder`, `waiter` and `until` speak of, where no event names one.
+    /// The lock that `holder`, `waiter` and `until` refer to, unless the triggering event names
+    /// one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock: Option<Arc<str>>,
-    /// When the load has run this long.
+    /// Fires when the load has run for this long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Span>,
-    /// A cycle: this long without the fault, then `for` with it, again and again (first after
-    /// `at`, if that is given too).
+    /// Repeats the fault, with a fault-free period of this length before each firing. If `at` is
+    /// also given, the first period starts then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calm: Option<Span>,
-    /// Each time that this happens (while the plan's last fault does not hold any more).
+    /// Fires on each matching event, unless the plan's previous fault is still active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<On>,
-    /// With `on`: this long after the event.
+    /// With `on`, the delay between the event and the fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<Span>,
-    /// How long it holds; with `until`, how long at least. Without either: to the end of the load.
+    /// How long the fault lasts. With `until`, this is the minimum. If neither is set, the fault
+    /// lasts until the end of the load.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     pub hold: Option<Span>,
-    /// It holds until this has happened.
+    /// The event that ends the fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Until>,
-    /// With `until`: it holds no longer than this (default 30s).
+    /// With `until`, the maximum duration of the fault (default 30s).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_most: Option<Span>,
-    /// How often in all (default: once with `at` alone or with a point, else without limit).
+    /// The maximum number of firings. The default is 1 with `at` alone or with a point, and
+    /// otherwise unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
-    /// What must go on from the effect (of all that hold at the same time) to the healing.
+    /// How available the service must stay from when all of the plan's faults are active until
+    /// they are healed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Demand>,
 }
@@ -92,13 +98,13 @@ fn one() -> u32 {
     1
 }
 
-/// Which event triggers a fault. A filter that is absent lets everything pass.
+/// Selects the events that trigger a fault. An absent filter matches everything.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct On {
     pub event: CueKind,
-    /// Where the event is `point`: its name. A worker that has no such point
-    /// triggers on its `grant` instead.
+    /// The point's name, if the event is `point`. A worker that lacks the point triggers the fault
+    /// with its `grant` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -110,7 +116,7 @@ pub struct On {
     /// Events that pass the filters but come before this time do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Span>,
-    /// Let this many pass first.
+    /// The number of matching events to ignore first.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub skip: u32,
 }
@@ -139,13 +145,13 @@ impl On {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Until {
-    /// A worker that is not a target was granted the lock since the fault took hold.
+    /// A worker that is not a target has been granted the lock since the fault took effect.
     AnotherGrant,
-    /// … and a write of that worker on that lock was acknowledged after it.
+    /// Like `AnotherGrant`, followed by an acknowledged write by that worker under that lock.
     AnotherWrite,
 }
 
-/// Why a plan makes no sense.
+/// Why a plan is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
     #[error("faults[{at}]: {text}")]
@@ -155,7 +161,7 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// All faults that this plan may install: name, parameters, and whom they hit.
+    /// The name, parameters and targets of every fault that this plan may install.
     fn pieces(&self) -> impl Iterator<Item = (&str, &Map<String, Value>, &Targets)> {
         let own = self.fault.as_deref();
         let own = own.map(|f| (f, &self.params, &self.target));
@@ -164,14 +170,14 @@ impl Plan {
         own.into_iter().chain(mix).chain(with)
     }
 
-    /// The same, built; what cannot be built is left out.
+    /// Builds every fault that this plan may install, skipping those that cannot be built.
     pub fn faults(&self) -> impl Iterator<Item = (Box<dyn Fault>, &Targets)> {
         let build = |name, params| registry::build_fault(name, params).ok();
         self.pieces()
             .filter_map(move |(name, params, hit)| Some((build(name, params)?, hit)))
     }
 
-    /// How long before its effect a firing is ordered: what the slowest of its faults prepares.
+    /// How early a firing's orders are issued, which is the longest preparation time of its faults.
     pub(super) fn lead(&self) -> Duration {
         self.faults()
             .map(|(f, _)| f.lead())
@@ -179,10 +185,10 @@ impl Plan {
             .unwrap_or_default()
     }
 
-    /// Refuses combinations that mean nothing, unknown faults and wrong parameters.
+    /// Rejects meaningless combinations of keys, unknown faults and invalid parameters.
     ///
     /// # Errors
-    /// What is wrong with the plan; `at` is its place in the scenario, from 0.
+    /// Describes the problem. `at` is the plan's zero-based position in the scenario.
     pub fn check(&self, at: usize) -> Result<(), PlanError> {
         let wrong = |text| Err(PlanError::Shape { at, text });
         if self.fault.is_some() != self.mix.is_empty() {

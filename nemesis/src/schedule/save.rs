@@ -47,10 +47,10 @@ pub enum SaveError {
     Plan(#[from] super::plan::PlanError),
 }
 
-/// Reads a `schedule.jsonl`. A torn last line (the controller was killed) is left out.
+/// Parses a `schedule.jsonl`. An incomplete last line, left by a killed controller, is ignored.
 ///
 /// # Errors
-/// The first line that is no schedule line.
+/// The first line that is not valid.
 pub fn read_lines(text: &str) -> Result<Vec<Line>, SaveError> {
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     whole
@@ -65,7 +65,7 @@ pub fn read_lines(text: &str) -> Result<Vec<Line>, SaveError> {
         .collect()
 }
 
-/// Installs of time-driven plans: `(plan, nth)` to the time at which they began.
+/// Maps each firing `(plan, nth)` to its recorded start time, for replaying timed plans.
 pub(super) fn install_times(lines: &[Line]) -> BTreeMap<(usize, u32), Duration> {
     let mut times = BTreeMap::new();
     for line in lines {

@@ -13,16 +13,17 @@ use super::span::Span;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Written", into = "Written")]
 pub enum Demand {
-    /// From the effect on, all that is asked for is answered, but for a hiccup.
+    /// Once the fault is active, the service responds to all requests, apart from a brief
+    /// interruption.
     Throughout,
-    /// From the effect on, at least this share of it.
+    /// Once the fault is active, the service responds to at least this fraction of the requests.
     Share(f64),
-    /// From this long after the effect on, as [`Demand::Throughout`].
+    /// Like [`Demand::Throughout`], but starting this long after the fault takes effect.
     Within(Span),
 }
 
 impl Demand {
-    /// As the history carries it.
+    /// Converts the requirement to the form that the history stores.
     pub fn told(&self, ttl: Duration) -> Serves {
         let millis = |s: &Span| u64::try_from(s.at_least(ttl).as_millis()).unwrap_or(u64::MAX);
         match self {

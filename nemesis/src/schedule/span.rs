@@ -9,25 +9,25 @@ use fencepost_history::units::{self, DurationText};
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A length of time, perhaps relative to the run's lease, perhaps drawn from a range.
+/// A duration, which may be relative to the run's TTL or drawn from a range.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(into = "String")]
 pub enum Span {
     Fixed(Duration),
     /// Multiples of the run's TTL.
     Ttl(f64),
-    /// Uniformly between two others.
+    /// Drawn uniformly between two durations.
     Between(Box<Span>, Box<Span>),
 }
 
-/// Why a text is no length of time.
+/// The text that could not be parsed as a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a duration of at most 7 days: write \"250ms\", \"1m30s\", \"0.2 ttl\" or \"2s..5s\""
 )]
 pub struct SpanError(String);
 
-/// Nothing in a run is longer than this: a week.
+/// The longest allowed duration in seconds, which is one week.
 const LONGEST: f64 = 7.0 * 86_400.0;
 
 impl FromStr for Span {

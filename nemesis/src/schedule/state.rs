@@ -11,9 +11,9 @@ use super::save::Line;
 
 #[derive(Clone, Debug)]
 pub(super) enum State {
-    /// Waits for its time, or (`None`) for its event.
+    /// The plan waits for this time, or for its event if `None`.
     Idle(Option<Duration>),
-    /// Its event happened; fires at this time.
+    /// The plan's event has happened, and it fires at this time.
     Armed(Duration, Cause),
     Fired(Firing),
     Done,
@@ -26,11 +26,11 @@ pub(super) struct Live {
     pub(super) state: State,
     /// Firings so far.
     pub(super) nth: u32,
-    /// Matching events let pass so far (`on.skip`).
+    /// The number of matching events so far, for `on.skip`.
     pub(super) passed: u32,
 }
 
-/// Turns plans into actions. Times are since the load began and never go back.
+/// Turns plans into actions. Times count from the start of the load, and never decrease.
 pub struct Scheduler {
     pub(super) plans: Vec<Live>,
     pub(super) seed: u64,

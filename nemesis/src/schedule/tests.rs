@@ -23,8 +23,8 @@ fn cue(kind: CueKind, worker: u32, lock: &str) -> Cue {
     Cue::new(kind, worker, Some(Arc::from(lock)))
 }
 
-/// Runs time forward in 10 ms steps; every install settles at once and every heal too.
-/// Gives `(ms, "install pause" | "heal")`.
+/// Advances time in 10 ms steps, with installs and heals that finish instantly. Returns pairs such
+/// as `(ms, "install pause")` and `(ms, "heal")`.
 fn play(s: &mut Scheduler, to: u64) -> Vec<(u64, String)> {
     let mut seen = Vec::new();
     for t in (0..=to).step_by(10) {
@@ -198,19 +198,19 @@ fn the_kleppmann_pause() {
 
     let stands = cue(CueKind::Point, 0, "story").at_point("before-store-write", 9);
     let id = install_id(&s.on_cue(&stands, ms(10)));
-    // A second client of the worker that came to the point meanwhile is let go at once.
+    // A second client of the worker that reaches the point meanwhile is resumed at once.
     assert_eq!(s.stop_at(0, Some("story"), ms(11)), None);
     let second = cue(CueKind::Point, 0, "story").at_point("before-store-write", 10);
     assert_eq!(
         s.on_cue(&second, ms(11)),
         [Action::Go { worker: 0, op: 10 }]
     );
-    // Grants before the pause holds do not count.
+    // Grants before the pause takes effect do not count.
     assert!(
         s.on_cue(&cue(CueKind::Grant, 2, "story"), ms(12))
             .is_empty()
     );
-    // `go` only once the pause is proven.
+    // `go` is sent only once the pause is verified.
     let go = s.settled(&id, &[ProcId::Worker(0)], Some(ms(15)), ms(15));
     assert_eq!(go, [Action::Go { worker: 0, op: 9 }]);
 
@@ -403,7 +403,7 @@ fn how_long_counts_from_the_effect_and_not_from_its_proof() {
         1,
     );
     let id = install_id(&s.tick(ms(1000)));
-    // In place at 1050 ms, seen to be so at 1460.
+    // The fault takes effect at 1050 ms, and is verified at 1460 ms.
     let heal = s.settled(&id, &[ProcId::Worker(0)], Some(ms(1050)), ms(1460));
     assert!(matches!(&heal[..], [Action::Heal { .. }]), "{heal:?}");
     let mut s = scheduler(
@@ -429,7 +429,7 @@ fn what_takes_time_to_prepare_is_ordered_ahead_of_its_effect() {
         panic!("not ordered at {first:?}")
     };
     assert_eq!(first + order.ahead, ms(1000));
-    // A pause needs none.
+    // A pause needs no preparation.
     let pause = serde_json::json!({"fault": "pause", "target": "one", "at": "1s", "for": "1s"});
     assert_eq!(scheduler(&[pause], 1).next_tick(), Some(ms(1000)));
 }

@@ -19,18 +19,19 @@ pub(crate) const ID: ProcId = ProcId::Node(0);
 
 pub(crate) struct Node {
     pub proc: Proc,
-    /// Its data as it sees it.
+    /// The data directory as the node sees it.
     dir: PathBuf,
-    /// The same as we reach it.
+    /// The same directory as the test reaches it.
     pub data: PathBuf,
-    /// What is below the layer.
+    /// The directory that backs the FUSE file system.
     pub below: PathBuf,
     _process: Started,
     _scratch: TempDir,
 }
 
 impl Node {
-    /// In a mount namespace of its own, so that nothing is left of it.
+    /// Starts a node whose disk is mounted in its own mount namespace, so that nothing is left
+    /// behind.
     pub(crate) fn layered() -> Self {
         let scratch = tempfile::tempdir().unwrap();
         let [below, at] = ["disk", "data"].map(|name| scratch.path().join(name));

@@ -20,7 +20,7 @@ impl Rig {
         Self::build(ids).expect("this test needs network namespaces")
     }
 
-    /// The same where packets can be led to a queue, with an environment over it.
+    /// Like `new`, but also requires the tools for diverting packets, and returns an `Env`.
     pub(crate) fn with_queues(ids: &[ProcId]) -> (Rig, TestEnv) {
         let rig = Rig::new(ids);
         nft::have("nft", "nftables").unwrap();

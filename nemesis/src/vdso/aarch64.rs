@@ -6,8 +6,8 @@
 
 use super::processor::Processor;
 
-/// Each instruction as a word and as text. On AArch64 a test holds that the assembler makes the one
-/// of the other.
+/// Lists each instruction as a machine word and as assembly. On AArch64, a test checks that the two
+/// match.
 macro_rules! listing {
     ($($word:literal $text:literal)*) => {
         const WORDS: &[u32] = &[$($word),*];
@@ -76,8 +76,8 @@ listing! {
 const TIMEOFDAY: usize = 36 * 4;
 /// `svc #0`.
 pub(crate) const SVC: [u8; 4] = 0xd400_0001_u32.to_le_bytes();
-/// `bti c`, `bti jc`, `paciasp`, `pacibsp`: where branch targets are enforced, a call may land on
-/// nothing else.
+/// The encodings of `bti c`, `bti jc`, `paciasp` and `pacibsp`. If branch targets are enforced, a
+/// call must land on one of these.
 const LANDING_PADS: [u32; 4] = [0xd503_245f, 0xd503_24df, 0xd503_233f, 0xd503_237f];
 
 pub(crate) fn processor() -> Processor {
@@ -99,7 +99,7 @@ fn kept(function: &[u8]) -> usize {
     if LANDING_PADS.iter().any(first) { 4 } else { 0 }
 }
 
-/// `b`: the distance in words, 26 bits with their sign.
+/// Encodes a `b` instruction, whose operand is a signed 26-bit distance in words.
 fn jump(distance: i64) -> Option<Vec<u8>> {
     let reaches = distance % 4 == 0 && (-(1 << 27)..1 << 27).contains(&distance);
     let word = 0x1400_0000 | ((distance / 4) as u32 & 0x03ff_ffff);

@@ -4,21 +4,21 @@
 
 use std::time::{Duration, SystemTime};
 
-/// What happens to one clock; all zero: nothing. This is also its layout in the target.
+/// The skew of one clock. All zeros means no skew. The target's memory uses the same layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub struct Bend {
-    /// Added, nanoseconds.
+    /// The offset to add, in nanoseconds.
     pub offset: i64,
     /// Reading of the true clock at which drift and strobe begin, nanoseconds.
     pub since: i64,
-    /// Extra speed, in 2⁻³² of the true one.
+    /// The extra speed, in units of 2⁻³² of the true speed.
     pub rate: i64,
-    /// If not 0: the offset holds only in every other period of this many nanoseconds.
+    /// If nonzero, the offset applies only in every other period of this many nanoseconds.
     pub period: i64,
 }
 
-/// The two clocks that can be bent apart from each other. Layout of the target's data.
+/// The skews of the two clocks, which are independent. The target's memory uses the same layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub struct Bends {
@@ -29,7 +29,7 @@ pub struct Bends {
 }
 
 impl Bend {
-    /// The bent reading for a true one (nanoseconds). Never negative.
+    /// Converts a true reading in nanoseconds to the skewed one, which is never negative.
     pub fn apply(&self, now: i64) -> i64 {
         let gone = now.wrapping_sub(self.since);
         let drift = ((i128::from(gone) * i128::from(self.rate)) >> 32) as i64;

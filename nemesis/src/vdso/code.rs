@@ -4,10 +4,10 @@
 use super::processor::Processor;
 use crate::receipt::Reason;
 
-/// That of the processor which we run on.
+/// Returns the code for this machine's architecture.
 ///
 /// # Errors
-/// The line to show where we have none.
+/// If the architecture is not supported.
 pub(crate) fn native() -> Result<Processor, Reason> {
     match std::env::consts::ARCH {
         #[cfg(target_arch = "x86_64")]

@@ -11,7 +11,7 @@ use procfs::process::{MMapPath, MemoryMaps};
 
 use crate::receipt::Reason;
 
-/// The vDSO of one process, as it was read.
+/// A copy of one process's vDSO.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     /// Address in the process.
@@ -32,8 +32,10 @@ pub fn memory(pid: i32, write: bool) -> Result<File, Reason> {
 }
 
 impl Image {
+    /// Reads the vDSO of a process.
+    ///
     /// # Errors
-    /// When the process is gone, has no vDSO, or its memory cannot be read.
+    /// If the process is gone or has no vDSO, or its memory cannot be read.
     pub fn of(pid: i32) -> Result<Image, Reason> {
         // In the middle of an exec a process has no vDSO for a moment.
         for _ in 0..10 {
@@ -65,7 +67,7 @@ impl Image {
             }
         }
         let (symtab, strtab) = (symtab?, strtab?);
-        // Linkers put the names right behind the symbols.
+        // Linkers place the string table directly after the symbol table.
         for sym in self.bytes.get(symtab..strtab)?.chunks_exact(24) {
             let at = strtab + u32_at(sym, 0)? as usize;
             let text = self.bytes.get(at..)?;
@@ -94,7 +96,8 @@ impl Image {
         })
     }
 
-    /// Offset of `len` unused (zero) bytes behind everything that the image says of itself.
+    /// Returns the offset of `len` unused zero bytes after the image's contents and section
+    /// headers.
     pub fn room(&self, len: usize) -> Option<usize> {
         let used = self.bytes.iter().rposition(|b| *b != 0)? + 1;
         let sections = usize::try_from(u64_at(&self.bytes, 40)?).ok()?
@@ -103,10 +106,10 @@ impl Image {
         (start + len <= self.bytes.len()).then_some(start)
     }
 
-    /// Writes `bytes` at an offset, in the process and here.
+    /// Writes `bytes` at an offset, both in the process and in this copy.
     ///
     /// # Errors
-    /// When its memory cannot be written.
+    /// If the process's memory cannot be written.
     pub fn write(&mut self, pid: i32, at: usize, bytes: &[u8]) -> Result<(), Reason> {
         let failed = |e: io::Error| Reason(format!("cannot write the vDSO of process {pid}: {e}"));
         memory(pid, true)?

@@ -18,14 +18,14 @@ use crate::receipt::Reason;
 
 const WAIT: Duration = Duration::from_secs(3);
 
-/// A process whose vDSO is ours now.
+/// A process whose vDSO has been patched.
 #[derive(Clone, Debug)]
 pub struct Patched {
     pub pid: i32,
-    /// As it was.
+    /// The vDSO before the patch.
     pub original: Image,
     code: Range<usize>,
-    /// The jumps to it, each with its offset.
+    /// The jumps to the injected code, each with its offset.
     jumps: Vec<(usize, Vec<u8>)>,
 }
 
@@ -36,7 +36,7 @@ struct Frozen {
 }
 
 impl Frozen {
-    /// Stops it with no thread's instruction pointer in `hot` (addresses).
+    /// Stops the process at a moment when no thread is executing in the address ranges `hot`.
     fn with_nobody_in(pid: i32, hot: &[Range<u64>]) -> Result<Frozen, Reason> {
         let ours = Stat::of(pid).is_some_and(|s| !s.is_stopped());
         let deadline = Instant::now() + WAIT;
@@ -71,7 +71,7 @@ impl Frozen {
 impl Drop for Frozen {
     fn drop(&mut self) {
         if self.ours {
-            // Gone meanwhile: then there is nobody to continue.
+            // An error means that the process has exited in the meantime.
             let _ = signal(self.pid, Signal::SIGCONT);
         }
     }
@@ -81,7 +81,8 @@ fn signal(pid: i32, s: Signal) -> Result<(), Reason> {
     kill(Pid::from_raw(pid), s).map_err(|e| Reason(format!("cannot signal process {pid}: {e}")))
 }
 
-/// Of all threads of a stopped process: the last word of `/proc/PID/task/TID/syscall` (proc(5)).
+/// Returns the instruction pointer of each thread of a stopped process. It is the last field of
+/// `/proc/PID/task/TID/syscall` (proc(5)).
 fn instruction_pointers(pid: i32) -> Result<Vec<u64>, Reason> {
     let failed = |e: &dyn std::fmt::Display| {
         Reason(format!(
@@ -102,12 +103,12 @@ fn instruction_pointers(pid: i32) -> Result<Vec<u64>, Reason> {
     Ok(all)
 }
 
-/// Bends the clocks of one process. All its threads are stopped for a moment, and none of them is
-/// in the bytes that change.
+/// Skews the clocks of one process. All its threads are stopped briefly, at a moment when none is
+/// executing the bytes that change.
 ///
 /// # Errors
-/// When the processor is another, the process is gone or may not be written to, or its vDSO has no
-/// room or is ours already.
+/// If the architecture is not supported, the process is gone or not writable, or its vDSO has no
+/// free space or is already patched.
 pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
     let bytes = code::native()?.assembled(bends);
     let original = Image::of(pid)?;
@@ -122,7 +123,7 @@ pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
     image.write(pid, patched.code.start, &bytes)?;
     for (from, jump) in &patched.jumps {
         if let Err(r) = image.write(pid, *from, jump) {
-            // Half a patch is still a consistent one; take out what went in.
+            // A partial patch is still consistent. Try to remove the jumps that were written.
             let _ = patched.put_back_entries();
             return Err(r);
         }
@@ -134,14 +135,14 @@ fn is_ours(image: &Image) -> bool {
     image.bytes.windows(MARK.len()).any(|w| w == MARK)
 }
 
-/// A process whose clocks were bent by a controller that is gone. The kernel gives every process
-/// the same image: our own is the original.
+/// Detects a patch that a dead controller left in a process. The kernel gives every process the
+/// same vDSO, so our own serves as the original.
 ///
 /// # Errors
-/// When its memory cannot be read.
+/// If the process's memory cannot be read.
 pub fn found(pid: i32) -> Result<Option<Patched>, Reason> {
     let Ok(now) = Image::of(pid) else {
-        // A thread of the kernel, or gone.
+        // It is a kernel thread, or it has exited.
         return Ok(None);
     };
     let own = Image::of(std::process::id().cast_signed())?;
@@ -155,16 +156,16 @@ pub fn found(pid: i32) -> Result<Option<Patched>, Reason> {
     Patched::planned(pid, original).map(Some)
 }
 
-/// Whether clocks can be bent on this processor.
+/// Checks that clocks can be skewed on this architecture.
 ///
 /// # Errors
-/// The line to show where they cannot.
+/// If the architecture is not supported.
 pub(crate) fn supported() -> Result<(), Reason> {
     code::native().map(drop)
 }
 
 impl Patched {
-    /// Where code and jumps go in this image. Nothing is written.
+    /// Works out where the code and the jumps go in this image, without writing anything.
     fn planned(pid: i32, original: Image) -> Result<Patched, Reason> {
         let lacks = |what: &str| Reason(format!("the vDSO of process {pid} has no {what}"));
         let processor = code::native()?;
@@ -203,7 +204,7 @@ impl Patched {
         base + self.code.start as u64..base + self.code.end as u64
     }
 
-    /// Of the same kind in a process that was forked from this one: same addresses, same bytes.
+    /// Describes the same patch in a forked child, which has the same addresses and bytes.
     pub(crate) fn in_child(&self, pid: i32) -> Patched {
         Patched {
             pid,
@@ -211,7 +212,7 @@ impl Patched {
         }
     }
 
-    /// Whether the process, as it is now, has our code at the same place.
+    /// Whether the process `pid` currently has this patch at the same address.
     pub(crate) fn is_in(&self, pid: i32) -> bool {
         let Ok(now) = Image::of(pid) else {
             return false;
@@ -231,12 +232,13 @@ impl Patched {
         Ok(())
     }
 
-    /// Restores the original bytes: first the entries, then, when no thread can be in it any
-    /// more, the code. A signal handler may have interrupted it and return there: hence the
-    /// wait between the two.
+    /// Restores the original bytes, starting with the function entries. The injected code is erased
+    /// after a short wait, once no thread is in it. The wait is needed because a signal handler may
+    /// have interrupted that code and may still return to it.
     ///
     /// # Errors
-    /// When the bytes differ from the original ones afterwards. A process that is gone is restored.
+    /// If the bytes differ from the original afterwards. A process that has exited counts as
+    /// restored.
     pub fn restore(&self) -> Result<(), Reason> {
         if !Stat::of(self.pid).is_some_and(|s| s.is_alive()) {
             return Ok(());

@@ -4,37 +4,38 @@
 
 use super::bend::Bends;
 
-/// In front of our code in a vDSO: by it a bent process is known.
+/// The marker that precedes the injected code, and identifies a patched process.
 pub(crate) const MARK: &[u8; 16] = b"fencepost-clock1";
-/// Bytes in front of the instructions: the mark, then `Bends`, so that one write changes both
-/// clocks.
+/// The number of bytes before the instructions: the marker and then `Bends`, so that one write
+/// changes both clocks.
 pub(crate) const HEAD: usize = MARK.len() + Bends::SIZE;
 
-/// Our code for one processor, and the way into it. All offsets are bytes.
+/// The injected code for one architecture, and how to jump to it. All offsets are in bytes.
 pub(crate) struct Processor {
-    /// Position-independent; they find `Bends` right in front of them.
+    /// Position-independent code, which expects `Bends` directly before it.
     pub instructions: Vec<u8>,
-    /// The functions that tell time, `clock_gettime` first: the symbol, and where in
-    /// `instructions` ours begins.
+    /// The time functions, starting with `clock_gettime`. Each entry is the vDSO symbol and the
+    /// offset of its replacement in `instructions`.
     pub functions: Vec<(&'static str, usize)>,
     /// The instruction that makes a system call.
     pub syscall: &'static [u8],
     /// Instructions begin at multiples of this.
     pub alignment: usize,
-    /// How much of a function that begins with these bytes has to stay in front of a jump.
+    /// Given a function's first bytes, returns how many must be kept before the jump.
     pub kept: fn(&[u8]) -> usize,
-    /// A jump so far from its own first byte; `None` beyond its reach.
+    /// Encodes a jump over this distance from its own first byte. Returns `None` if that is out of
+    /// range.
     pub jump: fn(i64) -> Option<Vec<u8>>,
 }
 
 impl Processor {
-    /// The code with these bends in it.
+    /// Returns the bytes to inject: the marker, the skews and the instructions.
     pub(crate) fn assembled(&self, bends: &Bends) -> Vec<u8> {
         [&MARK[..], &bends.bytes(), &self.instructions].concat()
     }
 
-    /// Where to write what, so that the function at `from` in an image goes on at `to`. `None`: it
-    /// cannot be done.
+    /// Returns the offset and bytes of a jump that redirects the function at `from` to `to`, or
+    /// `None` if that is impossible.
     pub(crate) fn detour(&self, image: &[u8], from: usize, to: usize) -> Option<(usize, Vec<u8>)> {
         let at = from + (self.kept)(image.get(from..)?);
         let jump = (self.jump)(to as i64 - at as i64)?;

@@ -19,7 +19,8 @@ use crate::receipt::Reason;
 pub(crate) const REALTIME: i32 = libc::CLOCK_REALTIME;
 pub(crate) const MONOTONIC: i32 = libc::CLOCK_MONOTONIC;
 
-/// What the child answers: an error step (0: none), errno, and the readings in nanoseconds.
+/// The tracing child's result: the step that failed (0 if none), its errno, and the readings in
+/// nanoseconds.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
 struct Answer {
@@ -30,13 +31,13 @@ struct Answer {
 
 const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "let go"];
 
-/// Both clocks of a process, in nanoseconds: (wall, monotonic).
+/// Returns the wall clock and the monotonic clock of a process, in nanoseconds.
 ///
-/// Its first thread is stopped for about a millisecond and runs `clock_gettime` of its own vDSO on
-/// a page that is mapped for it and unmapped again. Blocks for up to a few seconds.
+/// Its main thread is stopped for about a millisecond, and calls `clock_gettime` in its own vDSO,
+/// using a temporary page. This can block for a few seconds.
 ///
 /// # Errors
-/// When the process is gone or stopped, has just executed another program, or we may not trace it.
+/// If the process is gone or stopped, has just called exec, or may not be traced.
 pub(crate) fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
     let image = Image::of(pid)?;
     let processor = code::native()?;
@@ -117,7 +118,7 @@ mod trace {
     }
 }
 
-/// Runs in the child: no allocation, no panic, bounded in time.
+/// This module runs in the forked child, so it must not allocate, panic or wait indefinitely.
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 mod trace {
     use libc::{c_int, c_long, c_void};
@@ -139,7 +140,7 @@ mod trace {
         saved: Registers,
         vectors: Option<Vectors>,
         syscall: u64,
-        /// Signals that came meanwhile, to be sent again.
+        /// Signals that arrived during tracing. They are sent again after detaching.
         signals: [c_int; MAX_SIGNALS],
         n: usize,
     }
@@ -200,7 +201,7 @@ mod trace {
             Ok(t) => t,
             Err(e) => return fail(2, e),
         };
-        // After an exec since we looked, its vDSO is elsewhere: to go on would crash it.
+        // If the process has called exec since we read its vDSO, continuing would crash it.
         if !traced.has(syscall, instruction) {
             return fail(2, traced.let_go().err().unwrap_or(libc::EAGAIN));
         }
@@ -254,8 +255,8 @@ mod trace {
             Ok(t)
         }
 
-        /// Waits for a stop. A signal may be reported first: it is kept, and the thread goes on by
-        /// the request `resume`.
+        /// Waits for the stop `stop`. Any signal that is reported first is saved, and the thread is
+        /// continued with the ptrace request `resume`.
         fn until(&mut self, stop: c_int, resume: u32) -> Result<(), c_int> {
             loop {
                 match stopped(self.pid)? {
@@ -267,9 +268,9 @@ mod trace {
             }
         }
 
-        /// On AArch64 an interrupted sleep becomes `restart_syscall` only as the thread leaves this
-        /// stop where it was; otherwise it begins anew, at its full length. So the thread
-        /// enters its call once more, and is stopped again.
+        /// On AArch64, an interrupted sleep becomes `restart_syscall` only if the thread resumes
+        /// from this stop unchanged. Otherwise it restarts at its full length. So let the thread
+        /// re-enter its system call, and then stop it again.
         fn settle_restart(&mut self) -> Result<(), c_int> {
             let (pid, none) = (self.pid, std::ptr::null_mut());
             if !self.has(Registers::of(pid)?.pc(), &SVC) {
@@ -300,8 +301,8 @@ mod trace {
             }
         }
 
-        /// Runs single steps from `regs` until `done` says so of the next instruction's address;
-        /// the result then.
+        /// Single-steps from `regs` until `done` accepts the program counter, and returns the
+        /// result register.
         fn run(&mut self, regs: Registers, done: impl Fn(u64) -> bool) -> Result<u64, c_int> {
             regs.put(self.pid)?;
             for _ in 0..MAX_STEPS {
@@ -375,7 +376,7 @@ mod tests {
         while std::fs::read_to_string(&name).unwrap() != "sleep\n" || Image::of(s.pid()).is_err() {
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
-        // On a busy machine fewer: it must not end meanwhile.
+        // A busy machine gets fewer readings, because the sleep must not end during them.
         let begun = std::time::Instant::now();
         for _ in (0..20).take_while(|_| begun.elapsed().as_secs() < 1) {
             let (w, m) = (wall_now(), monotonic_now());
@@ -389,7 +390,7 @@ mod tests {
         );
     }
 
-    /// What `look` sees of a fork that does `work`, once its clocks were read.
+    /// Forks a child that runs `work`, reads its clocks, and returns the result of `look` on it.
     #[cfg(target_arch = "aarch64")]
     fn after_a_reading<T>(work: fn(), look: fn(i32) -> T) -> T {
         let nap = || std::thread::sleep(std::time::Duration::from_millis(500));

@@ -6,8 +6,8 @@
 use libc::{c_int, user_regs_struct};
 use nix::errno::Errno;
 
-/// Reads or writes the first `len` bytes of a set of registers (ptrace(2)); how many it has of
-/// them.
+/// Reads or writes the first `len` bytes of a register set (ptrace(2)), and returns how many were
+/// transferred.
 fn transfer<T>(
     request: u32,
     pid: c_int,
@@ -79,7 +79,7 @@ impl Registers {
         self
     }
 
-    /// About to make a system call by the instruction at `pc`.
+    /// Sets up the registers to make a system call with the instruction at `pc`.
     pub(crate) fn system_call(mut self, pc: u64, number: u64, args: [u64; 6]) -> Registers {
         let r = &mut self.0;
         r.rax = number;
@@ -87,8 +87,8 @@ impl Registers {
         self.at(pc)
     }
 
-    /// At the start of the function at `pc`, which will return to address 0. `stack`: a multiple of
-    /// 16, in zeroed memory.
+    /// Sets up the registers to call the function at `pc`, which will return to address 0. `stack`
+    /// must be a multiple of 16 and point into zeroed memory.
     pub(crate) fn call(mut self, pc: u64, args: [u64; 2], stack: u64) -> Registers {
         self.0.rsp = stack - 8;
         [self.0.rdi, self.0.rsi] = args;
@@ -108,7 +108,8 @@ impl Registers {
 
     fn at(mut self, pc: u64) -> Registers {
         self.0.pc = pc;
-        // BTYPE: a thread that was stopped right after a branch would demand a landing pad here.
+        // Clear BTYPE. Otherwise a thread that was stopped right after a branch needs a landing pad
+        // here.
         self.0.pstate &= !(0b11 << 10);
         self
     }
@@ -127,8 +128,8 @@ impl Registers {
     }
 }
 
-/// The scalable vector registers of AArch64. Every system call discards them, also one of ours in
-/// the middle of a `memcpy` (Linux, Documentation/arch/arm64/sve.rst).
+/// The scalable vector registers of AArch64. Every system call discards them, including one that we
+/// inject during a `memcpy` (Linux, Documentation/arch/arm64/sve.rst).
 pub(crate) struct Vectors {
     /// Enough for the longest vectors, of 2,048 bits.
     bytes: [u8; 9 * 1024],
@@ -137,10 +138,11 @@ pub(crate) struct Vectors {
 
 impl Vectors {
     const NT_ARM_SVE: c_int = 0x405;
-    /// Offset of the header's flags, of which the lowest says that they are in use.
+    /// The offset of the header's flags. The lowest bit is set if the registers are in use.
     const FLAGS: usize = 12;
 
-    /// `None` where the processor has none, or the thread does not use them now.
+    /// Saves the registers. Returns `None` if the processor has none or the thread is not using
+    /// them.
     pub(crate) fn of(pid: c_int) -> Option<Vectors> {
         let mut bytes = [0; _];
         let len = transfer(

@@ -10,7 +10,8 @@ use super::processor::Processor;
 
 global_asm!(
     ".pushsection .rodata.fencepost_clock, \"a\"",
-    // Seen by whichever unit of code the compiler puts `processor` into, and by no other library.
+    // The symbols are global so that any codegen unit can see them, and hidden from other
+    // libraries.
     ".globl fencepost_clock_gettime, fencepost_clock_timeofday",
     ".globl fencepost_clock_time, fencepost_clock_end",
     ".hidden fencepost_clock_gettime, fencepost_clock_timeofday",
