@@ -17,7 +17,7 @@ use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-/// No input reaches the calls that use this message. They fail only without a random source.
+/// The panic message for calls that depend on no input, and fail only without a random source.
 const INFALLIBLE: &str = "a certificate with fixed parameters can be created";
 
 pub(crate) struct Authority {

@@ -10,21 +10,21 @@ use crate::host::{HostError, docker};
 use crate::images::{self, RECIPES};
 use crate::system::{self, Params};
 
-/// One thing that was looked at.
+/// The result of checking one tool or capability.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Finding {
     pub name: String,
     pub ok: bool,
     /// What was found, or what is missing.
     pub detail: String,
-    /// What goes without it.
+    /// The features that require it.
     pub needed_for: String,
-    /// How to bring it; empty where nothing is to be done.
+    /// How to install or enable it. Empty if nothing needs fixing.
     pub fix: String,
 }
 
-/// Looks at everything. Changes nothing; namespaces are tried on threads and processes of their
-/// own.
+/// Runs all checks without changing anything. Namespaces are tried in separate threads and
+/// processes.
 pub(crate) async fn examine() -> Vec<Finding> {
     let engine = docker::supported_engine().await;
     let mut all = vec![

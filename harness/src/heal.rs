@@ -24,27 +24,28 @@ const KILL_WITHIN: Duration = Duration::from_secs(5);
 /// What was found and removed.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize)]
 pub struct Healed {
-    /// Runs whose controller was gone and of which nothing is left now.
+    /// The abandoned runs that are now fully cleaned up.
     pub runs: Vec<String>,
     pub processes: usize,
     pub containers: usize,
     pub networks: usize,
     pub interfaces: usize,
     pub nft_tables: usize,
-    /// Engines of a swarm that were swept, for each run; what was on them is not counted.
+    /// The number of swarm engines cleaned, summed over the runs. The resources on them are not
+    /// counted.
     pub engines: usize,
-    /// Servers of others that a run had disturbed, and that are as before.
+    /// The number of the user's own servers that were restored after a fault.
     pub mended: usize,
-    /// Runs whose controller lives: not touched.
+    /// The runs that were left alone because their controller is alive.
     pub alive: Vec<String>,
     /// What could not be removed, and why.
     pub failed: Vec<String>,
 }
 
-/// Removes what is left of every run of this user whose controller is gone.
+/// Cleans up every run of this user whose controller is gone.
 ///
 /// # Errors
-/// When the register cannot be read. What fails for one run is in [`Healed::failed`].
+/// If the register cannot be read. Failures for individual runs are listed in [`Healed::failed`].
 pub async fn heal() -> Result<Healed, HostError> {
     let mut healed = Healed::default();
     for entry in register::entries(&register::directory()?) {
@@ -61,11 +62,11 @@ pub async fn heal() -> Result<Healed, HostError> {
     Ok(healed)
 }
 
-/// As [`heal`], and also the containers of image builds that were interrupted, and the runs of
-/// other controllers on a swarm. Asks the engine, if one answers.
+/// Like [`heal`], but if a Docker engine responds, also removes the containers of interrupted image
+/// builds and the abandoned swarm runs of other controllers.
 ///
 /// # Errors
-/// As [`heal`].
+/// The same as for [`heal`].
 pub(crate) async fn heal_all() -> Result<Healed, HostError> {
     let mut healed = heal().await?;
     if let Ok(engine) = docker::engine().await {
@@ -101,9 +102,9 @@ async fn heal_swarm(engine: &bollard::Docker, healed: &mut Healed) -> Result<(),
 async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
     let id = &entry.head.run_id;
     let mut left = Vec::new();
-    // Children of its children outlive it, and what is in a container. Neither way of finding them
-    // is enough: some servers write their title over their environment, others leave their
-    // session.
+    // Grandchildren and processes in containers outlive the controller. Search both by pid and by
+    // environment, because some servers overwrite their environment with their title and others
+    // leave their session.
     for child in entry.children.iter().filter(|c| c.lives()) {
         healed.processes += 1;
         left.extend(spawn::kill_all(child.pid, KILL_WITHIN).await);
@@ -127,7 +128,8 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
         let removed = docker::remove_settled(&engine, id).await?;
         healed.containers += removed.containers;
         healed.networks += removed.networks;
-        // Only now: what the run had made may sit on their addresses.
+        // Restore the user's containers last, because the run's own may have been using their
+        // addresses.
         for container in &entry.borrowed {
             healed.mended += usize::from(mend(&engine, container, id).await?);
         }
@@ -146,7 +148,7 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
     }
 }
 
-/// Whether a run that was killed left servers elsewhere waiting for a command.
+/// Whether a killed run left a fault on an external server that a hook must still undo.
 #[must_use]
 pub(crate) fn owes() -> bool {
     let entries = register::directory().map(|dir| register::entries(&dir));
@@ -166,7 +168,8 @@ async fn take_back(undo: &Undo) -> Result<(), HostError> {
     }
 }
 
-/// The path comes from a file: it is removed only if it is what a run would have made.
+/// Removes a run's scratch directory. The path was read from a file, so it is removed only if it
+/// looks like one that the run would have created.
 fn remove_scratch(scratch: &Path, run_id: &str) -> Result<(), HostError> {
     let named = scratch.file_name().and_then(|n| n.to_str());
     let ours = named.and_then(|n| n.strip_prefix(register::SCRATCH)) == Some(run_id);
@@ -177,8 +180,8 @@ fn remove_scratch(scratch: &Path, run_id: &str) -> Result<(), HostError> {
     Ok(())
 }
 
-/// Tables of this run in this namespace. Those in the namespaces of units are gone with them; a
-/// fault that had to act here names its table `fencepost_RUN_…`.
+/// Removes the run's nftables tables, named `fencepost_RUN_…`, from this namespace. Tables in the
+/// namespaces of nodes and workers disappear with those namespaces.
 async fn remove_tables(run_id: &str) -> usize {
     let Some(nft) = spawn::find_program("nft") else {
         return 0;
@@ -200,7 +203,7 @@ async fn remove_tables(run_id: &str) -> usize {
     removed
 }
 
-/// Lines are `table FAMILY NAME`.
+/// Finds the run's tables in a listing whose lines are `table FAMILY NAME`.
 fn tables_of(list: &str, run_id: &str) -> Vec<(String, String)> {
     let mine = format!("fencepost_{run_id}_");
     list.lines()

@@ -12,22 +12,22 @@ use fencepost_history::printable;
 
 use crate::passwords::mask_known;
 
-/// Lines for people.
+/// Prints human-readable text on standard output.
 pub(crate) fn told(text: Arguments<'_>) {
     let _ = write(&mut std::io::stdout(), &text.to_string());
 }
 
-/// Lines about trouble.
+/// Prints warnings and errors on standard error.
 pub(crate) fn warned(text: Arguments<'_>) {
     let _ = write(&mut std::io::stderr(), &text.to_string());
 }
 
-/// For programs: nothing is escaped.
+/// Prints machine-readable output on standard output, without escaping.
 pub(crate) fn raw(text: impl std::fmt::Display) {
     let _ = writeln!(std::io::stdout(), "{}", mask_known(&text.to_string()));
 }
 
-/// Newlines are ours; nothing else moves a cursor.
+/// Writes text with all control characters escaped except newlines.
 fn write(to: &mut dyn Write, text: &str) -> std::io::Result<()> {
     for line in mask_known(text).split_inclusive('\n') {
         let (line, end) = match line.strip_suffix('\n') {

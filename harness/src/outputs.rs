@@ -52,7 +52,7 @@ pub(crate) fn claim(dir: &Path) -> Result<Claim, Occupied> {
     let folder = File::open(dir).map_err(failed(dir))?;
     match folder.try_lock() {
         Err(TryLockError::WouldBlock) => Err(Occupied::InUse(dir.into())),
-        // A file system without locks has none to respect.
+        // Success, or a file system that does not support locks.
         _ => Ok(Claim { _lock: folder }),
     }
 }
@@ -128,7 +128,8 @@ pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
     fs::write(path, text).map_err(failed(path))
 }
 
-/// Empty files, pipes and devices such as `/dev/stdout` hold nothing that could be lost.
+/// Fails if `path` holds data that is not ours. Empty files, pipes and devices such as
+/// `/dev/stdout` hold nothing that could be lost.
 fn check(path: &Path, is_ours: impl Fn(&str) -> bool) -> Result<(), Occupied> {
     let Ok(metadata) = fs::metadata(path) else {
         return Ok(());

@@ -4,8 +4,8 @@
 use fencepost_history::units;
 use serde_json::{Map, Value};
 
-/// Replaces each such text with a number in the parameter's own unit. Any other value is left for
-/// the parameter's reader to accept or refuse.
+/// Replaces each duration or size given as text with a number in the parameter's unit. Other values
+/// are left for the parameter's reader to accept or reject.
 pub(crate) fn convert(params: &mut Map<String, Value>) {
     for (name, value) in params {
         if let Some(number) = value.as_str().and_then(|text| number(name, text.trim())) {

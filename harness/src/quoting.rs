@@ -1,6 +1,6 @@
 //! Quotes command lines that are shown to users.
 
-/// A command line as a shell reads it.
+/// Joins words into a command line, quoted for a POSIX shell.
 pub fn shell(words: &[String]) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,@%+".contains(c);
     let quote = |word: &String| match !word.is_empty() && word.chars().all(plain) {

@@ -8,10 +8,10 @@ use bytesize::ByteSize;
 use fencepost_history::read::from_utf16;
 use serde::de::DeserializeOwned;
 
-/// The parser needs many times a file's size in memory.
+/// A size limit, because the parser needs many times a file's size in memory.
 const MAX_SIZE: ByteSize = ByteSize::mib(4);
 
-/// `path:line:column: what`.
+/// An error in a TOML file, printed as `path:line:column: what`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{path}:{line}:{column}: {what}")]
 pub struct Refusal {
@@ -22,7 +22,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// About the place in `text` where `near` stands first; its beginning where it does not.
+    /// An error at the first occurrence of `near` in `text`, or at the start if there is none.
     #[must_use]
     pub(crate) fn near(path: &str, text: &str, near: &str, what: String) -> Self {
         Self::at(path, text, text.find(near).unwrap_or(0), what)
@@ -68,18 +68,18 @@ pub(crate) fn load(path: impl AsRef<Path>) -> io::Result<String> {
     }
 }
 
-/// As [`load`], for a scenario, system or gate file, which may have secrets.
+/// Like [`load`], for a scenario, system or gate file, which may contain secrets.
 ///
 /// # Errors
-/// Also if it refers to a variable that is not set.
+/// Also fails if the file refers to an environment variable that is not set.
 pub(crate) fn load_settings(path: impl AsRef<Path>) -> io::Result<String> {
     crate::passwords::read_toml(&load(path)?).map_err(io::Error::other)
 }
 
-/// Reads a whole file's text; `path` is for messages only.
+/// Parses the text of a TOML file. `path` is used only in messages.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first error in the file.
 pub(crate) fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
     toml::from_str(text).map_err(|e: toml::de::Error| {
         let message = e.message().lines().next().unwrap_or("not TOML");
@@ -93,7 +93,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Ref
     })
 }
 
-/// Turns serde's list of all keys into the one that was meant.
+/// Replaces serde's list of all valid keys with the closest match, if there is one.
 fn with_suggestion(message: &str) -> String {
     let Some(rest) = message.strip_prefix("unknown field `") else {
         return message.to_owned();

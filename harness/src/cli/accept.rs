@@ -46,7 +46,7 @@ fn accept(args: &Args) -> Result<(), String> {
     let tests: Result<Vec<_>, _> = args.results.iter().map(|dir| tests_in(dir)).collect();
     for results in tests?.iter().flatten() {
         let not_reached = results.with_status(CaseStatus::NotReached);
-        // A test that has missed a whole method has tested nothing of it.
+        // If the test never reached a method, it has tested nothing about that method.
         let not_reached = not_reached.filter(|case| case.id != case.method).collect();
         for mut cases in results.findings().into_iter().chain([not_reached]) {
             cases.retain(|case| known.of(&results.lock.name, case, false).is_none());
@@ -87,7 +87,7 @@ fn accept(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// The test in `dir`, or the tests of the gate in `dir`.
+/// Reads the results of the test in `dir`, or of all tests if `dir` holds a gate.
 fn tests_in(dir: &Path) -> Result<Vec<Results>, String> {
     let rows = batch::Results::rows_of(&dir.join("ci.json")).unwrap_or_default();
     let folders = rows

@@ -110,7 +110,7 @@ fn beside(first: &[Row], other: &[Row]) {
     }
 }
 
-/// Of each check, in how many runs it was violated, and in how many it could answer.
+/// For each check, counts the runs in which it was violated and those in which it had a verdict.
 fn violated(rows: &[Row]) -> BTreeMap<&str, (usize, usize)> {
     let mut all: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for (check, verdict) in rows.iter().flat_map(|r| &r.checks) {

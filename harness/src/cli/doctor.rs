@@ -41,7 +41,7 @@ fn mark(finding: &Finding) -> &'static str {
     if finding.ok { "ok" } else { "--" }
 }
 
-/// Five columns, as wide as the terminal.
+/// Lays out the findings in five columns that fill the terminal's width.
 fn table(findings: &[Finding]) -> Table {
     let mut table = Table::new();
     table

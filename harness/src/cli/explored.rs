@@ -15,16 +15,17 @@ use crate::hunt::{Explorer, to_toml};
 use crate::run::fits::undemand;
 use crate::scenario::{self, Scenario};
 
-/// What the runs of each scenario, service and settings have tried.
+/// Tracks which situations the runs have covered, for each combination of scenario, service and
+/// settings.
 #[derive(Default)]
 pub(crate) struct Explored {
     of: BTreeMap<[String; 3], Explorer>,
-    /// Rows that were taken in.
+    /// The number of rows already processed.
     known: usize,
 }
 
 impl Explored {
-    /// Takes in what runs have tried since this was asked last.
+    /// Records the situations covered by the rows that are new since the last call.
     pub(crate) fn learn(&mut self, rows: &[Row]) {
         for row in &rows[self.known..] {
             if let Some(explorer) = self.of.get_mut(&row.planned.kind()) {
@@ -34,10 +35,10 @@ impl Explored {
         self.known = rows.len();
     }
 
-    /// The explorer of the runs that are planned so.
+    /// Returns the explorer for runs of this kind, creating it if necessary.
     ///
     /// # Errors
-    /// When there is no such scenario.
+    /// If the scenario does not exist.
     pub(crate) fn of(&mut self, planned: &Planned) -> Result<&mut Explorer, String> {
         match self.of.entry(planned.kind()) {
             Entry::Occupied(known) => Ok(known.into_mut()),
@@ -48,7 +49,7 @@ impl Explored {
         }
     }
 
-    /// Tells of each.
+    /// Prints the coverage table of each explorer.
     pub(crate) fn tell(&self) {
         for ([scenario, system, settings], explorer) in &self.of {
             let settings = if settings.is_empty() {
@@ -63,16 +64,16 @@ impl Explored {
     }
 }
 
-/// The run that was planned, with the varied scenario, which is written into `dir`.
+/// Writes the varied scenario into `dir`, and returns the planned run changed to use it.
 ///
 /// # Errors
-/// Parameters that the system does not take, or a file that cannot be written.
+/// If the system rejects the parameters, or the file cannot be written.
 pub(crate) fn instead(
     planned: &Planned,
     mut varied: Scenario,
     dir: &Path,
 ) -> Result<Planned, String> {
-    // With another service in its place the run itself does so.
+    // If another service replaces the scenario's own, the run waives these requirements itself.
     if planned.system == varied.system.to_string() {
         varied.params.extend(parameters(&planned.params)?);
         let system = varied.system.open(varied.params.clone());
@@ -93,14 +94,15 @@ pub(crate) fn instead(
     })
 }
 
-/// Which faults met which state of a lock, and how often; `never` where none did.
+/// Tabulates how often each fault hit each state of a lock, with `never` for the states not yet
+/// hit.
 fn table(explorer: &Explorer) -> Table {
     let all = explorer.met();
     let mut leases: BTreeSet<Lease> = all
         .values()
         .flat_map(|m| m.leases.keys().copied())
         .collect();
-    // Locks without leases have no quarters.
+    // For locks without leases, drop the unused columns for the quarters of a lease.
     if leases.contains(&Lease::None) {
         leases.retain(|lease| {
             all.values()

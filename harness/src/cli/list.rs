@@ -212,7 +212,7 @@ fn rows<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> Rows {
         .collect()
 }
 
-/// What `--param bug=…` seeds.
+/// Lists the bugs that `--param bug=…` can inject.
 fn bugs() -> Rows {
     let row = |m: &Mistake| {
         let of = m.of.unwrap_or("any lock client");

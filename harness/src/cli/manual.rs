@@ -9,7 +9,8 @@ macro_rules! pages {
         pub(super) const PAGES: &[(&str, &str)] = &[$(
             ($name, include_str!(concat!("../../embedded/docs/", $folder, "/", $name, ".md"))),
         )*
-            // Its file has the name of a system, and of a page in docs/internals.
+            // This page is renamed, because a system and a page in docs/internals are also called
+            // raftlock.
             ("raftlock-operation", include_str!("../../embedded/docs/reference/raftlock.md")),
         ];
     };

@@ -116,7 +116,7 @@ pub fn main() -> ExitCode {
         Err(e) => return process::fail(fencepost_checker::exit::USAGE, e),
     };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
-    // A killed server no longer waits for its disk: that its answer reaches nobody is no error.
+    // Silence fuser, which logs an error when it replies to a server that has been killed.
     raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
     match cli.command {
         Cmd::Init(args) => init::main(&args),

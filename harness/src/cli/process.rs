@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 
-/// Says what went wrong in one line and gives the exit code.
+/// Prints the first line of the error, and returns `code` as the exit code.
 pub(crate) fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
     let text = error.to_string();
     eprintln!("error: {}", text.lines().next().unwrap_or("unknown"));
     ExitCode::from(code)
 }
 
-/// Runs a future to its end on a runtime of its own.
+/// Runs a future to completion on a new runtime.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

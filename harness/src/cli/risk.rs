@@ -114,7 +114,7 @@ fn open(args: &Args) -> Result<Results, String> {
     Ok(results)
 }
 
-/// All places, those of one rate and lease beside each other.
+/// Lists every combination of rate, lease and pause, grouped by rate and lease.
 fn places(args: &Args) -> Result<Vec<Place>, String> {
     let mut all = Vec::new();
     for rate in &args.rate {
@@ -155,7 +155,8 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
     Ok(named(all))
 }
 
-/// Writes the map of what was measured, and says how often a holder was stopped in all.
+/// Writes the risk map as JSON and HTML. Returns the total number of times that a holder was
+/// paused.
 fn map(args: &Args, results: &Results) -> Result<u64, String> {
     let mut map = Map {
         format: 1,
@@ -177,8 +178,8 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
             let dir = results.dir().join(&row.planned.run);
             match folder::verdict(&dir) {
                 Ok(verdict) => {
-                    // Without fences the store's order shows nothing, and what came past another's
-                    // grant counts.
+                    // Without fencing tokens the store cannot show stale writes, so count the
+                    // writes that came after another client's grant instead.
                     let check = |name: &str| verdict.checks.get(name).filter(|c| c.applicable);
                     let stale = check(checks::STALE_FENCE_ACCEPTED)
                         .or_else(|| check(checks::LEASE_OVERRUN));
@@ -212,7 +213,7 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
     Ok(map.cells.iter().map(|c| c.paused).sum())
 }
 
-/// How many faults took hold in a run.
+/// Counts the faults that took effect in a run.
 fn stops(dir: &Path) -> u64 {
     let Ok(history) = Reader::open(&history_of(dir)) else {
         return 0;

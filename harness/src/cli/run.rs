@@ -79,7 +79,8 @@ pub(super) enum On {
 }
 
 impl On {
-    /// Unless the system runs somewhere already.
+    /// The host to use. If the system's servers are already running, their location overrides
+    /// `--on`.
     pub(crate) fn host(self, system: &dyn System) -> HostKind {
         match system.running() {
             Some(Running::Containers(_)) => HostKind::Docker,
@@ -152,7 +153,8 @@ fn refuse(e: &RunError, json: bool) -> ExitCode {
     fail(e.exit_code(), e)
 }
 
-/// The scenario with everything that the command line changes, and the command that repeats it.
+/// Applies the command line's overrides to the scenario, and builds the command that repeats the
+/// run.
 fn options(mut args: Args) -> Result<Options, String> {
     let mut s = scenario::find(&args.scenario).map_err(|e| e.to_string())?;
     if let Some("") = args.worker.as_deref().map(str::trim) {
@@ -173,7 +175,7 @@ fn options(mut args: Args) -> Result<Options, String> {
     if let Some(other) = args.system {
         repeat("--system", &other);
         if other != s.system.name() {
-            // What one system calls its own parameters means nothing to another.
+            // Drop the parameters that are specific to the scenario's own system.
             s.params
                 .retain(|name, _| system::is_of_disk(name) || locks::is_system_independent(name));
             s.system = Which::find(&other, Path::new("")).map_err(|e| e.to_string())?;
@@ -223,8 +225,9 @@ fn options(mut args: Args) -> Result<Options, String> {
     })
 }
 
-/// Brings the scenario to where its system runs already, and takes back what a system other than
-/// its `own` does not promise. What is wrong with a system is told when the run begins.
+/// Moves the scenario to the host on which its servers already run, if they do. If the system is
+/// not the scenario's `own`, waives the requirements that it does not promise, and returns the
+/// waivers. An invalid system is reported later, when the run starts.
 fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     let Ok(system) = s.system.open(s.params.clone()) else {
         return Vec::new();
@@ -243,10 +246,10 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     undemanded
 }
 
-/// Refuses what `fencepost run` would refuse before anything runs: `command` begins with `run`.
+/// Validates a command line that begins with `run`, without running anything.
 ///
 /// # Errors
-/// Its own words.
+/// The error that `fencepost run` would print.
 pub(crate) fn check(command: &[String]) -> Result<(), String> {
     let s = options(parse(command)?)?.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;

@@ -14,7 +14,7 @@ use crate::out::raw;
 use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 use crate::{outputs, record};
 
-/// Seeds of `--full`.
+/// The number of seeds that `--full` uses.
 const FULL: u64 = 5;
 
 /// Verify that the checks detect known bugs on this machine
@@ -62,11 +62,11 @@ enum Format {
     Markdown,
 }
 
-/// `selftest.json`.
+/// The contents of `selftest.json`.
 #[derive(Serialize)]
 struct File<'a> {
     format: u32,
-    /// RFC 3339.
+    /// The start time, in RFC 3339 format.
     began: &'a str,
     fencepost: &'static str,
     command: &'a str,
@@ -135,7 +135,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     ExitCode::from(selftest::exit_code(results.exit_code(), &rows))
 }
 
-/// The plan, and the folder with the files that it rests on.
+/// Examines this machine, plans the runs, and creates the output folder with the files that they
+/// need.
 fn prepared(args: &Args) -> Result<Result<(Plan, Results), String>, ExitCode> {
     let machine = block_on(Machine::examined())?;
     Ok(prepare(args, &machine))
@@ -143,7 +144,7 @@ fn prepared(args: &Args) -> Result<Result<(Plan, Results), String>, ExitCode> {
 
 fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Results), String> {
     let controls = selftest::controls().map_err(|e| e.to_string())?;
-    // Refused before anything of an earlier one is touched.
+    // Refuse before touching any file of an earlier self-test.
     let taken = args.out.join(RUNS);
     if taken.exists() {
         return Err(format!(
@@ -182,7 +183,7 @@ fn absolute(path: &Path) -> Result<PathBuf, String> {
     std::path::absolute(path).map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// What repeats it.
+/// The command line that repeats this self-test.
 fn command(args: &Args) -> String {
     let mut words = vec!["fencepost".to_owned(), "selftest".into()];
     words.extend(args.quick.then(|| "--quick".into()));

@@ -18,7 +18,7 @@ use crate::out::raw;
 use crate::run::Report;
 use crate::run::core::Figures;
 
-/// One JSON object: verdict, figures and folder.
+/// Prints the run's verdict, figures and folder as one JSON object.
 pub(crate) fn json(report: &Report) {
     let object = json!({
         "dir": report.dir, "headline": report.digest.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
@@ -87,7 +87,7 @@ pub(crate) fn wrapped(label: &str, text: &str) {
     println!("{}", terminal::wrap(label, text).join("\n"));
 }
 
-/// Prints a run that has just ended, of many, on standard error.
+/// Prints one finished run of a batch on standard error.
 pub(crate) fn progress(label: &str, row: &Row) {
     let mut row = row.clone();
     // The findings of a test are printed at the end.
@@ -222,7 +222,7 @@ fn operations(figures: &Figures) -> Vec<String> {
     lines
 }
 
-/// A path relative to where we are, when it is below.
+/// Shortens a path to be relative to the current directory, if it is inside it.
 pub(crate) fn near(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here)

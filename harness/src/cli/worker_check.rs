@@ -24,7 +24,7 @@ use crate::testbed::{self, Testbed, network, programs};
 use crate::worker::Link;
 use crate::worker::check::{self, Found, Started, Terms, Wrong};
 
-/// Of the locks that are held: no step lasts as long.
+/// The lease to request, which is longer than any step.
 const TTL: Duration = Duration::from_secs(30);
 
 /// Check that your worker follows the worker protocol
@@ -83,8 +83,8 @@ fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
     which.open(params).map(Some).map_err(|e| e.to_string())
 }
 
-/// Starts the service and the store, looks at the worker, and stops everything; answers how much
-/// was wrong.
+/// Starts the service and the store, checks the worker, and stops everything. Returns the number of
+/// failed steps.
 async fn examine(args: &Args, system: Option<&dyn System>) -> Result<usize, String> {
     let dir =
         tempfile::tempdir().map_err(|e| format!("cannot create a folder for the logs: {e}"))?;
@@ -218,7 +218,7 @@ fn terms(
     })
 }
 
-/// What is printed, line by line as it is found.
+/// Prints the result of each step as it finishes.
 struct Report<'a> {
     json: bool,
     folder: &'a RunFolder,

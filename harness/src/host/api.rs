@@ -19,58 +19,61 @@ use super::site::Site;
 use super::spec::{Amend, DataFate, NodeSpec, ProcessSpec};
 use super::unit::{Process, Unit};
 
-/// What a host needs to know of the run it serves.
+/// The settings that a host needs for one run.
 #[derive(Debug, Clone, Default)]
 pub struct HostOptions {
-    /// Unique on this machine; becomes a label and part of names. `[a-z0-9-]`, at most 40 bytes.
+    /// An id that is unique on this machine, used in labels and names. It matches `[a-z0-9-]` and
+    /// has at most 40 bytes.
     pub run_id: String,
     /// The run folder: `logs/` in it receives the output of nodes and the stderr of workers.
     pub run_dir: PathBuf,
-    /// Image to use instead of the one a node's recipe names (`--image`).
+    /// An image to use instead of the one in a node's recipe (`--image`).
     pub image: Option<String>,
-    /// Where the servers run already.
+    /// The location of the servers, if they are already running.
     pub running: Option<Running>,
-    /// Told what takes long: images being built.
+    /// Receives progress messages from slow steps, such as building an image.
     pub say: Say,
-    /// How many workers will be started, and who goes where: for a host of several machines.
+    /// The number of workers. A multi-machine host uses this and `placement` to prepare their
+    /// machines.
     pub workers: usize,
     pub placement: Placement,
 }
 
-/// A machine of which nothing is known any more.
+/// A machine with which the controller has lost contact.
 #[derive(Debug, Clone)]
 pub struct Lost {
-    /// It was still there then.
+    /// The last time at which it was known to be alive.
     pub heard: std::time::Instant,
-    /// Which one, and why: a line.
+    /// One line that names the machine and the cause.
     pub what: String,
 }
 
 /// One run's machines and network.
 ///
-/// Dropping a host kills what it started, as far as that can be done without waiting;
-/// [`Host::stop`] does it in order and is what a controller calls.
+/// The controller calls [`Host::stop`] for an orderly shutdown. Dropping a host kills what it
+/// started on a best-effort basis, without waiting.
 #[async_trait]
 pub trait Host: Send + Sync {
     /// The layout of the run's network and what this host can do.
     fn site(&self) -> &Site;
 
-    /// Starts `node:INDEX`; its address is [`Site::node_addr`] of the same index.
-    /// Returns when its program was executed, not when the service answers.
+    /// Starts `node:INDEX` at the address that [`Site::node_addr`] gives for that index. Returns
+    /// once the program has started, which may be before the service responds.
     async fn start_node(&self, index: usize, spec: NodeSpec) -> Result<Arc<Unit>, HostError>;
 
     /// Kills the node if it runs (SIGKILL to all of its processes) and waits until it is gone.
     async fn kill_node(&self, index: usize) -> Result<(), HostError>;
 
-    /// Told right before a fault kills the node's processes: nobody else shall start it again.
+    /// Called just before a fault kills the node, so that the host can prevent an automatic
+    /// restart.
     async fn expect_kill(&self, _index: usize) {}
 
-    /// Kills the node if it runs, then starts its program again in the same network namespace, so
-    /// that its address and a partition that is in force both stay.
+    /// Kills the node if it is running, and restarts it in the same network namespace. It keeps its
+    /// address, and any active partition still applies.
     async fn restart_node(&self, index: usize, data: DataFate) -> Result<(), HostError>;
 
-    /// Changes the arguments, files or image that the node is started with from now on. What runs
-    /// is left alone.
+    /// Changes the node's arguments, files or image for future starts. The running process is not
+    /// affected.
     async fn amend_node(&self, index: usize, _change: Amend<'_>) -> Result<(), HostError> {
         Err(HostError::Unavailable {
             what: format!("changing node:{index}"),
@@ -79,11 +82,11 @@ pub trait Host: Send + Sync {
         })
     }
 
-    /// How the node's program ended, its exit status or signal; `None` while it runs, and where
-    /// that is not known (yet).
+    /// Describes the node's exit status or signal. Returns `None` if it is running, or if the
+    /// status is not known yet.
     async fn node_exit(&self, index: usize) -> Option<String>;
 
-    /// The same, asked for again until it is known, for so long at most.
+    /// Polls `node_exit` until the status is known or `limit` has passed.
     async fn node_exit_within(&self, index: usize, limit: Duration) -> Option<String> {
         let until = Instant::now() + limit;
         loop {
@@ -95,16 +98,15 @@ pub trait Host: Send + Sync {
         }
     }
 
-    /// Copies the node's data directory aside under `label`, for [`DataFate::Snapshot`].
-    /// The copy of a running node is what a crash would leave, at best.
+    /// Saves a copy of the node's data directory under `label`, for [`DataFate::Snapshot`]. The
+    /// copy of a running node is at best crash-consistent.
     async fn snapshot_node(&self, index: usize, label: &str) -> Result<(), HostError>;
 
-    /// Starts a worker or the witness: a program of this machine with a namespace and address of
-    /// its own.
+    /// Starts a worker or the reference store, as a local program with its own namespace and
+    /// address.
     async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError>;
 
-    /// Runs a command beside a node's program: with its network, files and user. To its end, or for
-    /// so long at most.
+    /// Runs a command with a node's network, files and user, for at most `within`.
     async fn run_beside(
         &self,
         index: usize,
@@ -112,21 +114,22 @@ pub trait Host: Send + Sync {
         within: Duration,
     ) -> Result<Ran, HostError>;
 
-    /// Runs a command of this machine, from where every node is reached.
+    /// Runs a command on this machine, in a network from which every node is reachable.
     async fn run_here(&self, command: &[String], within: Duration) -> Result<Ran, HostError>;
 
-    /// Whether it started the nodes itself. What somebody else has set there is left as it is.
+    /// Whether the host started the nodes itself. If not, their configuration must be left
+    /// unchanged.
     fn owns_nodes(&self) -> bool {
         true
     }
 
-    /// Notes what takes back a deed done to a server elsewhere, before it is done: whoever cleans
-    /// up after this controller does it.
+    /// Records the command that undoes a fault on an external server. Call this before injecting
+    /// the fault, so that a later cleanup can run the command if the controller is killed.
     fn owe(&self, _undo: Undo) -> Result<(), HostError> {
         Ok(())
     }
 
-    /// Notes that this command took such a deed back.
+    /// Records that this undo command has been run.
     fn undone(&self, _command: &[String]) -> Result<(), HostError> {
         Ok(())
     }
@@ -134,28 +137,27 @@ pub trait Host: Send + Sync {
     /// The directory that receives the output of nodes and workers.
     fn logs(&self) -> PathBuf;
 
-    /// Builds or pulls the image of a node now, so that it is there when the node is amended to it.
+    /// Builds or pulls a node's image ahead of time, for a node that will later be switched to it.
     async fn fetch_image(&self, _spec: &NodeSpec) -> Result<(), HostError> {
         Ok(())
     }
 
-    /// What its nodes were started from so far; none on a host without images.
+    /// The images that the nodes have used so far. Empty on a host without images.
     async fn images(&self) -> Vec<Image> {
         Vec::new()
     }
 
-    /// Its machines with what each of them runs, once the nodes are started; none where there is
-    /// only this one.
+    /// The machines and what each one runs, once the nodes are started. Empty for a single machine.
     async fn machines(&self) -> Result<Vec<MachineFacts>, HostError> {
         Ok(Vec::new())
     }
 
-    /// The first of them that was lost. Final after [`Host::stop`].
+    /// The first machine that was lost, if any. The result is final after [`Host::stop`].
     fn lost(&self) -> Option<Lost> {
         None
     }
 
-    /// Ends everything: processes, containers, network, scratch files. Idempotent.
+    /// Removes the run's processes, containers, network and scratch files. This is idempotent.
     async fn stop(&self) -> Result<(), HostError>;
 }
 

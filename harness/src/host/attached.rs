@@ -44,8 +44,10 @@ struct Node {
 }
 
 impl Attached {
+    /// Attaches to the user's containers.
+    ///
     /// # Errors
-    /// When a container is missing, does not run, or is in no network that all of them share.
+    /// If a container is missing or not running, or the containers share no network.
     pub(crate) async fn open(options: HostOptions, wanted: &Containers) -> Result<Self, HostError> {
         let engine = docker::supported_engine().await?;
         docker::can_plug()?;
@@ -103,7 +105,8 @@ impl Attached {
         self.nodes.get(index).ok_or(HostError::NoSuchUnit { id })
     }
 
-    /// Others with lower addresses may be down still: the engine would give it one of theirs.
+    /// Starts a container at its old address. If containers with lower addresses are still down,
+    /// Docker would otherwise assign it one of theirs.
     async fn start_in_its_place(&self, node: &Node) -> Result<ContainerInspectResponse, HostError> {
         let failed = |e: bollard::errors::Error| docker_error(node.unit.name(), &e);
         let (run_id, addr) = (&self.machine.options.run_id, node.unit.addr());
@@ -134,7 +137,7 @@ impl Attached {
         seen.await.map_err(failed)
     }
 
-    /// What a server said during the run goes where the logs of others are.
+    /// Copies the container's output during the run into the run's `logs/` folder.
     async fn keep_log(&self, index: usize, node: &Node) {
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true);
         let since = i32::try_from(self.machine.since).unwrap_or(0);
@@ -154,8 +157,8 @@ impl Attached {
     }
 }
 
-/// Those that are down are started in this order: the engine gives each the lowest address that is
-/// free.
+/// Sorts the nodes by address. Stopped containers must be started in this order, because Docker
+/// gives each the lowest free address.
 fn by_address(nodes: &[Node]) -> Vec<&Node> {
     let mut all: Vec<&Node> = nodes.iter().collect();
     all.sort_by_key(|node| node.unit.addr());
@@ -170,8 +173,7 @@ fn refused(name: &str, reason: &str) -> HostError {
     }
 }
 
-/// Containers by name, or those of a compose project's services, in the order that the scenario
-/// has.
+/// Resolves the container names, or the services of a compose project, in the scenario's order.
 async fn names(engine: &Engine, wanted: &Containers) -> Result<Vec<String>, HostError> {
     let Some(project) = &wanted.compose else {
         return Ok(wanted.names.clone());
@@ -236,13 +238,13 @@ fn main_pid(seen: &ContainerInspectResponse) -> Option<i32> {
         .filter(|pid| *pid > 0 && proc::alive(*pid))
 }
 
-/// Brings a container of somebody else's back to where it was: running, continued, with true clocks
-/// and its own rules. Answers whether there was something to do.
+/// Restores one of the user's containers: starts or resumes it, restores its clocks, and removes
+/// the run's firewall rules. Returns whether anything needed restoring.
 pub async fn mend(engine: &Engine, container: &str, run_id: &str) -> Result<bool, HostError> {
     let inspect = || engine.inspect_container(container, None::<InspectContainerOptions>);
     let failed = |e: bollard::errors::Error| docker_error(container, &e);
     let Ok(seen) = inspect().await else {
-        // Its owner has removed it.
+        // The user has removed the container.
         return Ok(false);
     };
     let Some(pid) = main_pid(&seen) else {
@@ -270,12 +272,12 @@ impl Host for Attached {
         &self.machine.site
     }
 
-    /// It runs already.
+    /// Returns the existing unit, since the container is already running.
     async fn start_node(&self, index: usize, _spec: NodeSpec) -> Result<Arc<Unit>, HostError> {
         self.node(index).map(|n| Arc::clone(&n.unit))
     }
 
-    /// By the engine too, which would start it again where its restart policy says so.
+    /// Kills the container through Docker, so that its restart policy does not restart it.
     async fn kill_node(&self, index: usize) -> Result<(), HostError> {
         let node = self.node(index)?;
         let signal = KillContainerOptionsBuilder::default()
@@ -293,7 +295,7 @@ impl Host for Attached {
         }
     }
 
-    /// What a signal has ended the engine would start again.
+    /// Kills the container through Docker first. After a plain signal, Docker might restart it.
     async fn expect_kill(&self, index: usize) {
         if let Err(e) = self.kill_node(index).await {
             tracing::warn!("{e}");

@@ -11,7 +11,7 @@ use super::ran::{OUTPUT, Ran, late};
 use super::spawn::{self, Launch};
 use super::{HostError, RunAs, UnitId};
 
-/// Where a command of this machine runs.
+/// The namespace, environment and user for a local command.
 #[derive(Default)]
 pub(super) struct Where<'a> {
     pub netns: Option<&'a NetNs>,
@@ -20,7 +20,7 @@ pub(super) struct Where<'a> {
 }
 
 impl Machine {
-    /// Runs a program of this machine to its end.
+    /// Runs a local command until it exits or `within` has passed.
     pub(crate) async fn run(
         &self,
         command: &[String],
@@ -66,7 +66,7 @@ impl Machine {
     }
 }
 
-/// A path as it is, a name by PATH.
+/// Resolves a program: a path is used as it is, and a name is looked up on PATH.
 fn program(name: &str) -> Result<PathBuf, HostError> {
     spawn::find_program(name).ok_or_else(|| HostError::Unavailable {
         what: format!("command {name}"),

@@ -8,7 +8,7 @@ use walkdir::WalkDir;
 
 use super::{DataFate, FileSpec, HostError};
 
-/// Writes the files, parents too.
+/// Writes the files, creating their parent directories.
 pub(super) fn write_files(dir: &Path, files: &[FileSpec]) -> Result<(), HostError> {
     for file in files {
         let path = dir.join(&file.path);
@@ -23,7 +23,7 @@ pub(super) fn write_files(dir: &Path, files: &[FileSpec]) -> Result<(), HostErro
     Ok(())
 }
 
-/// Brings the directory of a dead node into the wanted state. Snapshots are kept in `aside`.
+/// Keeps, wipes or restores the data directory of a stopped node. Snapshots are read from `aside`.
 pub(super) fn apply(
     dir: &Path,
     aside: &Path,
@@ -51,7 +51,7 @@ pub(super) fn apply(
     }
 }
 
-/// Copies the directory aside, replacing an older copy of that label.
+/// Copies the directory into `aside`, replacing any earlier snapshot with this label.
 pub(super) fn snapshot(dir: &Path, aside: &Path, label: &str) -> Result<(), HostError> {
     let to = aside.join(label);
     let take = || {
@@ -64,7 +64,7 @@ pub(super) fn snapshot(dir: &Path, aside: &Path, label: &str) -> Result<(), Host
     take().map_err(HostError::io(to.display()))
 }
 
-/// Hands the directory and all in it to a user.
+/// Changes the owner of the directory and everything in it.
 pub(super) fn own(dir: &Path, (uid, gid): (u32, u32)) -> Result<(), HostError> {
     WalkDir::new(dir)
         .into_iter()
@@ -72,7 +72,7 @@ pub(super) fn own(dir: &Path, (uid, gid): (u32, u32)) -> Result<(), HostError> {
         .map_err(HostError::io(dir.display()))
 }
 
-/// Removes what is in the directory, not itself: it may be a mount point.
+/// Removes the directory's contents but not the directory, which may be a mount point.
 fn empty(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -85,7 +85,7 @@ fn empty(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A live node renames and removes files while it is copied: those that vanish are left out.
+/// Copies a directory, skipping files that a running node renames or removes during the copy.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     use std::os::unix::fs::{MetadataExt, chown};
     let vanished = |e: &io::Error| e.kind() == io::ErrorKind::NotFound;

@@ -16,11 +16,11 @@ use super::machine::{Machine, blocking};
 use super::spawn::{self, Launch};
 use super::{HostError, NodeSpec, RunAs, UnitId};
 
-/// How long a disk may take to be there.
+/// How long to wait for a disk to be mounted.
 const SOON: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// Mounts over a node's data directory, the first below the others.
+/// The mounts for a node's data directory, in the order in which they were mounted.
 #[derive(Default)]
 pub(super) struct Disk {
     mounts: Vec<PathBuf>,
@@ -28,7 +28,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Mounts what the node asks for. The directory is there, and empty.
+    /// Mounts the file systems that the node's spec requests. `dir` must exist and be empty.
     pub(crate) async fn under(
         machine: &Machine,
         id: UnitId,
@@ -60,14 +60,14 @@ impl Disk {
         }
         if spec.layered {
             let args = vec!["disk".into(), text(&below), text(dir)];
-            // Taken away also where it comes too late.
+            // Record the mount first, so that it is unmounted even if it appears after the timeout.
             disk.mounts.push(dir.to_path_buf());
             disk.start(machine, id, &args, dir).await?;
         }
         Ok(disk)
     }
 
-    /// In the place of a container's data, as long as the container lives.
+    /// Mounts a layered disk over a container's data directory, for the life of the container.
     pub(crate) async fn in_container(
         machine: &Machine,
         id: UnitId,
@@ -82,8 +82,8 @@ impl Disk {
         Ok(disk)
     }
 
-    /// In a process of its own, so that nobody waits for a disk whose controller is gone. Returns
-    /// once it is seen there.
+    /// Starts the FUSE server, and returns once the disk is visible at `seen`. The server is a
+    /// separate process, so that no node is left waiting for a disk whose controller is gone.
     async fn start(
         &mut self,
         machine: &Machine,
@@ -123,7 +123,8 @@ impl Disk {
         Ok(())
     }
 
-    /// What a killed node had not truly synced is lost, where its disk forgets.
+    /// Simulates a power cut after a node is killed. If its disk was ignoring fsyncs, those writes
+    /// are lost.
     pub(crate) async fn cut_power(&self, dir: &Path) -> Result<(), HostError> {
         if self.layer.is_none() {
             return Ok(());
@@ -136,7 +137,7 @@ impl Disk {
         .await
     }
 
-    /// Whether it ended by itself, and took the node's data away.
+    /// Whether the FUSE server has exited unexpectedly, which makes the node's data unreachable.
     pub(crate) fn is_lost(&mut self) -> bool {
         let layer = self.layer.as_mut();
         layer.is_some_and(|l| l.try_wait().is_ok_and(|status| status.is_some()))
@@ -154,7 +155,7 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         for at in self.mounts.iter().rev() {
-            // What stays is gone with the run's mount namespace.
+            // A mount that remains disappears with the run's mount namespace.
             let _ = umount2(at, MntFlags::MNT_DETACH);
         }
     }

@@ -5,10 +5,10 @@ use std::fmt;
 
 use super::id::UnitId;
 
-/// What went wrong while the machine was asked for something: one line, with what to do.
+/// An error from a host. Its message is one line, and says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
-    /// The machine cannot do it: not a bug, and not a verdict on the service.
+    /// This machine lacks something. That is neither a bug nor a verdict on the service.
     #[error("{what}: {reason}; {hint}")]
     Unavailable {
         what: String,
@@ -26,7 +26,7 @@ pub enum HostError {
     },
     #[error("docker: {what}: {reason}")]
     Docker { what: String, reason: String },
-    /// With the name of its engine.
+    /// An error from a swarm agent. It names the agent's engine.
     #[error("{0}")]
     Agent(fencepost_nemesis::Reason),
     #[error("network: {what}: {reason}")]

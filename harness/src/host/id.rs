@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// `node:0`, `worker:1`, `witness`: the words of histories and schedules.
+/// Identifies a process of the run, as histories and schedules do: `node:0`, `worker:1` or
+/// `witness`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UnitId {
     Node(usize),

@@ -43,8 +43,10 @@ struct Node {
 }
 
 impl Local {
+    /// Registers the run and creates its network.
+    ///
     /// # Errors
-    /// When the register or the bridge cannot be made.
+    /// If the register entry or the bridge cannot be created.
     pub(crate) async fn open(options: HostOptions) -> Result<Self, HostError> {
         static RUNS: AtomicU32 = AtomicU32::new(0);
         let n = RUNS.fetch_add(1, Ordering::Relaxed);
@@ -273,7 +275,7 @@ async fn kill(node: &mut Node) -> Result<(), HostError> {
                 reason: format!("its processes {left:?} ignore SIGKILL"),
             });
         }
-        // Until it is reaped, so that the next pid is not mistaken for this one.
+        // Wait until it is reaped, so that the next process is not mistaken for this one.
         let _ = tokio::time::timeout(KILL_WITHIN, node.exit.wait_for(Option::is_some)).await;
     }
     Ok(())
@@ -287,7 +289,7 @@ fn program(name: &str) -> Result<PathBuf, HostError> {
     })
 }
 
-/// A program that is missing here, but in an image.
+/// The error for a program that is missing on this machine, but available in an image.
 fn elsewhere(program: &str, image: &OwnImage) -> HostError {
     let package = match image {
         OwnImage::Named(_) => None,
@@ -324,7 +326,8 @@ fn loopback_reason() -> Option<String> {
     }
 }
 
-/// A subnet for each run of this process, in its own namespace: nothing to collide with.
+/// Creates the bridge and subnet for this process's nth run. They are in a private namespace, so
+/// they cannot collide with anything.
 async fn bridge(n: u32) -> Result<(NetMode, Ipv4Addr), HostError> {
     let base = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 213, 0, 0)) + (n % 64) * 1024);
     let gateway = Ipv4Addr::from(u32::from(base) + 1);
@@ -339,10 +342,10 @@ async fn bridge(n: u32) -> Result<(NetMode, Ipv4Addr), HostError> {
     Ok((net, base))
 }
 
-/// Runs of one machine share its loopback: each takes its own part of 127/8.
+/// Picks a part of 127/8 for the run, since all runs on a machine share its loopback interface.
 fn loopback_base(run_id: &str) -> Ipv4Addr {
     let hash = super::images::fnv(run_id.as_bytes());
-    // FNV spreads the last byte over the bits from 40 up, and hardly below.
+    // FNV mixes the last byte into the bits from 40 up, and hardly into the lower ones.
     let slot = (hash >> 40) as u32 % (128 * 64);
     Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 64, 0, 0)) + slot * 1024)
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fencepost_history::without_colours;
 
-/// Lines of a log that are told, and characters of each.
+/// The number of log lines to quote, and the maximum characters of each.
 const LINES: usize = 3;
 const WIDTH: usize = 300;
 const TAIL: u64 = 64 << 10;
@@ -25,7 +25,7 @@ pub(crate) fn excerpt(path: &Path) -> String {
     }
 }
 
-/// How a worker's standard error ends, unless it is empty.
+/// Quotes the end of a worker's standard error, unless it is empty.
 pub(crate) fn last_words(path: &Path) -> Option<String> {
     let lines = last_worker_lines(path);
     (!lines.is_empty()).then(|| format!("its standard error ends: {}", lines.join(" | ")))
@@ -66,7 +66,7 @@ fn first_line(path: &Path) -> Option<String> {
     text.lines().map(plain).find(|line| !line.is_empty())
 }
 
-/// None where there is no such file, or nothing in it.
+/// The last few lines of a log. The result is empty if the file is missing or empty.
 pub(crate) fn last_lines(path: &Path) -> Vec<String> {
     last_of(&tail(path))
 }

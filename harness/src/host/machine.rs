@@ -15,7 +15,7 @@ use super::{
     HostError, HostOptions, NetMode, Process, ProcessSpec, RunAs, Site, Unit, UnitId, proc,
 };
 
-/// How long a killed process may take to go: only one in uninterruptible sleep takes longer.
+/// How long a killed process may take to exit. Only one in uninterruptible sleep takes longer.
 pub(super) const KILL_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Machine {
@@ -23,7 +23,7 @@ pub(super) struct Machine {
     pub site: Site,
     /// Prefix of veth names, unique in this process's network namespace.
     pub veth: String,
-    /// When it began, seconds since 1970.
+    /// The run's start time, in seconds since the Unix epoch.
     pub since: u64,
     pub register: Mutex<Registration>,
     units: Mutex<Vec<Arc<Unit>>>,
@@ -57,7 +57,7 @@ impl Machine {
         self.register.lock().scratch.clone()
     }
 
-    /// A namespace for the unit, with its address; None where there is no bridge.
+    /// Creates a network namespace with the unit's address. Returns `None` if there is no bridge.
     pub(crate) async fn namespace(&self, id: UnitId) -> Result<Option<Arc<NetNs>>, HostError> {
         let NetMode::Bridge { bridge, prefix, .. } = self.site.net.clone() else {
             return Ok(None);
@@ -83,7 +83,7 @@ impl Machine {
         .await
     }
 
-    /// Remembers a unit, so that stopping ends it.
+    /// Records a unit, so that it is killed when the run stops.
     pub(crate) fn note(&self, unit: &Arc<Unit>) -> Result<(), HostError> {
         self.units.lock().push(Arc::clone(unit));
         self.note_pid(unit)
@@ -101,7 +101,7 @@ impl Machine {
     }
 
     pub(crate) async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError> {
-        // One that is started again is where it was.
+        // A restarted process reuses its namespace.
         let netns = match self.unit(spec.id) {
             Some(before) => before.namespace().cloned(),
             None => self.namespace(spec.id).await?,
@@ -140,7 +140,7 @@ impl Machine {
         })
     }
 
-    /// Kills every unit, and whatever else carries the run's mark.
+    /// Kills every unit, and any other process that has the run's id in its environment.
     pub(crate) async fn kill_everything(&self) -> Result<(), HostError> {
         let units = std::mem::take(&mut *self.units.lock());
         let mut left = Vec::new();
@@ -174,7 +174,7 @@ impl Drop for Machine {
     }
 }
 
-/// Runs `f` where it may block.
+/// Runs `f` on a thread where blocking is allowed.
 pub(super) async fn blocking<T: Send + 'static>(
     f: impl FnOnce() -> Result<T, HostError> + Send + 'static,
 ) -> Result<T, HostError> {

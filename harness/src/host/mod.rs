@@ -53,10 +53,10 @@ pub use self::site::{NetMode, Site};
 pub use self::spec::{Amend, DataFate, FileSpec, NodeSpec, OwnImage, Prepare, ProcessSpec, RunAs};
 pub use self::unit::{Process, Unit};
 
-/// Prepares a run's network on the named host.
+/// Opens a host of this kind, and prepares the run's network.
 ///
 /// # Errors
-/// What this machine lacks, with the command that brings it.
+/// If this machine lacks something. The error has the command that installs it.
 pub async fn open(kind: HostKind, options: HostOptions) -> Result<Arc<dyn Host>, HostError> {
     match options.running.clone() {
         Some(Running::Containers(wanted)) => {
@@ -74,10 +74,10 @@ pub async fn open(kind: HostKind, options: HostOptions) -> Result<Arc<dyn Host>,
     }
 }
 
-/// Starts nodes at the same time, `node:0` first in the answer.
+/// Starts all nodes concurrently, and returns them in order of index.
 ///
 /// # Errors
-/// The first that did not start.
+/// The error of the first node that fails to start.
 pub async fn start_nodes(
     host: &dyn Host,
     specs: Vec<NodeSpec>,

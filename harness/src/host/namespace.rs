@@ -23,31 +23,33 @@ pub(crate) const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
 /// What [`enter_run_namespace`] achieved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Isolation {
-    /// Namespaces of our own by privilege.
+    /// The process has its own namespaces, because it is privileged.
     Root,
-    /// Namespaces of our own inside a user namespace, as its root.
+    /// The process has its own namespaces, as root of a new user namespace.
     User,
-    /// Refused: units share the machine's network, on loopback addresses.
+    /// Namespaces were refused, so the units share the machine's network and use loopback
+    /// addresses.
     Loopback { reason: String },
 }
 
 static REAL_UID: OnceLock<u32> = OnceLock::new();
 static MODE: OnceLock<Isolation> = OnceLock::new();
 
-/// The user who started this process, also inside the user namespace (where `getuid` says 0).
+/// The user who started this process. Unlike `getuid`, this is not 0 inside a user namespace.
 #[must_use]
 pub(crate) fn real_uid() -> u32 {
     *REAL_UID.get_or_init(|| getuid().as_raw())
 }
 
-/// What [`enter_run_namespace`] said, if it was called.
+/// The result of [`enter_run_namespace`], if it has been called.
 #[must_use]
 pub fn mode() -> Option<&'static Isolation> {
     MODE.get()
 }
 
-/// Moves this process into fresh network, mount and IPC namespaces; without privilege, into a user
-/// namespace first. For the local host, to be called from `main` while there is one thread.
+/// Moves this process into new network, mount and IPC namespaces for the local host. An
+/// unprivileged process enters a user namespace first. Call this from `main` before any thread is
+/// started.
 pub fn enter_run_namespace() -> &'static Isolation {
     MODE.get_or_init(|| {
         let _before_any_user_namespace = real_uid();
@@ -90,7 +92,7 @@ pub(crate) fn available() -> Isolation {
     }
 }
 
-/// Mounts of ours shall not be seen by the machine; the machine's own go on arriving here.
+/// Hides our mounts from the rest of the machine, while its mounts still propagate to us.
 fn private_mounts() {
     let none: Option<&str> = None;
     let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
@@ -106,10 +108,13 @@ pub struct NetNs {
 }
 
 impl NetNs {
+    /// Creates a new network namespace.
+    ///
     /// # Errors
-    /// Without CAP_SYS_ADMIN in this process's user namespace.
+    /// If the process lacks `CAP_SYS_ADMIN` in its user namespace.
     pub fn create() -> Result<Self, HostError> {
-        // unshare acts on a thread: one of its own, which ends and leaves the descriptor.
+        // unshare affects the calling thread, so use a temporary thread and keep only the
+        // descriptor.
         let made = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             File::open("/proc/thread-self/ns/net")
@@ -119,10 +124,10 @@ impl NetNs {
         Ok(Self { file })
     }
 
-    /// Opens an existing one, such as a container's.
+    /// Opens an existing namespace, such as a container's.
     ///
     /// # Errors
-    /// When there is no such file or it may not be opened.
+    /// If the file does not exist or may not be opened.
     pub fn open(path: PathBuf) -> Result<Self, HostError> {
         let file = File::open(&path).map_err(HostError::io(path.display()))?;
         Ok(Self { file })
@@ -134,10 +139,10 @@ impl NetNs {
         format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into()
     }
 
-    /// Runs `f` on a thread that is inside.
+    /// Runs `f` on a thread inside the namespace.
     ///
     /// # Errors
-    /// What `f` says, or that it could not enter.
+    /// If the namespace cannot be entered, or `f` fails.
     pub fn run<T: Send>(
         &self,
         f: impl FnOnce() -> std::io::Result<T> + Send,
@@ -167,7 +172,7 @@ fn joined<T>(thread: std::thread::JoinHandle<std::io::Result<T>>) -> std::io::Re
         .unwrap_or_else(|_| Err(std::io::Error::other("the namespace's thread panicked")))
 }
 
-/// No IPv6 in there: its neighbour discovery is only noise. Best effort.
+/// Tries to disable IPv6 in the namespace, because its neighbour discovery only adds noise.
 fn quiet(file: &File) {
     let fd = file.as_fd();
     std::thread::scope(|s| {

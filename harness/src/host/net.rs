@@ -10,18 +10,19 @@ use rtnetlink::{Error, Handle, LinkBridge, LinkUnspec, LinkVeth};
 use super::HostError;
 use super::namespace::NetNs;
 
-/// Where a unit is plugged in.
+/// Describes a unit's connection to the bridge.
 #[derive(Debug, Clone)]
 pub(crate) struct Plug<'a> {
     /// The bridge's name in this process's namespace.
     pub bridge: &'a str,
-    /// Name of the bridge's end, unique in this namespace, at most 15 bytes.
+    /// The name of the veth's end on the bridge. It is unique in this namespace and has at most 15
+    /// bytes.
     pub veth: String,
     pub addr: Ipv4Addr,
     pub prefix: u8,
 }
 
-/// Makes a bridge with an address in this process's namespace, and lifts loopback.
+/// Creates a bridge with an address in this process's namespace, and brings up loopback.
 pub(super) fn make_bridge(name: &str, addr: Ipv4Addr, prefix: u8) -> Result<(), HostError> {
     let made = netlink_aside(async |h| {
         up_loopback(&h).await?;
@@ -35,7 +36,7 @@ pub(super) fn make_bridge(name: &str, addr: Ipv4Addr, prefix: u8) -> Result<(), 
     made.map_err(|e| failed(format!("bridge {name}"), &e))
 }
 
-/// Removes an interface of this process's namespace; its veths' ends too, where it is one.
+/// Removes an interface from this process's namespace. For a veth, this removes both ends.
 pub(super) fn remove_link(name: &str) -> Result<(), HostError> {
     let removed = netlink_aside(async |h| {
         let index = index_of(&h, name).await?;
@@ -44,7 +45,7 @@ pub(super) fn remove_link(name: &str) -> Result<(), HostError> {
     removed.map_err(|e| failed(format!("removing {name}"), &e))
 }
 
-/// Connects a namespace to a bridge: inside it, `eth0` with the address.
+/// Connects a namespace to a bridge. Inside the namespace, the interface is `eth0`.
 pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
     let peer = format!("{}p", at.veth);
     let peer = peer.as_str();
@@ -83,10 +84,10 @@ pub(super) fn take_link(
     taken.map_err(|e| failed(format!("address {addr}"), &e))
 }
 
-/// The same for an address whenever it is given out: whoever remembers it from an earlier run still
-/// finds it there.
+/// Derives a MAC address from an IP address, so that ARP entries cached from an earlier run stay
+/// valid.
 fn hardware(addr: Ipv4Addr) -> Vec<u8> {
-    // Locally administered, as the engine's own, which begin 02:42.
+    // A locally administered prefix, like Docker's own 02:42.
     [&[0x02, 0x46][..], &addr.octets()].concat()
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::error::HostError;
 use super::id::UnitId;
 
-/// A scenario's `[placement]`. Each list is gone through again and again; an empty one is all
+/// A scenario's `[placement]` table. Each list is used round-robin, and an empty list means all
 /// engines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -26,8 +26,8 @@ enum Named {
 }
 
 impl Placement {
-    /// The index of a unit's engine, among engines of these host names. The witness is with the
-    /// controller, on the first.
+    /// Returns the index of a unit's engine, given the engines' host names. The reference store is
+    /// always on the first engine, with the controller.
     pub(super) fn of(&self, id: UnitId, engines: &[&str]) -> Result<usize, HostError> {
         let (list, n) = match id {
             UnitId::Node(n) => (&self.nodes, n),

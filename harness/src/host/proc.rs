@@ -35,14 +35,15 @@ pub(crate) fn tree(root: i32) -> Vec<i32> {
     found
 }
 
-/// The living processes of the session that `leader` began.
+/// The living processes in the session that `leader` started.
 #[must_use]
 pub(crate) fn session(leader: i32) -> Vec<i32> {
     let members = living().filter(|process| process.session == leader);
     members.map(|process| process.pid).collect()
 }
 
-/// The living processes whose environment says `KEY=VALUE`. Those of other users are not seen.
+/// The living processes that have `KEY=VALUE` in their environment. Other users' processes are not
+/// visible.
 #[must_use]
 pub fn with_env(key: &str, value: &str) -> Vec<i32> {
     let matches = |pid: &i32| {

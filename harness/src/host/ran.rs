@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// What is read of an output.
+/// The maximum number of output bytes that are captured.
 pub(super) const OUTPUT: u64 = 1 << 20;
 
-/// A command that has ended.
+/// The result of a finished command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ran {
     pub ok: bool,
-    /// Its exit status or signal in words, or that it took too long.
+    /// Describes the exit status, the signal or the timeout.
     pub how: String,
-    /// Standard output and error as they came, a megabyte at most.
+    /// Standard output and standard error, interleaved, up to one megabyte.
     pub output: String,
 }
 

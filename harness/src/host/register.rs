@@ -19,7 +19,7 @@ use super::{HostError, HostKind, proc};
 /// Prefix of a run's directory for the data of local nodes.
 pub(crate) const SCRATCH: &str = "fencepost-run-";
 
-/// A process for good: pids are used again, start times are not.
+/// Identifies a process by its pid and start time, since pids alone are reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Born {
     pub pid: i32,
@@ -34,7 +34,7 @@ impl Born {
         Some(Self { pid, start })
     }
 
-    /// Whether that very process still lives.
+    /// Whether this same process is still alive.
     #[must_use]
     pub(crate) fn lives(self) -> bool {
         proc::alive(self.pid) && Self::of(self.pid) == Some(self)
@@ -50,33 +50,33 @@ pub struct Head {
     pub scratch: PathBuf,
 }
 
-/// The id of a container that was there before the run: it is brought back as it was, and never
-/// removed.
+/// The id of one of the user's containers. Cleanup restores it, and never removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Borrowed {
     borrowed: String,
 }
 
-/// A command that takes back what was done to a server elsewhere, noted before that is done.
+/// A command that undoes a fault on an external server. It is recorded before the fault is
+/// injected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     pub undo: Vec<String>,
     pub within: Duration,
 }
 
-/// It was run, and went well.
+/// Records that an undo command has succeeded.
 #[derive(Serialize, Deserialize)]
 struct Undone {
     undone: Vec<String>,
 }
 
-/// What a file of the register says.
+/// The parsed contents of one run's file in the register.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub head: Head,
     pub children: Vec<Born>,
     pub borrowed: Vec<String>,
-    /// What servers elsewhere wait for still.
+    /// The undo commands that have not been run yet.
     pub owed: Vec<Undo>,
     pub file: PathBuf,
 }
@@ -91,8 +91,10 @@ pub struct Registration {
 }
 
 impl Registration {
+    /// Registers a run and creates its scratch directory.
+    ///
     /// # Errors
-    /// When the directory is not the user's own, or cannot be written.
+    /// If the register's directory does not belong to the user, or cannot be written.
     pub fn create(run_id: &str, kind: HostKind) -> Result<Self, HostError> {
         let dir = directory()?;
         let scratch = std::env::temp_dir().join(format!("{SCRATCH}{run_id}"));
@@ -126,7 +128,7 @@ impl Registration {
         Ok(made)
     }
 
-    /// Notes a process that was started.
+    /// Records a process that the run has started.
     pub fn child(&mut self, pid: i32) -> Result<(), HostError> {
         match Born::of(pid) {
             Some(born) => self.line(&born),
@@ -134,20 +136,20 @@ impl Registration {
         }
     }
 
-    /// Notes a container that is not ours, before anything is done to it.
+    /// Records one of the user's containers. Call this before any fault touches it.
     pub(crate) fn borrowed(&mut self, container: &str) -> Result<(), HostError> {
         let borrowed = container.into();
         self.line(&Borrowed { borrowed })
     }
 
-    /// Notes what takes back a deed that is about to be done.
+    /// Records the undo command for a fault that is about to be injected.
     pub(crate) fn owe(&mut self, undo: Undo) -> Result<(), HostError> {
         self.line(&undo)?;
         self.owed.push(undo);
         Ok(())
     }
 
-    /// Notes that a deed was taken back.
+    /// Records that an undo command has been run.
     pub(crate) fn undone(&mut self, command: &[String]) -> Result<(), HostError> {
         self.owed.retain(|o| o.undo != command);
         let undone = command.to_vec();
@@ -165,8 +167,8 @@ impl Registration {
             .map_err(HostError::io(self.path.display()))
     }
 
-    /// Ends the entry: nothing of the run is left. Where a server waits for something still, the
-    /// next one to clean up finds it.
+    /// Removes the entry once the run is cleaned up. If undo commands are outstanding, the file is
+    /// kept for the next cleanup.
     pub fn remove(&self) -> Result<(), HostError> {
         let file = match self.owed.is_empty() {
             true => fs::remove_file(&self.path),
@@ -184,8 +186,8 @@ impl Registration {
     }
 }
 
-/// `$XDG_RUNTIME_DIR/fencepost`, or `fencepost-UID` in the temporary directory; mode 0700 and the
-/// user's own.
+/// Returns the register's directory: `$XDG_RUNTIME_DIR/fencepost`, or `fencepost-UID` in the
+/// temporary directory. It must belong to the user and have mode 0700.
 pub fn directory() -> Result<PathBuf, HostError> {
     let uid = real_uid();
     let run = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
@@ -209,7 +211,7 @@ pub fn directory() -> Result<PathBuf, HostError> {
     Ok(dir)
 }
 
-/// Every readable entry; a torn last line is left out.
+/// Reads every readable entry, ignoring an incomplete last line.
 pub fn entries(dir: &Path) -> Vec<Entry> {
     let Ok(files) = fs::read_dir(dir) else {
         return Vec::new();

@@ -24,13 +24,13 @@ use tokio::net::TcpStream;
 
 use super::ran::{OUTPUT, Ran, late};
 
-/// What is asked of it, each with a descriptor.
+/// A request to the relay. Each is sent with a file descriptor.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Task {
-    /// Whoever connects to this listener is led to a server.
+    /// The descriptor is a listener. Its connections are forwarded to the server `to`.
     Carry { to: String },
-    /// Runs a command and writes a [`Ran`] into this stream.
+    /// Runs a command, and writes the resulting [`Ran`] to the descriptor.
     Run {
         command: Vec<String>,
         within: Duration,
@@ -44,10 +44,10 @@ struct Relay {
 
 static RELAY: OnceLock<Relay> = OnceLock::new();
 
-/// Starts it. To be called from `main`, before this process enters a namespace of its own.
+/// Starts the relay. Call this from `main`, before this process enters its own namespace.
 ///
 /// # Errors
-/// When this program cannot be started again.
+/// If the `fencepost` binary cannot be started.
 pub(crate) fn start() -> io::Result<()> {
     let (ours, its) = socketpair(
         AddressFamily::Unix,
@@ -60,7 +60,7 @@ pub(crate) fn start() -> io::Result<()> {
         .stdin(Stdio::from(its))
         .process_group(0)
         .spawn()?;
-    // A second call would find the first one's process, which serves as well.
+    // After a second call the first relay stays in use, which works just as well.
     let _ = RELAY.set(Relay {
         process,
         tasks: ours,
@@ -93,17 +93,17 @@ fn ask(task: &Task, with: RawFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Leads whoever connects to `listener` to a server, `host:port`.
+/// Forwards the connections of `listener` to the server `to`, given as `host:port`.
 pub(super) fn carry(listener: TcpListener, to: &str) -> io::Result<()> {
     ask(&Task::Carry { to: to.into() }, listener.as_raw_fd())
 }
 
-/// Whether commands of this process reach the machine's network only by way of the relay.
+/// Whether this process must go through the relay to reach the machine's network.
 fn is_there() -> bool {
     RELAY.get().is_some()
 }
 
-/// Runs a command that reaches servers outside, from wherever this process is.
+/// Runs a command that needs to reach external servers, through the relay if there is one.
 pub(crate) async fn reach(command: Vec<String>, within: Duration) -> io::Result<Ran> {
     if !is_there() {
         return Ok(ran(&command, within).await);
@@ -112,7 +112,7 @@ pub(crate) async fn reach(command: Vec<String>, within: Duration) -> io::Result<
     asked.await.map_err(io::Error::other)?
 }
 
-/// Runs a command in the machine's network.
+/// Runs a command in the machine's network, through the relay.
 pub(super) fn run(command: &[String], within: Duration) -> io::Result<Ran> {
     let (mut ours, its) = UnixStream::pair()?;
     let command = command.to_vec();
@@ -123,10 +123,10 @@ pub(super) fn run(command: &[String], within: Duration) -> io::Result<Ran> {
     Ok(serde_json::from_slice(&answer)?)
 }
 
-/// `fencepost relay`: works until the controller is gone.
+/// The main function of `fencepost relay`. It serves requests until the controller exits.
 ///
 /// # Errors
-/// When it was not started by a run.
+/// If it was not started by a run.
 pub(crate) fn serve() -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -144,7 +144,7 @@ pub(crate) fn serve() -> io::Result<()> {
                 runtime.spawn(async move {
                     let ran = ran(&command, within).await;
                     let text = serde_json::to_vec(&ran).unwrap_or_default();
-                    // Nobody listens any more where this fails.
+                    // This fails only if the controller is no longer listening.
                     let _ = UnixStream::from(fd).write_all(&text);
                 });
             }
@@ -153,7 +153,7 @@ pub(crate) fn serve() -> io::Result<()> {
     Ok(())
 }
 
-/// The next task with its descriptor; none once the controller is gone.
+/// Receives the next task and its descriptor. Returns `None` once the controller has exited.
 fn next(from: RawFd) -> io::Result<Option<(Task, OwnedFd)>> {
     let mut text = vec![0; 1 << 17];
     let mut space = nix::cmsg_space!([RawFd; 1]);
@@ -186,7 +186,7 @@ async fn carry_all(listener: TcpListener, to: String) {
         tokio::spawn(async move {
             let far = match TcpStream::connect(&to).await {
                 Ok(far) => far,
-                // A reset tells the client that nobody is there.
+                // A reset tells the client that the server is unreachable.
                 Err(_) => return drop(near.set_zero_linger()),
             };
             let _ = (near.set_nodelay(true), far.set_nodelay(true));
@@ -211,7 +211,7 @@ async fn ran(command: &[String], within: Duration) -> Ran {
     let Some(program) = words.next() else {
         return failed("there is no command".into());
     };
-    // Both streams into one, as they come.
+    // Send stdout and stderr to one pipe, so that they are interleaved.
     let piped = || -> io::Result<_> {
         let (read, write) = io::pipe()?;
         let child = tokio::process::Command::new(program)
@@ -232,7 +232,7 @@ async fn ran(command: &[String], within: Duration) -> Ran {
     };
     let mut output = Vec::new();
     let all = async {
-        // What was printed before a failure is worth having.
+        // Keep any output that was read before an error.
         let _ = read.take(OUTPUT).read_to_end(&mut output).await;
         child.wait().await
     };

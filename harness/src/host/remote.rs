@@ -23,8 +23,10 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
+    /// Opens the local host on which the workers run.
+    ///
     /// # Errors
-    /// As the local host's.
+    /// The same as for the local host.
     pub(crate) async fn open(
         options: HostOptions,
         endpoints: Vec<String>,
@@ -48,7 +50,7 @@ impl Host for Remote {
         self.local.site()
     }
 
-    /// It runs already; what is made is the way to it.
+    /// The server is already running, so this only sets up forwarding to it.
     async fn start_node(&self, index: usize, spec: NodeSpec) -> Result<Arc<Unit>, HostError> {
         let id = UnitId::Node(index);
         let to = self
@@ -100,7 +102,7 @@ impl Host for Remote {
         self.local.start_process(spec).await
     }
 
-    /// Nothing of ours is there.
+    /// Runs the command locally, since Fencepost cannot run anything on an external server.
     async fn run_beside(
         &self,
         _index: usize,
@@ -110,7 +112,7 @@ impl Host for Remote {
         self.run_here(command, within).await
     }
 
-    /// In the machine's own network, from where the servers are reached.
+    /// Runs the command in the machine's own network, from which the servers are reachable.
     async fn run_here(&self, command: &[String], within: Duration) -> Result<Ran, HostError> {
         let command = command.to_vec();
         blocking(move || relay::run(&command, within).map_err(HostError::io("the relay"))).await

@@ -9,24 +9,24 @@ use bollard::models::{ContainerInspectResponse, NetworkInspect};
 use super::HostError;
 use super::images::fnv;
 
-/// What a system is that nobody has to start.
+/// The location of servers that are already running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Running {
     Containers(Containers),
-    /// Addresses, `host:port`, of servers that cannot be touched.
+    /// The `host:port` addresses of servers that Fencepost does not control.
     Endpoints(Vec<String>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Containers {
-    /// Of containers, or of the services of a compose project.
+    /// The names of the containers, or of the services in a compose project.
     pub names: Vec<String>,
     pub compose: Option<String>,
-    /// Where they are in several together.
+    /// The network to use, if the containers share more than one.
     pub network: Option<String>,
 }
 
-/// A bridge network of the engine.
+/// A Docker bridge network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Network {
     pub name: String,
@@ -36,7 +36,7 @@ pub(super) struct Network {
     taken: Vec<u32>,
 }
 
-/// Workers that a network has room for, at most.
+/// The maximum number of addresses that are reserved for workers.
 const WORKERS: u32 = 256;
 
 impl Network {
@@ -80,7 +80,7 @@ impl Network {
         })
     }
 
-    /// Whether the engine would give a container that starts a lower address than this one.
+    /// Whether Docker would assign a starting container an address lower than `addr`.
     pub(crate) fn has_room_below(&self, addr: Ipv4Addr) -> bool {
         let size = 1_u32
             .checked_shl(32 - u32::from(self.prefix))
@@ -89,8 +89,8 @@ impl Network {
         (first..u32::from(addr)).any(|a| a != u32::from(self.gateway) && !self.taken.contains(&a))
     }
 
-    /// The first of a row of free addresses, near the end: the engine gives them out from the
-    /// beginning. Runs at the same time take different ones.
+    /// Finds a block of free addresses for the workers, and returns the first. It is near the end
+    /// of the subnet, because Docker assigns from the start. Concurrent runs pick different blocks.
     pub(crate) fn room(&self, run_id: &str) -> Result<Ipv4Addr, HostError> {
         let size = 1_u32
             .checked_shl(32 - u32::from(self.prefix))
@@ -144,7 +144,7 @@ pub(super) fn address(seen: &ContainerInspectResponse, network: &str) -> Option<
         .map(|(_, addr)| addr)
 }
 
-/// Whether its owner has chosen its address there.
+/// Whether the container has a static address in this network.
 pub(super) fn is_fixed(seen: &ContainerInspectResponse, network: &str) -> bool {
     let settings = seen.network_settings.as_ref();
     let at = settings.and_then(|s| s.networks.as_ref()?.get(network)?.ipam_config.as_ref());

@@ -11,7 +11,7 @@ use super::UnitId;
 /// How units reach one another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NetMode {
-    /// Each unit in a namespace of its own, all of them plugged into one bridge.
+    /// Each unit has its own namespace, and one bridge connects them all.
     Bridge {
         /// The interface's name in this process's namespace.
         bridge: String,
@@ -19,30 +19,30 @@ pub enum NetMode {
         gateway: Ipv4Addr,
         prefix: u8,
     },
-    /// Nodes and workers in the namespaces of containers on a swarm's network; the witness in this
-    /// process's.
+    /// Nodes and workers use the namespaces of containers on a swarm's overlay network. The
+    /// reference store uses this process's namespace.
     Overlay,
-    /// Loopback addresses; no network fault can be installed, for this reason.
+    /// Units use loopback addresses, so network faults are impossible. `reason` says why.
     Loopback { reason: String },
 }
 
-/// Addresses are a function of the unit, so that a system can write its configuration before
-/// anything runs.
+/// The network layout of a run. Each address depends only on the unit's id, so a system can write
+/// its configuration before anything starts.
 #[derive(Debug, Clone)]
 pub struct Site {
     pub kind: HostKind,
     pub net: NetMode,
     /// First address of the run's subnet.
     pub(crate) base: Ipv4Addr,
-    /// Where a node's data directory is, as its own program sees it: `{}` stands for the index.
+    /// The path of a node's data directory as its program sees it, with `{}` for the node's index.
     pub(crate) data_dir: String,
-    /// Where servers ran already: they have addresses of their own, and ours follow `base` without
-    /// gaps.
+    /// The addresses of servers that were already running. If there are any, the run's own
+    /// addresses follow `base` without gaps.
     pub(crate) nodes: Vec<Ipv4Addr>,
 }
 
 impl Site {
-    /// A site on which nothing runs, to ask a system what it would start.
+    /// A placeholder site, for asking a system what it would start.
     #[must_use]
     pub fn planned(kind: HostKind) -> Self {
         Self {
@@ -56,8 +56,8 @@ impl Site {
         }
     }
 
-    /// Nodes are .11 and up, workers start 256 above the base, the witness is .2, the controller
-    /// .1.
+    /// Returns a unit's address. Relative to the base, the controller is .1, the reference store is
+    /// .2, nodes start at .11, and workers start after 256.
     #[must_use]
     pub fn addr(&self, id: UnitId) -> Ipv4Addr {
         let offset = match (id, self.nodes.first()) {

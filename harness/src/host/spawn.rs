@@ -20,7 +20,8 @@ use super::lifeline::Lifeline;
 use super::namespace::NetNs;
 use super::{HostError, RunAs, Unit, UnitId, proc};
 
-/// In the environment of everything that a run starts, so that it can be found again.
+/// An environment variable that is set to the run's id in every process of the run, so that cleanup
+/// can find them.
 pub const RUN_VAR: &str = "FENCEPOST_RUN";
 
 pub(super) struct Launch<'a> {
@@ -31,7 +32,7 @@ pub(super) struct Launch<'a> {
     pub cwd: Option<&'a Path>,
     pub netns: Option<&'a NetNs>,
     pub run_as: RunAs,
-    /// Piped stdin and stdout; otherwise nothing and the log.
+    /// If true, stdin and stdout are pipes. Otherwise stdin is empty and stdout goes to the log.
     pub piped: bool,
     pub log: &'a Path,
 }
@@ -118,7 +119,7 @@ pub(super) fn open_log(path: &Path) -> Result<File, HostError> {
         .map_err(HostError::io(path.display()))
 }
 
-/// What the child does to itself before it becomes the program.
+/// The setup that a child performs between fork and exec.
 struct Inside {
     netns: Option<RawFd>,
     drop_to: Option<super::unprivileged::Drop>,
@@ -140,7 +141,7 @@ impl Inside {
         if let Some(how) = &self.drop_to {
             how.apply()?;
         }
-        // After the last change of credentials, which would reset it.
+        // This must follow the last change of credentials, which would reset it.
         nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
         if nix::unistd::getppid().as_raw() != self.parent {
             return Err(io::Error::other("the harness is gone"));
@@ -151,8 +152,8 @@ impl Inside {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The parent-death signal comes when the *thread* that forked ends, and the runtime's threads come
-/// and go: so one thread, which lives as long as the process, forks for all.
+/// Spawns the command from one dedicated thread that lives as long as the process. The parent-death
+/// signal is sent when the *thread* that forked exits, and the runtime's threads come and go.
 async fn keeper_spawn(mut command: Command) -> io::Result<Child> {
     static KEEPER: OnceLock<mpsc::Sender<Job>> = OnceLock::new();
     let keeper = KEEPER.get_or_init(|| {
@@ -176,7 +177,7 @@ async fn keeper_spawn(mut command: Command) -> io::Result<Child> {
         .map_err(|_| io::Error::other("the thread that starts processes is gone"))?
 }
 
-/// Watches a child: its unit has a pid as long as it runs.
+/// Waits for a child in the background. Its unit has a pid until the child exits.
 pub(super) fn watch_exit(
     unit: &Arc<Unit>,
     mut child: Child,
@@ -195,8 +196,8 @@ pub(super) fn watch_exit(
     exit
 }
 
-/// SIGKILL to the process, its descendants and its session, until none is left.
-/// Answers those that did not go within `within`.
+/// Sends SIGKILL to a process, its descendants and its session until all have exited. Returns the
+/// pids that are still alive after `within`.
 pub(crate) async fn kill_all(root: i32, within: Duration) -> Vec<i32> {
     let end = tokio::time::Instant::now() + within;
     let mut known: Vec<i32> = vec![root];
@@ -216,8 +217,8 @@ pub(crate) async fn kill_all(root: i32, within: Duration) -> Vec<i32> {
     }
 }
 
-/// The program's path: this very binary for `fencepost`, else the first on PATH and in the places
-/// where Debian keeps servers.
+/// Finds a program on PATH, or in the directories where Debian installs servers. `fencepost` always
+/// means the running binary.
 #[must_use]
 pub fn find_program(name: &str) -> Option<PathBuf> {
     if name == "fencepost" {

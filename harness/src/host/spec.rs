@@ -11,36 +11,37 @@ use super::UnitId;
 /// In a server's arguments, a host that runs images replaces this with the image's `WORKDIR`.
 pub(crate) const IMAGE_WORKDIR: &str = "{image-workdir}";
 
-/// One server of a lock service, in words that hold on every host.
+/// Describes one server of a lock service, independently of the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
-    /// Unique in the run; host name and name of the log file: `redis-0`.
+    /// The host name and log file name, such as `redis-0`. It is unique in the run.
     pub name: String,
-    /// What it is to the service: `server`, `sentinel`, …; information for reports and targets.
+    /// The node's role in the service, such as `server` or `sentinel`, for reports and targets.
     pub role: String,
     /// The recipe of its image (see `images`), used by the docker host unless the run names
     /// another.
     pub recipe: String,
-    /// An image that no recipe makes, in its place.
+    /// An image to use instead of the recipe's.
     pub image: Option<OwnImage>,
-    /// Looked up on PATH (local) or in the image (docker). `fencepost` is this very program.
+    /// The program, which is looked up on PATH on the local host, or in the image on Docker.
+    /// `fencepost` means the running binary.
     pub program: String,
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
     /// Written below the data directory before the first start, and again after a wipe.
     pub files: Vec<FileSpec>,
-    /// A command run before each start in the same place, and its success awaited (`initdb`).
-    /// Skipped if `unless` exists below the data directory.
+    /// A command such as `initdb`, which must succeed before each start and runs in the node's
+    /// environment. It is skipped if its `unless` path exists in the data directory.
     pub prepare: Option<Prepare>,
     pub run_as: RunAs,
-    /// Absolute paths without which the program is of no use (a jar): looked for on the local
-    /// host.
+    /// Absolute paths of other files that the program needs, such as a jar. The local host checks
+    /// that they exist.
     pub needs: Vec<String>,
-    /// The size of a tmpfs under the data directory: what a full disk is made of.
+    /// If set, the data directory is on a tmpfs of this size, which the `disk` fault can fill.
     pub tmpfs_bytes: Option<u64>,
-    /// Whether its data is on a disk that faults can make slow, fail and lie.
+    /// Whether the data is on a layered disk, where faults can delay or fail I/O and drop fsyncs.
     pub layered: bool,
-    /// Where clients look for a server that runs elsewhere.
+    /// The port on which clients reach the server, if it is external.
     pub port: Option<u16>,
 }
 
@@ -78,7 +79,7 @@ impl NodeSpec {
         self
     }
 
-    /// Adds `--name` or `--name=value`, in the place of an argument of that name.
+    /// Adds `--name` or `--name=value`, replacing any argument with the same name.
     pub(crate) fn set_flag(&mut self, flag: &str) {
         self.args
             .retain(|arg| arg.split('=').next() != flag.split('=').next());
@@ -97,7 +98,7 @@ impl NodeSpec {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnImage {
-    /// By name and tag; pulled where it is not there.
+    /// An image given by name and tag, which is pulled if necessary.
     Named(String),
     /// Built from Debian packages.
     Packages {
@@ -123,9 +124,9 @@ pub struct Prepare {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunAs {
-    /// As the harness (or the image's root).
+    /// As the same user as the harness, or as root in an image.
     Same,
-    /// Never as root: some servers refuse it.
+    /// As an unprivileged user, for servers that refuse to run as root.
     Unprivileged,
 }
 
@@ -138,7 +139,7 @@ pub enum DataFate {
     Snapshot(String),
 }
 
-/// A worker or the witness.
+/// Describes how to start a worker or the reference store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProcessSpec {
     pub id: UnitId,

@@ -15,8 +15,8 @@ use super::id::UnitId;
 use super::namespace::NetNs;
 use super::register::Born;
 
-/// What a fault needs to know of one started thing. The pid changes with a restart; the
-/// namespace and the address do not.
+/// A node, worker or reference store, as faults need to know it. A restart changes its pid, but not
+/// its namespace or address.
 #[derive(Debug)]
 pub struct Unit {
     id: UnitId,
@@ -27,7 +27,7 @@ pub struct Unit {
     netns_path: Mutex<Option<PathBuf>>,
     data_dir: Option<PathBuf>,
     main: Mutex<Option<Born>>,
-    /// Where it is on another machine: who reaches it, and its pid there while it runs.
+    /// For a unit on another machine, its agent and its pid there while it runs.
     far: Option<(Agent, Mutex<Option<i32>>)>,
 }
 
@@ -65,15 +65,15 @@ impl Unit {
         }
     }
 
-    /// Unless it was started again meanwhile.
+    /// Clears the remote pid, unless the unit has since been restarted with another.
     pub(crate) fn ended_far(&self, pid: i32) {
         if let Some(mut now) = self.far_pid() {
             now.take_if(|now| *now == pid);
         }
     }
 
-    /// As a fault's target, with the port of its service; None while it is down, and of the
-    /// witness.
+    /// Describes the unit as a fault's target, with its service port. Returns `None` if it is down
+    /// or is the reference store.
     #[must_use]
     pub fn proc(&self, port: Option<u16>) -> Option<Proc> {
         let id = match self.id {
@@ -115,15 +115,15 @@ impl Unit {
         self.addr
     }
 
-    /// A path that can be opened and given to `setns`, valid while the host lives even if the
-    /// process is dead. None where namespaces are refused: network faults do not apply then.
+    /// A path that can be opened for `setns`. It stays valid while the host lives, even if the
+    /// process is dead. It is `None` if namespaces were refused, which rules out network faults.
     #[must_use]
     pub fn netns(&self) -> Option<PathBuf> {
         let path = self.netns_path.lock();
         path.clone()
     }
 
-    /// Of a container that is not ours: it is another one after each start.
+    /// Updates the namespace of one of the user's containers, which gets a new one at each start.
     pub(crate) fn set_netns(&self, path: PathBuf) {
         *self.netns_path.lock() = Some(path);
     }
@@ -138,22 +138,22 @@ impl Unit {
         self.data_dir.as_deref()
     }
 
-    /// The main process, by the pid that this machine's `/proc` shows; None while it is down, or
-    /// elsewhere.
+    /// The main process's pid in this machine's `/proc`, or `None` if it is down or on another
+    /// machine.
     #[must_use]
     pub fn pid(&self) -> Option<i32> {
         let main = *self.main.lock();
         main.filter(|m| m.lives()).map(|m| m.pid)
     }
 
-    /// The main process and everything below it now, parents first.
+    /// The pids of the main process and its current descendants, parents first.
     #[must_use]
     pub fn pids(&self) -> Vec<i32> {
         self.pid().map(crate::host::proc::tree).unwrap_or_default()
     }
 }
 
-/// A started worker or witness.
+/// A started worker or reference store.
 #[derive(Debug)]
 pub struct Process {
     pub unit: Arc<Unit>,

@@ -7,19 +7,20 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::isolate::write_id_maps;
 
-/// What a child does after fork; every value is ready, so that it allocates nothing.
+/// How a child drops its privileges after fork. All values are precomputed, so that it need not
+/// allocate.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Drop {
-    /// We are the machine's root: become `nobody`.
+    /// We are the machine's real root, so switch to `nobody`.
     To { uid: u32, gid: u32 },
-    /// We are root in a user namespace only: a further one in which we are an ordinary user.
+    /// We are root only in a user namespace, so enter a nested one as an ordinary user.
     NestedUser { map: &'static str },
 }
 
 /// Debian's `nobody`; it exists on every machine and in every user namespace that maps it.
 pub(super) const NOBODY: u32 = 65534;
 
-/// None where we are no root in the first place.
+/// Chooses how to drop privileges. Returns `None` if we are not root.
 pub(super) fn how() -> Option<Drop> {
     if !nix::unistd::geteuid().is_root() {
         return None;
@@ -43,7 +44,7 @@ pub(super) fn owner() -> Option<(u32, u32)> {
 }
 
 impl Drop {
-    /// Async-signal-safe.
+    /// Drops the privileges. This is async-signal-safe.
     pub(super) fn apply(&self) -> io::Result<()> {
         match *self {
             // SAFETY: plain system calls.

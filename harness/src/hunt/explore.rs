@@ -15,13 +15,13 @@ use rand_chacha::rand_core::SeedableRng;
 use super::vary::{factor, stretched, vary};
 use crate::scenario::{Scenario, Workload, longest};
 
-/// Faults that one plan makes of itself in a run, at most.
+/// The number of firings per run for a plan that would otherwise repeat without limit.
 const MOST: u32 = 8;
 
-/// For so long, in leases, somebody asks for a free lock or gives one back, at most.
+/// The longest time that acquiring a free lock or releasing one is assumed to take, in TTLs.
 const BRIEF: f64 = 0.2;
 
-/// What a fault is to meet: whom, and how far the lease of the lock has gone.
+/// A situation to aim for: the fault, whom it hits, and how much of the lease has elapsed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Aim {
     fault: String,
@@ -29,22 +29,22 @@ struct Aim {
     lease: Lease,
 }
 
-/// How often a fault hit somebody.
+/// How often one fault hit one kind of target.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Met {
-    /// By how far the lease had gone; 0 where it could be and never was.
+    /// The counts by stage of the lease. A stage that is possible but was never hit has 0.
     pub leases: BTreeMap<Lease, u64>,
-    /// Of all these, so often others waited for the lock.
+    /// How many of the hits came while other clients were waiting for the lock.
     pub waited: u64,
-    /// … and so often this other fault was in force.
+    /// How many of the hits came while each other fault was active.
     pub beside: BTreeMap<String, u64>,
 }
 
-/// What runs of one scenario have tried.
+/// Tracks the situations that the runs of one scenario have covered.
 pub(crate) struct Explorer {
     scenario: Scenario,
     tried: BTreeMap<Situation, u64>,
-    /// What was aimed at counts too: what is never met must not be aimed at for ever.
+    /// Counts attempts as well as hits, so that an unreachable situation is not aimed at forever.
     counted: BTreeMap<Aim, u64>,
 }
 
@@ -57,7 +57,7 @@ impl Explorer {
         }
     }
 
-    /// Takes in what a run has tried.
+    /// Records the situations that a run has covered.
     pub(crate) fn learn(&mut self, tried: &[Tried]) {
         for Tried { what, times } in tried {
             let (fault, hit, lease) = (what.fault.clone(), what.hit, what.lease);
@@ -66,8 +66,8 @@ impl Explorer {
         }
     }
 
-    /// The scenario with each of its faults aimed at what was tried least; the rest as [`vary`] has
-    /// it.
+    /// Returns the scenario with each fault aimed at the least covered situation. Everything else
+    /// is varied by [`vary`].
     pub(crate) fn vary(&mut self, seed: u64) -> Scenario {
         let s = &self.scenario;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -76,7 +76,7 @@ impl Explorer {
         for plan in &s.faults {
             let mut start = first(plan, s);
             for nth in 0..times(plan) {
-                // One that cannot come any more would be missed.
+                // A fault scheduled after the end of the load would be reported as missing.
                 if nth > 0 && start + s.ttl() > longest(&s.load.duration, s.ttl()) {
                     break;
                 }
@@ -91,7 +91,7 @@ impl Explorer {
         varied
     }
 
-    /// What was tried, and what could have been, by the fault and whom it hit.
+    /// The coverage so far, including possible situations that were never hit, by fault and target.
     pub(crate) fn met(&self) -> BTreeMap<(String, Hit), Met> {
         let mut all: BTreeMap<(String, Hit), Met> = BTreeMap::new();
         for choice in self.scenario.faults.iter().flat_map(choices) {
@@ -111,8 +111,8 @@ impl Explorer {
         all
     }
 
-    /// First the fault that was tried least; then whom it hit least, of a lock that is held or
-    /// free; then the rarest moment.
+    /// Picks the least covered aim. It compares first by fault, then by target and whether the lock
+    /// is free, and then by stage of the lease.
     fn choose(&self, plan: &Plan, rng: &mut ChaCha8Rng) -> (Aim, Choice) {
         let mut all = Vec::new();
         for choice in choices(plan) {
@@ -140,7 +140,7 @@ impl Explorer {
     }
 }
 
-/// What a plan may install, each with whom it hits.
+/// The faults that a plan may install, each with its targets.
 fn choices(plan: &Plan) -> Vec<Choice> {
     let own = plan.fault.iter().map(|fault| Choice {
         fault: fault.clone(),
@@ -151,8 +151,8 @@ fn choices(plan: &Plan) -> Vec<Choice> {
     own.chain(plan.mix.iter().cloned()).collect()
 }
 
-/// What a fault with these targets can be aimed at. That somebody goes on past a lease takes
-/// another fault, and whoever has nothing to do with a lock is hit often enough by chance.
+/// The situations at which a fault with these targets can be aimed. An expired lease is omitted
+/// because it needs a second fault, and uninvolved clients because chance hits them often enough.
 fn situations(targets: &Targets, s: &Scenario) -> Vec<(Hit, Lease)> {
     use Lease::{First, Fourth, Free, Second, Third};
     let quarters = [First, Second, Third, Fourth];
@@ -161,7 +161,7 @@ fn situations(targets: &Targets, s: &Scenario) -> Vec<(Hit, Lease)> {
     if targets.0.iter().all(Target::is_node) {
         return at(Hit::Server, &any);
     }
-    // Whoever gives a lock back has just written under it.
+    // A release is triggered by the write that precedes it, so the workload must have writes.
     let releasing = match s.load.workload {
         Workload::Lock => &[][..],
         _ => &[First],
@@ -191,14 +191,14 @@ fn lasts(plan: &Plan, s: &Scenario) -> Duration {
     long.map_or(Duration::ZERO, |span| longest(span, s.ttl()))
 }
 
-/// How long it is from one of its faults to the next.
+/// The time between two of a plan's faults.
 fn calm(plan: &Plan, s: &Scenario) -> Duration {
     let calm = plan.calm.as_ref();
     calm.map_or(s.ttl() / 2, |span| longest(span, s.ttl()))
 }
 
-/// A fault of a plan as a plan of its own, which an event sets off, from `start` on, where it can
-/// meet its aim.
+/// Builds a plan for one firing of a fault. It is triggered, from `start` on, by the event that
+/// leads to the situation `aim`.
 fn aimed(
     s: &Scenario,
     plan: &Plan,
@@ -225,7 +225,7 @@ fn aimed(
         (Hit::Server, None) => (CueKind::Release, choice.target),
         (Hit::Server, _) => (CueKind::Grant, choice.target),
         (Hit::Releasing, _) => (CueKind::Write, whoever(Target::Trigger)),
-        // Whoever waits for such a lock takes it as soon as it is free.
+        // A contended lock goes to a waiter as soon as it is released.
         (Hit::Asking, None) if contended => (CueKind::Release, whoever(Target::Waiter)),
         (Hit::Asking, None) => (CueKind::Acquire, whoever(Target::Trigger)),
         (Hit::Asking, _) => (CueKind::Grant, whoever(Target::Waiter)),
@@ -234,8 +234,8 @@ fn aimed(
     let between = |a: f64, b: f64| Span::Between(Span::Ttl(a).into(), Span::Ttl(b).into());
     let after = match (gone, event) {
         (Some(gone), CueKind::Grant) => between(gone, gone + 0.25),
-        // What an event begins may take less than a millisecond, or a part of the lease: each scale
-        // is as likely.
+        // The operation may take under a millisecond or part of the lease, so draw the delay
+        // log-uniformly.
         _ => Span::Ttl((BRIEF * 10f64.powf(rng.random_range(-3.0..0.0)) * 1e4).round() / 1e4),
     };
     Plan {
@@ -327,8 +327,8 @@ mix = [{ fault = "pause", target = "workers" }, { fault = "pause", target = "all
             let mut explorer = Explorer::new(&s);
             let possible = s.faults.iter().flat_map(choices);
             let possible = possible.flat_map(|c| situations(&c.target, &s));
-            // As often as makes every other target, and every other moment of this one, more
-            // frequent.
+            // Cover every other target, and every other stage for this target, more often than the
+            // expected aim.
             for (other, at) in possible.filter(|one| *one != (hit, lease)) {
                 let alike = other == hit && (at == Lease::Free) == (lease == Lease::Free);
                 explorer.learn(&[tried(other, at, if alike { 1 } else { 9 })]);
@@ -353,7 +353,7 @@ mix = [{ fault = "pause", target = "workers" }, { fault = "pause", target = "all
             let event = varied.faults[0].on.as_ref().unwrap().event;
             *events.entry(event).or_insert(0) += 1;
         }
-        // Of six kinds of aims, each five times.
+        // There are six kinds of aim, and each is chosen five times.
         let wanted = [
             (CueKind::Grant, 15),
             (CueKind::Write, 5),

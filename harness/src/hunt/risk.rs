@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use crate::scenario::{Scenario, ScenarioError, parse};
 
-/// One place on the map.
+/// One cell of the risk map.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Place {
     pub ttl: Duration,
     pub pause: Duration,
-    /// How often each of the two clients asks for the lock, a second.
+    /// How many times per second each of the two clients requests the lock.
     pub rate: f64,
 }
 
 impl Place {
-    /// The scenario that stops the holder `times` times. The store checks no fences, so that each
-    /// stale write is seen.
+    /// Builds the scenario that pauses the holder `times` times. The store ignores fencing tokens,
+    /// so that every stale write is observed.
     ///
     /// # Errors
-    /// When the numbers make no scenario.
+    /// If the values do not make a valid scenario.
     pub(crate) fn scenario(self, times: u32) -> Result<Scenario, ScenarioError> {
         let Place { ttl, pause, rate } = self;
         let (ttl, stop) = (ttl.as_millis(), pause.as_millis());
@@ -58,7 +58,7 @@ freed-in-time = "any"
         parse("risk", &text)
     }
 
-    /// `ttl 1s, pause 2s, 5/s`, as a file's name has it.
+    /// A name for use in files, such as `ttl1000-pause2000-rate5`.
     pub(crate) fn name(self) -> String {
         let Place { ttl, pause, rate } = self;
         format!(

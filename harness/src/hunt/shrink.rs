@@ -9,15 +9,15 @@ use fencepost_nemesis::schedule::{Plan, Span};
 
 use crate::scenario::{Scenario, longest};
 
-/// What makes a scenario hard to follow.
+/// The measures of a scenario's size, which shrinking reduces.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Size {
     pub faults: usize,
     pub workers: u32,
-    /// Callers of all workers.
+    /// The total number of clients across all workers.
     pub clients: u32,
     pub locks: u32,
-    /// Cycles that the load asks for.
+    /// The number of lock cycles that the load requests.
     pub cycles: u64,
 }
 
@@ -51,15 +51,15 @@ impl fmt::Display for Size {
     }
 }
 
-/// A scenario with less in it than before, and what was left out.
+/// A reduced scenario, and a description of the reduction.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Smaller {
     pub what: String,
     pub scenario: Scenario,
 }
 
-/// Every scenario that is one step smaller. What makes the runs of the next steps short comes
-/// first, then what a reader has to follow.
+/// Returns every scenario that is one step smaller. Steps that shorten later runs come first,
+/// followed by those that only simplify the trace.
 pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
     let mut all = Vec::new();
     let mut step = |what: String, change: &dyn Fn(&mut Scenario)| {
@@ -91,7 +91,7 @@ pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
         format!("{} per worker", plural(clients.into(), "client")),
         &|s| s.clients = clients,
     );
-    // A story has a client on each of its workers.
+    // A `[story]` needs one worker for its holder and one for each rival.
     let least = match s.story.lock.is_empty() {
         true => 1,
         false => s.story.rivals + 1,
@@ -140,7 +140,7 @@ fn told(at: usize, plan: &Plan) -> String {
     format!("fault {} ({name})", at + 1)
 }
 
-/// Half as long, or `least`; as it was where that is no less.
+/// Halves a duration, but not below `least`. A duration that is already that short is unchanged.
 fn halved(span: &Span, ttl: Duration, least: Duration) -> Span {
     let now = longest(span, ttl);
     match now > least {

@@ -14,10 +14,10 @@ use rand_chacha::rand_core::SeedableRng;
 
 use crate::scenario::Scenario;
 
-/// Times are drawn from a quarter of what they were to four times as much.
+/// Durations are scaled by a random factor between 1/4 and 4.
 const FACTOR: f64 = 4.0;
 
-/// Words that may stand for each other.
+/// Groups of targets that may be substituted for each other.
 const NODES: [Target; 6] = [
     Target::One,
     Target::Minority,
@@ -28,20 +28,18 @@ const NODES: [Target; 6] = [
 ];
 const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
-/// What no lease can prevent: a fault that lasts longer, or comes at another moment, may well show
-/// it.
+/// Violations that no lease can prevent. A longer or differently timed fault may cause them.
 const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
-/// The damage of that where the store checks no fence.
+/// The consequences of those violations if the store ignores fencing tokens.
 const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
-/// The same scenario with faults at other times, on others, for other lengths. A seed gives one
-/// answer. What was demanded of the faults as they were written, and of nothing else, is demanded
-/// no more.
+/// Returns the scenario with different fault times, targets and durations, determined by `seed`.
+/// Requirements that hold only for the faults as written are waived.
 pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut varied = s.clone();
     for plan in &mut varied.faults {
-        // Others are hit, who may be too many to do without.
+        // The new targets may be too many for the service to stay available.
         plan.serves = None;
         times(plan, &mut rng);
         whom(&mut plan.target, &mut rng);
@@ -56,7 +54,7 @@ pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     ] {
         *span = stretched(span, factor(&mut rng));
     }
-    // The whole would hold the limits against it.
+    // Split the parent check into its classes, since it would also count the waived `limit` class.
     if let Some(wanted) = varied.expect.remove(checks::DOUBLE_HOLDER) {
         for class in [checks::DOUBLE_HOLDER_SERVICE, checks::DOUBLE_HOLDER_CLIENT] {
             varied.expect.entry(class.into()).or_insert(wanted);
@@ -87,7 +85,7 @@ fn times(plan: &mut Plan, rng: &mut ChaCha8Rng) {
     }
 }
 
-/// Half of the time somebody else of the same kind is hit.
+/// Replaces each target with a random one of the same kind, with probability 1/2.
 fn whom(targets: &mut Targets, rng: &mut ChaCha8Rng) {
     for target in &mut targets.0 {
         let alike = [&NODES[..], &WORKERS]
@@ -104,7 +102,7 @@ fn whom(targets: &mut Targets, rng: &mut ChaCha8Rng) {
 
 pub(super) fn stretched(span: &Span, by: f64) -> Span {
     match span {
-        // Whole microseconds, as they are written.
+        // Round to whole microseconds, the precision of scenario files.
         Span::Fixed(d) => Span::Fixed(Duration::from_micros((d.as_micros() as f64 * by) as u64)),
         Span::Ttl(n) => Span::Ttl((n * by * 1000.0).round() / 1000.0),
         Span::Between(a, b) => Span::Between(stretched(a, by).into(), stretched(b, by).into()),
@@ -132,7 +130,7 @@ mod tests {
                     "{name}"
                 );
                 assert!(s.faults.is_empty() || varied.faults != s.faults);
-                // A broken service stays a finding.
+                // Violations by the service itself are not waived.
                 let whole = s.expect.get("double-holder");
                 let service = s.expect.get("double-holder.service").or(whole);
                 assert_eq!(

@@ -9,7 +9,7 @@ use crate::host::spawn::find_program;
 use crate::scenario::{self, Scenario};
 use crate::system::{Requirement, Which, requirements};
 
-/// Programs that are there wherever the controls can run at all.
+/// Programs that are always available if the self-test can run at all.
 const BROUGHT: [&str; 2] = ["fencepost", "python3"];
 
 /// What `fencepost doctor` found.
@@ -21,7 +21,7 @@ impl Machine {
         Machine(doctor::examine().await)
     }
 
-    /// One that lacks nothing, for tests.
+    /// A machine that lacks nothing, for tests.
     #[cfg(test)]
     pub(super) fn able() -> Self {
         Machine::default()
@@ -33,7 +33,7 @@ impl Machine {
         programs.is_ok_and(|all| all.iter().all(|r| BROUGHT.contains(&&*r.program)))
     }
 
-    /// Why the run cannot be made here.
+    /// Returns what this machine lacks for the run, if anything.
     pub(super) fn lacks(&self, run: &Planned) -> Option<String> {
         if self.0.is_empty() {
             return None;

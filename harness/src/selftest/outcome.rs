@@ -12,30 +12,30 @@ use serde::Serialize;
 use super::plan::Line;
 use crate::batch::{self, folder};
 
-/// One line of the record.
+/// One row of the self-test's results.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub ids: Vec<String>,
     pub name: String,
     pub mistake: String,
-    /// Who makes it, and on which service.
+    /// Which client or service has the bug.
     pub by: String,
-    /// As which checks it must be flagged; none: nothing may be.
+    /// The checks that must be violated. If empty, no check may be violated.
     pub flagged: Vec<String>,
     pub state: State,
     /// What went wrong, or why it could not be run.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// In how many of the runs with the mistake it was flagged, and of how many.
+    /// The number of buggy runs in which the bug was detected, out of `runs`.
     pub caught: u64,
     pub runs: u64,
-    /// In how many of the runs without it nothing was, and of how many.
+    /// The number of correct runs that passed, out of `twins`.
     pub clean: u64,
     pub twins: u64,
-    /// The folders of both kinds of runs.
+    /// The folders of the runs with and without the bug.
     pub with: Vec<String>,
     pub without: Vec<String>,
-    /// How soon, the median of all seeds; of several checks that of the first.
+    /// The median time to detection over all seeds. With several checks, this is for the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<Found>,
 }
@@ -45,25 +45,25 @@ pub(crate) struct Row {
 pub(crate) enum State {
     Proven,
     Failed,
-    /// Not on this machine.
+    /// The case cannot run on this machine.
     Skipped,
 }
 
-/// From a run's first operation to the event that settled the finding.
+/// The time from a run's first operation to the event that proved the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Found {
     pub seconds: f64,
-    /// Begun until then.
+    /// The number of operations invoked until then.
     pub operations: u64,
 }
 
-/// The rows of all lines, whose runs are folders of `dir`.
+/// Builds one row for each line of the plan. The runs are folders in `dir`.
 pub(crate) fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> {
     lines.iter().map(|line| row(line, runs, dir)).collect()
 }
 
-/// That of the runs; but a run is as expected also where the check that a control demands did not
-/// apply.
+/// The exit code of the runs, unless that is 0 and a case failed. That happens if a required check
+/// did not apply, which a run counts as expected.
 pub(crate) fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
     match of_runs {
         exit::OK if rows.iter().any(|row| row.state == State::Failed) => exit::NOT_SEEN,
@@ -76,7 +76,7 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
         let came = names
             .iter()
             .filter_map(|name| runs.iter().find(|r| r.planned.run == *name));
-        // A scenario demands nothing of a check that does not apply: a control does.
+        // A scenario waives a check that does not apply, but a self-test case still requires it.
         let is_flagged = |r: &batch::Row, c: &String| r.checks.get(c) == Some(&Verdict::Violated);
         let (fine, other): (Vec<_>, Vec<_>) = came.partition(|r| {
             r.outcome == Came::Judged(Outcome::AsExpected)
@@ -124,15 +124,15 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
     }
 }
 
-/// When a check's evidence was complete; `None` where it was not violated or the folder cannot be
-/// read.
+/// Finds when a check's evidence was complete. Returns `None` if the check was not violated or the
+/// folder cannot be read.
 fn found(run: &Path, check: &str) -> Option<Found> {
     let test = Results::read(run).ok();
     let case = test.and_then(|results| batch::test::only_case(&results, run));
     let run = case.as_deref().unwrap_or(run);
     let verdict = folder::verdict(run).ok()?;
     let result = verdict.checks.get(check)?;
-    // What only the store's log shows is known when the run is over.
+    // A violation that shows only in the store's log counts as found at the end of the run.
     let last = result.evidence.last().copied().unwrap_or(u64::MAX);
     if result.verdict != Verdict::Violated {
         return None;
@@ -202,7 +202,7 @@ mod tests {
         let accused = state(good, Outcome::Violated);
         assert_eq!(accused.0, State::Failed);
         assert!(accused.1.starts_with("without: violated"), "{accused:?}");
-        // The check did not apply, and nothing was demanded of it.
+        // The check did not apply, so the run itself did not require it.
         let mut silent = run("with", good);
         silent.checks.clear();
         let row = &rows(

@@ -13,16 +13,16 @@ use crate::batch::{self, Planned, named};
 use crate::scenario;
 use crate::system::Params;
 
-/// The real servers for which `store.py` stands in.
+/// The system file for the real server that `store.py` imitates.
 const REAL: &str = "redis-server";
 const STORE: &str = "store";
 
-/// Which controls are wanted, and how.
+/// The options that select the self-test cases and say how to run them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wish {
-    /// Only what needs nothing installed but Python.
+    /// Select only the cases that need nothing installed except Python.
     pub quick: bool,
-    /// By an id or a name; all where none is given.
+    /// The ids or names of the cases to run. Empty means all.
     pub only: Vec<String>,
     /// `local` or `docker`.
     pub on: String,
@@ -30,34 +30,35 @@ pub(crate) struct Wish {
     pub seeds: u64,
 }
 
-/// A control by one of its ways, and the runs that show it: one a seed.
+/// One way of running one self-test case, with its runs for each seed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Line {
     pub ids: Vec<String>,
     pub name: String,
     pub mistake: String,
-    /// Who makes the mistake, and on which service.
+    /// Which client or service has the bug.
     pub by: String,
     pub flagged: Vec<String>,
     pub never: Vec<String>,
-    /// Folders of the runs with the mistake, and of those without.
+    /// The folders of the runs with and without the bug.
     pub with: Vec<String>,
     pub without: Vec<String>,
-    /// Why it cannot be shown on this machine.
+    /// Why the case cannot run on this machine.
     pub lacks: Option<String>,
 }
 
-/// All lines, and every run of theirs once: controls of one scenario share their twin.
+/// All lines and their distinct runs. Cases with the same scenario share the run of the correct
+/// version.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub lines: Vec<Line>,
     pub runs: Vec<Planned>,
 }
 
-/// Plans what is wanted, with the files of the controls in `dir`.
+/// Plans the selected cases, whose files are in `dir`.
 ///
 /// # Errors
-/// A word that names no control, or a scenario that cannot be read.
+/// If a name matches no case, or a scenario cannot be read.
 pub(crate) fn plan(
     controls: &[Control],
     wish: &Wish,
@@ -131,7 +132,8 @@ fn add(
         if wish.quick && !machine.brings(&run) {
             return Ok(());
         }
-        // The twin may be on another service than the mistake.
+        // Describe the first run, because the correct version may use a different service than the
+        // bug.
         if line.by.is_empty() {
             let system = run.system.replace(&path(REAL), REAL);
             line.by = by(way, &system.replace(&path(STORE), STORE));
@@ -157,7 +159,7 @@ fn add(
     Ok(())
 }
 
-/// Adds a run unless the plan has it already. Returns its name until all runs are known.
+/// Adds a run unless the plan already has it. Returns a temporary key, which `name` later replaces.
 fn add_run(plan: &mut Plan, run: Planned) -> String {
     let key = format!("{}\n{}", run.command().join("\n"), run.seed);
     if !plan.runs.iter().any(|r| r.run == key) {
@@ -194,7 +196,7 @@ fn with_client(
     if let Some(system) = &way.system {
         run.system.clone_from(system);
     }
-    // What is described by a table of ours is a program of this machine.
+    // The self-test's own system files describe programs that run on this machine.
     let here = way.system.is_none() && matches!(way.by, By::Python | By::Service);
     run.host = Some(if here {
         "local".into()
@@ -239,8 +241,8 @@ fn with_client(
     run
 }
 
-/// The same run on the servers that a file describes, with the scenario's parameters, which another
-/// system would drop.
+/// Moves a run to the servers that a system file describes. The scenario's parameters are passed
+/// explicitly, because changing the system would drop them.
 fn elsewhere(run: &Planned, params: &Params, system: String, wish: &Wish) -> Planned {
     let kept = params.iter().map(|(name, value)| format!("{name}={value}"));
     Planned {
@@ -259,7 +261,7 @@ fn by(way: &Way, system: &str) -> String {
     }
 }
 
-/// Gives the runs their names, and tells them to the lines.
+/// Gives the runs their final names, and replaces the temporary keys in the lines.
 fn name(plan: &mut Plan) {
     let keys: Vec<String> = plan.runs.iter().map(|r| r.run.clone()).collect();
     plan.runs = named(std::mem::take(&mut plan.runs));

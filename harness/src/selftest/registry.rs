@@ -16,19 +16,20 @@ const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/controls.rs")
 
 const LIST: &str = "controls.toml";
 
-/// A mistake that real locks had; or, where it is flagged as nothing, what looks like one and is
-/// right.
+/// A self-test case: a bug that real locks have had. If `flagged` is empty, it is correct behaviour
+/// that only looks like a bug.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Control {
-    /// Its rows in the list of known bugs.
+    /// The case's ids in the list of known bugs.
     pub ids: Vec<String>,
     pub name: String,
     pub mistake: String,
     /// Checks that must be violated.
     #[serde(default)]
     pub flagged: Vec<String>,
-    /// Checks that must not be, although the mistake is made; others may be, as its consequences.
+    /// Checks that must not be violated despite the bug. Unlisted checks may be violated as a side
+    /// effect.
     #[serde(default)]
     pub never: Vec<String>,
     pub ways: Vec<Way>,
@@ -39,18 +40,19 @@ pub(crate) struct Control {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Way {
     pub by: By,
-    /// Of `scenarios/controls/`, or a built-in one. It is empty if `cases` is given.
+    /// A scenario in `scenarios/controls/`, or a built-in one. It is empty if `cases` is given.
     #[serde(default)]
     pub scenario: String,
     /// The case that the bug must fail, and the case that the correct client must pass. They
     /// differ if the two clients send different requests.
     pub cases: Option<[String; 2]>,
-    /// Instead of the scenario's own.
+    /// A system to use instead of the scenario's own.
     pub system: Option<String>,
-    /// What only the run with the mistake is told.
+    /// Parameters that only the buggy run gets.
     #[serde(default)]
     pub params: Params,
-    /// The correct one beside it: a client of `mistakes.py`, or the scenario without the mistake.
+    /// The correct version to compare with: a client in `mistakes.py`, or the scenario without the
+    /// bug.
     pub twin: Option<String>,
 }
 
@@ -63,7 +65,7 @@ pub(crate) enum By {
     Ours,
     /// The lock service `store.py`.
     Service,
-    /// What the scenario consists of.
+    /// The bug is in the scenario's own setup.
     Scenario,
 }
 
@@ -73,10 +75,10 @@ struct List {
     control: Vec<Control>,
 }
 
-/// Every control, in the order of the file.
+/// Parses all self-test cases, in file order.
 ///
 /// # Errors
-/// Never in a program whose tests passed.
+/// If the embedded file is invalid, which the tests rule out.
 pub(crate) fn controls() -> Result<Vec<Control>, Refusal> {
     let text = file(LIST).unwrap_or_default();
     refusal::read::<List>(&format!("scenarios/controls/{LIST}"), text).map(|list| list.control)
@@ -87,14 +89,15 @@ fn file(name: &str) -> Option<&'static str> {
     found.map(|(_, text)| *text)
 }
 
-/// The scenario that a way names, and whether it is one of the controls' own.
+/// Returns the text of the named scenario, and whether it is from `scenarios/controls/`.
 pub(super) fn scenario(name: &str) -> Option<(&'static str, bool)> {
     let own = file(&format!("{name}.toml")).map(|text| (text, true));
     own.or_else(|| builtin(name).map(|text| (text, false)))
 }
 
 impl Control {
-    /// Name of the scenario in which it must be flagged, by the way of this number.
+    /// The name of the generated scenario in which the bug must be detected, for the way with this
+    /// index.
     pub(super) fn file(&self, way: usize) -> String {
         match way {
             0 => format!("flags-{}", self.name),
@@ -102,8 +105,8 @@ impl Control {
         }
     }
 
-    /// The way's scenario with other expectations: what the mistake is flagged as is violated, what
-    /// it must not be is not.
+    /// Rewrites a scenario's `[expect]` table to require the violations in `flagged` and forbid
+    /// those in `never`.
     fn demanding(&self, text: &str) -> String {
         let (head, _) = text.split_once("\n[expect]").unwrap_or((text, ""));
         let mut out = format!("{head}\n[expect]\n");
@@ -120,11 +123,11 @@ impl Control {
     }
 }
 
-/// Writes every file of the controls into a directory, with the scenarios in which mistakes must be
-/// flagged.
+/// Writes the self-test's files into a directory, including the generated scenarios in which bugs
+/// must be detected.
 ///
 /// # Errors
-/// What could not be written.
+/// If a file cannot be written.
 pub(crate) fn write_files(dir: &Path, controls: &[Control]) -> Result<(), String> {
     let write = |name: &str, text: &str| {
         let path = dir.join(name);
@@ -209,7 +212,7 @@ mod tests {
         }
     }
 
-    /// A check that fell silent would turn some control red.
+    /// If a check stopped reporting violations, some self-test case would fail.
     #[test]
     fn every_check_has_a_control_that_it_must_flag() {
         let all = controls().unwrap();
@@ -219,7 +222,7 @@ mod tests {
         }
     }
 
-    /// The file lists what it can do by its decorators.
+    /// The bugs in `mistakes.py` are found by their `@mistake` decorators.
     #[test]
     fn every_mistake_in_python_is_a_control() {
         let text = file("mistakes.py").unwrap();

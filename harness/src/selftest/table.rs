@@ -30,7 +30,7 @@ pub(crate) fn text(rows: &[Row]) -> String {
     text + &tally(rows)
 }
 
-/// How many came out how.
+/// Summarises how many cases passed and how many were skipped.
 pub(crate) fn tally(rows: &[Row]) -> String {
     let count = |state| rows.iter().filter(|r| r.state == state).count();
     let (proven, failed, skipped) = (
@@ -45,7 +45,7 @@ pub(crate) fn tally(rows: &[Row]) -> String {
     text
 }
 
-/// The table with what it rests on: the command, the day, the program.
+/// Formats the results as Markdown, headed by the command and the date.
 pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
     let mut text = format!("`{}`, {day}: {}.\n\n", command, tally(rows));
     text += "| case | bug | in | reported as | after | found | correct version passed |\n|---|---|---|---|---|---|---|\n";
@@ -63,10 +63,10 @@ pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
     text
 }
 
-/// The same as HTML, with a link to the report of every run.
+/// Formats the results as HTML, with a link to each run's report.
 ///
 /// # Errors
-/// When the template cannot be filled in.
+/// If the template cannot be rendered.
 pub(crate) fn page(rows: &[Row], command: &str, day: &str) -> Result<String, ReportError> {
     let control = |row: &Row| {
         let [_, _, by, flagged, after, caught, clean] = cells(row);

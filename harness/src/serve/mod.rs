@@ -25,20 +25,20 @@ use self::shelf::Shelf;
 
 /// Bytes of a file that are read at a time.
 const PIECE: usize = 1 << 16;
-/// Runs beside each other, at most.
+/// The maximum number of runs in one comparison.
 const BESIDE: usize = 8;
 
-/// A store that is served from now on.
+/// A web server that is bound to its address and ready to serve a folder.
 pub(crate) struct Serving {
     listener: TcpListener,
     app: Router,
 }
 
 impl Serving {
-    /// Listens for readers of this folder.
+    /// Binds the server for this folder.
     ///
     /// # Errors
-    /// When there is no such folder, or the address cannot be had.
+    /// If the folder does not exist, or the address cannot be bound.
     pub(crate) async fn open(folder: &Path, addr: SocketAddr) -> Result<Serving, String> {
         let shelf = Shelf::open(folder)?;
         let listener = TcpListener::bind(addr).await;
@@ -54,18 +54,18 @@ impl Serving {
         Ok(Serving { listener, app })
     }
 
-    /// Where it listens.
+    /// The address on which the server listens.
     ///
     /// # Errors
-    /// When the system does not tell.
+    /// If the operating system cannot report it.
     pub(crate) fn addr(&self) -> std::io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
-    /// Answers until `end` is ready.
+    /// Serves requests until `end` completes.
     ///
     /// # Errors
-    /// When the system ends it.
+    /// If the listener fails.
     pub(crate) async fn until(
         self,
         end: impl Future<Output = ()> + Send + 'static,
@@ -76,7 +76,7 @@ impl Serving {
     }
 }
 
-/// A page of somebody else's whose name leads to this machine has no business here.
+/// Rejects foreign `Host` headers on a loopback address, which defends against DNS rebinding.
 async fn only_by_address(State(ip): State<IpAddr>, request: Request, next: Next) -> Response {
     let host = request
         .headers()
@@ -121,7 +121,7 @@ fn absent() -> (StatusCode, String) {
     (StatusCode::NOT_FOUND, "no such run or file here\n".into())
 }
 
-/// Reads files away from the threads that answer.
+/// Runs blocking file I/O outside the threads that handle requests.
 async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, (StatusCode, String)> + Send + 'static,
 ) -> Result<T, (StatusCode, String)> {
@@ -163,7 +163,8 @@ async fn file(State(shelf): State<Arc<Shelf>>, Asked(path): Asked<String>) -> An
     Ok(([(header::CONTENT_TYPE, kind)], flow(file)).into_response())
 }
 
-/// Only pages that this program writes are pages; what else is in a folder is shown as it is.
+/// The content type of a file. Only Fencepost's own pages are served as HTML, and other files as
+/// plain text or bytes.
 fn kind(path: &Path) -> &'static str {
     match path
         .file_name()
@@ -196,7 +197,7 @@ async fn zip(State(shelf): State<Arc<Shelf>>, Asked(path): Asked<String>) -> Ans
     Ok((headers, flow(tokio::fs::File::from_std(packed))).into_response())
 }
 
-/// A file from where it stands, piece by piece.
+/// Streams a file in chunks from its current position.
 fn flow(file: tokio::fs::File) -> Body {
     Body::from_stream(futures_util::stream::try_unfold(
         file,
@@ -209,7 +210,7 @@ fn flow(file: tokio::fs::File) -> Body {
     ))
 }
 
-/// The values of a name in the query of an address, as a form sends them.
+/// Returns the values of a parameter in a form-encoded query string.
 fn asked(query: Option<&str>, name: &str) -> Vec<String> {
     let pairs = form_urlencoded::parse(query.unwrap_or_default().as_bytes());
     let named = pairs.filter(|(n, _)| n == name);

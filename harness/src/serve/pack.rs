@@ -8,10 +8,10 @@ use walkdir::WalkDir;
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
-/// The folder, packed into a file without a name that stands at its beginning. Links are left out.
+/// Zips the folder into an anonymous temporary file, rewound to its start. Symlinks are omitted.
 ///
 /// # Errors
-/// When something cannot be read, or there is no room.
+/// If a file cannot be read, or the disk is full.
 pub(crate) fn folder(dir: &Path) -> io::Result<File> {
     let name = dir
         .file_name()

@@ -11,18 +11,20 @@ use serde_json::Value;
 
 use crate::batch::{Row, folder};
 
-/// Runs that are listed, and how deep they may lie: a gate's runs are in its folder.
+/// Limits on the number of listed runs and on their depth. A gate's runs are nested in its folder.
 const MOST: usize = 5_000;
 const DEPTH: usize = 4;
 
 pub(crate) struct Shelf {
-    /// Without links in it.
+    /// The canonical path of the served folder.
     root: PathBuf,
 }
 
 impl Shelf {
+    /// Opens the folder to serve.
+    ///
     /// # Errors
-    /// When there is no such folder.
+    /// If the folder does not exist.
     pub(crate) fn open(folder: &Path) -> Result<Shelf, String> {
         let root = folder
             .canonicalize()
@@ -36,7 +38,8 @@ impl Shelf {
         }
     }
 
-    /// What a path leads to, if that lies in here: no way up, nothing hidden, no link out.
+    /// Resolves a request path. Rejects `..`, hidden files, and symlinks that lead out of the
+    /// folder.
     fn inside(&self, path: &str) -> Option<PathBuf> {
         let mut way = self.root.clone();
         for part in Path::new(path).components() {
@@ -60,10 +63,10 @@ impl Shelf {
             .filter(|found| found.join("run.json").is_file())
     }
 
-    /// The page of all runs that fit these words, the newest first.
+    /// Renders the list of runs that match these search words, newest first.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// If the page cannot be rendered.
     pub(crate) fn list(&self, words: &str) -> Result<String, String> {
         let mut found = Found::default();
         found.look(&self.root, "", 0);
@@ -81,10 +84,10 @@ impl Shelf {
         .map_err(|e| e.to_string())
     }
 
-    /// Runs beside each other.
+    /// Renders a side-by-side comparison of runs.
     ///
     /// # Errors
-    /// When one cannot be read.
+    /// If a run cannot be read.
     pub(crate) fn compare(&self, runs: &[(String, PathBuf)]) -> Result<String, String> {
         let rows: Result<Vec<Row>, String> =
             runs.iter().map(|(_, dir)| folder::alone(dir)).collect();
@@ -123,13 +126,14 @@ impl Shelf {
 struct Found {
     runs: Vec<Listed>,
     violations: Violations,
-    /// Pages about many runs.
+    /// The paths of pages that summarise many runs.
     pages: Vec<String>,
     more: bool,
 }
 
 impl Found {
-    /// Links are not followed: `latest` is one of the runs beside it.
+    /// Searches a directory for runs. Symlinks are skipped, because `latest` only points to a
+    /// sibling run.
     fn look(&mut self, dir: &Path, path: &str, depth: usize) {
         if dir.join("run.json").is_file() {
             if self.runs.len() < MOST {
@@ -156,7 +160,7 @@ impl Found {
             return;
         }
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            // What has no name in text has none in an address.
+            // A name that is not UTF-8 cannot be used in a URL.
             let Ok(name) = entry.file_name().into_string() else {
                 continue;
             };

@@ -8,7 +8,7 @@ use std::os::unix::fs::symlink;
 
 use super::*;
 
-/// A store with one run, a secret beside it, and links that lead there.
+/// Creates a folder with one run, a secret file outside it, and symlinks to the secret.
 fn store() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let run = dir.path().join("runs/gate/redis-1");
@@ -41,7 +41,7 @@ fn store() -> tempfile::TempDir {
     dir
 }
 
-/// Status, headers and body of the answer to one request.
+/// Sends one request, and returns the response's status, headers and body.
 fn ask(addr: SocketAddr, path: &str, host: &str) -> (u16, String, Vec<u8>) {
     let mut to = TcpStream::connect(addr).unwrap();
     write!(
@@ -159,7 +159,7 @@ async fn a_run_comes_as_a_zip_that_unpacks_to_itself() {
     served(|addr| {
         let (code, head, body) = ask(addr, "/zip/gate/redis-1", "[::1]:80");
         assert!(code == 200 && head.contains("gate-redis-1.zip"), "{head}");
-        // Sent in pieces: each after its length.
+        // The body is chunked, so a length precedes the data.
         let begin = body.windows(2).position(|w| w == b"PK").unwrap();
         assert!(begin < 8);
         let names = ["redis-1/run.json", "redis-1/logs/a b.log"];

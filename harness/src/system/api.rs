@@ -44,45 +44,47 @@ fn not_ready(within: &Duration) -> String {
 pub trait System: Send + Sync {
     fn facts(&self) -> Facts;
 
-    /// Its servers, in order: `node:0`, `node:1`, … Pure: called before anything runs.
+    /// Describes the servers, in order from `node:0`. This is called before anything runs, and must
+    /// have no side effects.
     fn nodes(&self, site: &Site) -> Vec<NodeSpec>;
 
-    /// Where its servers are, if nobody has to start them.
+    /// The location of the servers, if they are already running.
     fn running(&self) -> Option<Running> {
         None
     }
 
-    /// What clients are told: the `system` of a worker's `init`, whose name is that of a lock
-    /// client. Several systems may share one. Pure.
+    /// The `system` field of a worker's `init` request. Its name selects a lock client, which
+    /// several systems may share. This must have no side effects.
     fn client(&self, site: &Site) -> SystemConf;
 
-    /// The TCP port that answers a connection at a node, for probes.
+    /// A TCP port on the node that probes can connect to.
     fn port(&self, node: usize) -> Option<u16>;
 
-    /// More about a node than its [`NodeSpec`] holds. Pure.
+    /// Details of a node that its [`NodeSpec`] does not hold. This must have no side effects.
     fn server_info(&self, _node: usize) -> ServerInfo {
         ServerInfo::default()
     }
 
-    /// Whether one of its servers leads the others, where it has several. Pure.
+    /// Whether the service has a leader when it has several servers. This must have no side
+    /// effects.
     fn leads(&self) -> bool {
         true
     }
 
-    /// The command line of the worker that it brings, where it speaks to none of ours. What the
-    /// worker is made of may be written into `dir`.
+    /// The command line of the system's own worker, if no built-in client can use the system. The
+    /// worker's files may be written into `dir`.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If the files cannot be written.
     fn worker(&self, _dir: &Path) -> std::io::Result<Option<String>> {
         Ok(None)
     }
 
-    /// Called once the nodes run: forms the cluster where that takes a command, waits until it
-    /// serves, and reads the version from a server.
+    /// Called once the nodes are running. Forms the cluster if that needs a command, waits until it
+    /// serves requests, and reads its version.
     ///
     /// # Errors
-    /// [`SystemError::NotReady`] after `within`.
+    /// [`SystemError::NotReady`] if the service is not ready after `within`.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError>;
 }
 
@@ -100,7 +102,7 @@ pub struct ServerInfo {
     pub login: Option<String>,
 }
 
-/// A service that answers, and what it can do for faults.
+/// A running service, and the operations that it offers to faults.
 #[derive(Clone, Default)]
 pub struct Service {
     pub version: String,
@@ -111,12 +113,12 @@ pub struct Service {
     pub server_version: Option<Arc<dyn ServerVersion>>,
     pub membership: Option<Arc<dyn Membership>>,
     pub admin: Option<Arc<dyn Admin>>,
-    /// Where its servers are no processes of this machine.
+    /// Set if the servers are external rather than processes on this machine.
     pub elsewhere: Option<Arc<dyn Elsewhere>>,
 }
 
-/// Takes out of `params` what is for the lock client of this name: the keys that it knows, and
-/// whatever the table `client` holds.
+/// Removes and returns the parameters for the named lock client: the keys that it knows, and the
+/// contents of the `client` table.
 pub(crate) fn client_params(params: &mut Params, client: &str) -> Params {
     let mut own = match params.remove("client") {
         Some(Value::Object(table)) => table,
@@ -129,8 +131,8 @@ pub(crate) fn client_params(params: &mut Params, client: &str) -> Params {
     own
 }
 
-/// The `password` among a client's parameters. `--param` reads digits as a number, which is made
-/// text here.
+/// Returns a client's `password` parameter. `--param` parses digits as a number, so this converts
+/// it back to text.
 pub(super) fn password(client: &mut Params) -> Option<String> {
     let value = client.get_mut("password").filter(|v| !v.is_null())?;
     let text = value.as_str().map_or(value.to_string(), Into::into);
@@ -161,7 +163,7 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
     })
 }
 
-/// A cluster that votes, from its parameters, and what is for its clients.
+/// Parses the parameters of a quorum-based cluster, and returns them with those for its clients.
 pub(crate) fn voting<T: serde::de::DeserializeOwned>(
     system: &str,
     mut given: Params,
@@ -178,7 +180,7 @@ pub(crate) fn addr(site: &Site, index: usize, port: u16) -> SocketAddr {
     (site.node_addr(index), port).into()
 }
 
-/// Servers `NAME-0`, `NAME-1`, …, all on one port.
+/// The endpoints of the servers `NAME-0`, `NAME-1` and so on, which all use the same port.
 pub(crate) fn servers(name: &str, nodes: usize, site: &Site, port: u16) -> Vec<Endpoint> {
     let one = |i| Endpoint {
         name: format!("{name}-{i}"),
@@ -187,7 +189,7 @@ pub(crate) fn servers(name: &str, nodes: usize, site: &Site, port: u16) -> Vec<E
     (0..nodes).map(one).collect()
 }
 
-/// Clusters that vote have an odd number of nodes.
+/// Checks that a quorum-based cluster has 1, 3, 5 or 7 nodes.
 pub(crate) fn odd(system: &str, nodes: usize) -> Result<(), SystemError> {
     if matches!(nodes, 1 | 3 | 5 | 7) {
         return Ok(());
@@ -198,7 +200,7 @@ pub(crate) fn odd(system: &str, nodes: usize) -> Result<(), SystemError> {
     })
 }
 
-/// Calls `probe` every 50 ms until it answers or the time is over.
+/// Calls `probe` every 50 ms until it succeeds or `within` has passed.
 pub(crate) async fn until_ready<T, F>(
     system: &str,
     within: Duration,
@@ -227,12 +229,12 @@ where
     }
 }
 
-/// What lies at the bottom of a client library's error: its top only says that a request failed.
+/// The root cause of a client library's error. The outer error only says that a request failed.
 pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
     e.into().root_cause().to_string()
 }
 
-/// A lock service that takes code: its name, what it is, how to make it from parameters.
+/// A lock service that is implemented in Rust: its name, description and constructor.
 pub struct SystemEntry {
     pub name: &'static str,
     pub about: &'static str,

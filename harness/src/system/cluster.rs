@@ -11,7 +11,7 @@ use crate::host::{Amend, Host};
 
 pub(super) struct Cluster {
     pub host: Arc<dyn Host>,
-    /// Where each serves clients.
+    /// The client address of each server.
     pub addrs: Vec<SocketAddr>,
 }
 
@@ -34,7 +34,7 @@ impl Cluster {
         Ok(self.addrs[self.index(id)?])
     }
 
-    /// The node whose address this begins with, as in `10.0.0.1:2380`.
+    /// Finds the node with the IP address of `peer`, which has a form such as `10.0.0.1:2380`.
     pub(crate) fn node_at(&self, peer: &str) -> Option<ProcId> {
         let there = |a: &SocketAddr| peer.starts_with(&format!("{}:", a.ip()));
         let index = self.addrs.iter().position(there)?;

@@ -16,7 +16,7 @@ use crate::images;
 /// The names of these parameters.
 const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];
 
-/// Whether a parameter is of the disk under a node: it means the same to every system.
+/// Whether a parameter configures a node's disk, and so means the same for every system.
 #[must_use]
 pub(crate) fn is_of_disk(name: &str) -> bool {
     ["disk_mb", "disk"].contains(&name)
@@ -27,28 +27,29 @@ pub(crate) fn is_of_disk(name: &str) -> bool {
 pub(super) struct Common {
     #[serde(skip)]
     system: String,
-    /// Of the image (docker), or demanded of what is on PATH (local).
+    /// On Docker, this selects the image. On the local host, the program on PATH must be this
+    /// release.
     release: Option<String>,
-    /// Somebody else's image, by name and tag.
+    /// A third-party image, by name and tag.
     image: Option<String>,
-    /// What the servers' program is called there.
+    /// The name of the server program in that image.
     program: Option<String>,
     disk_mb: Option<NonZero<u64>>,
     disk: Disk,
 }
 
-/// What each node's data is on.
+/// The kind of disk that holds each node's data.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Disk {
     #[default]
     Plain,
-    /// With a layer of ours, on which faults act.
+    /// A FUSE layer on which disk faults can act.
     Layered,
 }
 
 impl Common {
-    /// Takes its keys out of `params`.
+    /// Removes the common parameters from `params`, and parses them.
     pub(crate) fn take(system: &str, params: &mut Params) -> Result<Self, SystemError> {
         let own = NAMES.iter().filter_map(|name| params.remove_entry(*name));
         let mut own: Params = own.collect();
@@ -65,7 +66,7 @@ impl Common {
         Ok(Box::new(Configured { common, inner }))
     }
 
-    /// The recipe of that release; the plain one where there is none.
+    /// The recipe for the requested release, or the default recipe `plain` if there is none.
     fn recipe(&self, plain: &str) -> String {
         let other = self
             .release
@@ -126,8 +127,7 @@ impl System for Configured {
         self.inner.worker(dir)
     }
 
-    /// Stops waiting if a server exits. The release that was asked for is compared with what a
-    /// server says of itself.
+    /// Stops waiting if a server exits. Also checks that the server reports the requested release.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let nodes = self.inner.nodes(host.site());
         let service = tokio::select! {

@@ -143,7 +143,8 @@ fn number(value: &Value) -> u64 {
 struct Control(Cluster);
 
 impl Control {
-    /// Member ids by node, and the leader's id by the highest term that a node reports.
+    /// Returns each node's member id, and the leader's id according to the node with the highest
+    /// term.
     async fn ids(&self) -> (Vec<Option<u64>>, u64) {
         let asked = futures_util::future::join_all(self.0.addrs.iter().map(|n| status(*n))).await;
         let best = asked
@@ -214,7 +215,8 @@ impl ServerVersion for Control {
     }
 }
 
-/// Remove, add as a learner, start, promote: <https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>
+/// Replaces a member by removing it, adding a learner, starting it and promoting it:
+/// <https://etcd.io/docs/v3.5/op-guide/runtime-configuration/>
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {
@@ -243,8 +245,8 @@ impl Membership for Control {
             self.change(via, "add", json!({ "peerURLs": [peer], "isLearner": true }))
                 .await?;
         }
-        // The new one asks any of them for the members, and ends if it is not among them. Who is
-        // down is not asked.
+        // Wait until all running servers know of the change. The new server asks any one of them
+        // for the member list, and exits if it is not on it.
         futures_util::future::join_all(self.0.addrs.iter().map(|n| caught_up(*n))).await;
         let joins = |spec: &mut NodeSpec| spec.set_flag("--initial-cluster-state=existing");
         self.0.amend(old.node, &joins).await
@@ -261,8 +263,8 @@ impl Membership for Control {
     }
 }
 
-/// A linearizable read: answered only with a quorum, and once the node has applied all that was
-/// committed.
+/// Performs a linearizable read. It succeeds only if there is a quorum and the node has applied all
+/// committed entries.
 async fn caught_up(node: SocketAddr) -> Result<(), String> {
     post(node, "/v3/kv/range", json!({ "key": "AA==" }))
         .await

@@ -9,7 +9,7 @@ use super::Definition;
 use super::described::check;
 use crate::refusal::Refusal;
 
-/// Name and text of each file, in the order of names.
+/// The name and text of each file, sorted by name.
 const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/systems.rs"));
 
 /// The system of that name, if a file describes it.
@@ -18,7 +18,7 @@ pub(super) fn find(name: &str) -> Option<Result<Arc<Definition>, Refusal>> {
     let (_, text) = FILES.iter().find(|(f, _)| *f == file)?;
     Some(
         check::read(&format!("scenarios/systems/{file}"), text).map(|mut d| {
-            // It is in the program, and in no directory.
+            // An embedded file has no directory.
             d.here = Default::default();
             Arc::new(d)
         }),
@@ -31,7 +31,7 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
         .filter_map(|(file, _)| file.strip_suffix(".toml"))
 }
 
-/// Writes what is no table, the workers, into a directory.
+/// Writes the workers' source files, which are all but the TOML files, into a directory.
 pub(super) fn write_workers(dir: &Path) -> io::Result<()> {
     let mut workers = FILES.iter().filter(|(file, _)| !file.ends_with(".toml"));
     workers.try_for_each(|(file, text)| {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::api::cause;
 use crate::certificates::authority;
 
-/// Whether a URL is answered with a 2xx; its body does not matter.
+/// Checks that a GET of the URL returns a 2xx status. The body is ignored.
 pub(crate) async fn get(url: &str, token: Option<&str>) -> Result<(), String> {
     let token = token.map(Into::into);
     let mut security = Security { token, ca: None };
@@ -26,7 +26,7 @@ pub(crate) async fn get(url: &str, token: Option<&str>) -> Result<(), String> {
         .map(drop)
 }
 
-/// Sends one request on a connection of its own and reads the JSON answer of a 2xx.
+/// Sends one request on a new connection, and parses the JSON body of a 2xx response.
 pub(crate) async fn json(
     addr: SocketAddr,
     path: &str,
@@ -45,7 +45,7 @@ pub(crate) async fn json(
     serde_json::from_str(&body).map_err(|e| format!("{e} in {:?}", body.trim()))
 }
 
-/// The body of a 2xx.
+/// Sends the request, and returns the body if the status is 2xx.
 async fn send(request: RequestBuilder) -> Result<String, String> {
     let answer = request.send().await.map_err(cause)?;
     let status = answer.status();

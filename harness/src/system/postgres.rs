@@ -22,8 +22,8 @@ const PORT: u16 = 5432;
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Postgres {
-    /// The server ends an idle session after this: the bound for a silent holder. 0, PostgreSQL's
-    /// own default: never.
+    /// The server closes a session that is idle for this long, which bounds how long a silent
+    /// holder keeps its lock. PostgreSQL's default, 0, means never.
     idle_session_timeout_ms: u64,
     #[serde(skip)]
     client: Params,
@@ -54,7 +54,7 @@ impl System for Postgres {
         let locks = self.client.get("variant").is_none_or(|v| v != "none");
         Facts {
             lease: false,
-            // Without a lock nothing is granted that a fence could stand for.
+            // The variant `none` takes no lock, so it has no fencing token.
             fence: locks,
             shared: locks,
             ends_with_connection: true,
@@ -72,15 +72,16 @@ impl System for Postgres {
             ("port", PORT.to_string()),
             ("unix_socket_directories", String::new()),
             ("hba_file", format!("{data}/pg_hba.conf")),
-            // Ends with the run's namespace; a killed server would leave files in /dev/shm.
+            // System V memory disappears with the run's namespace. A killed server would leave
+            // files in /dev/shm.
             ("dynamic_shared_memory_type", "sysv".into()),
             ("max_connections", "300".into()),
             (
                 "idle_session_timeout",
                 self.idle_session_timeout_ms.to_string(),
             ),
-            // A holder that was cut off is noticed when the server has something to say to it, or
-            // by these.
+            // Without keepalives, the server notices a partitioned holder only when it sends to
+            // it.
             ("tcp_keepalives_idle", "1".into()),
             ("tcp_keepalives_interval", "1".into()),
             ("tcp_keepalives_count", "3".into()),
@@ -144,7 +145,7 @@ impl System for Postgres {
         }
         let ask = || query(&config, "SHOW server_version");
         let version = until_ready("postgres", within, ask).await?;
-        // `17.5 (Debian 17.5-1)`
+        // The full text looks like `17.5 (Debian 17.5-1)`.
         let version = version.split(' ').next().unwrap_or_default().to_string();
         Ok(Service {
             version,
@@ -154,7 +155,7 @@ impl System for Postgres {
     }
 }
 
-/// Queries one text on a connection of its own. The caller bounds the time.
+/// Runs a query that returns one text value, on a new connection. The caller sets the timeout.
 async fn query(config: &Config, sql: &str) -> Result<String, String> {
     let (client, connection) = config.connect(tokio_postgres::NoTls).await.map_err(cause)?;
     // The connection ends when its client is dropped.

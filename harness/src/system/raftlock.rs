@@ -28,13 +28,13 @@ const ASK: Duration = Duration::from_secs(1);
 #[serde(deny_unknown_fields, default)]
 struct Raftlock {
     nodes: usize,
-    /// So many of them form the cluster, and are what clients are told of; the others wait to be
-    /// added. All by default.
+    /// The number of initial members, which are the only servers that clients are told about. The
+    /// rest wait to be added. The default is all nodes.
     founders: Option<usize>,
     /// Raft groups that share the name space.
     groups: u32,
     lock_delay_ms: u64,
-    /// Of its log, after which a group takes a snapshot.
+    /// The log size in kilobytes at which a group takes a snapshot.
     snapshot_kb: Option<u32>,
     #[serde(skip)]
     client: Params,
@@ -98,7 +98,7 @@ impl System for Raftlock {
                 format!("--groups={}", self.groups),
                 format!("--lock-delay-ms={}", self.lock_delay_ms),
                 "--min-ttl-ms=100".into(),
-                // Nobody else reaches the run's own network.
+                // The run's network is private.
                 "--trust-network".into(),
             ]);
             let spec = match self.snapshot_kb {
@@ -148,10 +148,10 @@ impl System for Raftlock {
     }
 }
 
-/// The version of a node whose groups all have a leader.
+/// Returns the node's version, or fails if one of its groups has no leader.
 async fn led(node: SocketAddr) -> Result<String, String> {
     let status = match status(node).await {
-        // Before it had a status, a node that answered was ready.
+        // Older releases have no status endpoint, and are ready once they respond.
         Err(e) if e.contains("404") => bounded(node, http::json(node, "/healthz", None)).await?,
         other => other?,
     };
@@ -184,16 +184,17 @@ fn leaders(status: &Value) -> Vec<Option<u64>> {
     groups.unwrap_or_default().iter().map(leader).collect()
 }
 
-/// Leadership of the first group; a transfer moves all that a node leads.
+/// Controls the cluster for faults. "The leader" is that of the first group, but a transfer moves
+/// all groups that the node leads.
 struct Control {
     cluster: Cluster,
-    /// The number of the replica at each node.
+    /// The replica id on each node.
     replicas: Vec<AtomicU64>,
 }
 
 impl Control {
-    /// By the highest term of the first group that any node reports with a leader; one that is cut
-    /// off knows none.
+    /// Finds the first group's leader, according to the highest term that any node reports with a
+    /// leader. A partitioned node reports none.
     async fn leader_index(&self) -> Option<usize> {
         let asked =
             futures_util::future::join_all(self.cluster.addrs.iter().map(|n| status(*n))).await;
@@ -205,7 +206,7 @@ impl Control {
         self.replicas.iter().position(|r| r.load(Relaxed) == id)
     }
 
-    /// What a node that is ready says at `path`.
+    /// Checks that a node is ready, and then fetches `path` from it.
     async fn read(&self, via: ProcId, path: &str) -> Result<Value, String> {
         let node = self.cluster.addr(via)?;
         bounded(node, async {
@@ -237,7 +238,7 @@ impl LeaderHint for Control {
 
 #[async_trait]
 impl TransferLeader for Control {
-    /// The node chooses to whom.
+    /// The current leader chooses its successor.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let leader = self.leader_index().await.ok_or("no node leads now")?;
         let node = self.cluster.addrs[leader];
@@ -247,8 +248,8 @@ impl TransferLeader for Control {
     }
 }
 
-/// The new replica waits under the next number; one change adds it and removes the old
-/// (docs/reference/raftlock.md).
+/// The new replica waits under the next free id. A single membership change then adds it and
+/// removes the old one (docs/reference/raftlock.md).
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {

@@ -103,7 +103,7 @@ impl System for Redis {
     }
 }
 
-/// A server at node `index`, writing what `aof` says into its data directory.
+/// Describes the Redis server on node `index`, with the persistence that `aof` selects.
 pub(super) fn server(site: &Site, index: usize, aof: Aof) -> NodeSpec {
     let fsync = match aof {
         Aof::Always => "always",
@@ -146,7 +146,7 @@ pub(super) async fn ready(
     until_ready(system, within, || serving(addr, &None)).await
 }
 
-/// The version of a server that has loaded its data: until then it refuses a PING.
+/// Returns the version of a server that has loaded its data. Until then, it rejects PING.
 async fn serving(addr: SocketAddr, password: &Password) -> Result<String, String> {
     ask::<()>(addr, password, &["PING"]).await?;
     let info: InfoDict = ask(addr, password, &["INFO", "server"]).await?;
@@ -154,7 +154,7 @@ async fn serving(addr: SocketAddr, password: &Password) -> Result<String, String
         .ok_or_else(|| "INFO names no redis_version".into())
 }
 
-/// One command to a server or sentinel, on a connection of its own. The caller bounds the time.
+/// Sends one command to a server or sentinel on a new connection. The caller sets the timeout.
 pub(super) async fn ask<T: FromRedisValue>(
     addr: SocketAddr,
     password: &Password,

@@ -25,9 +25,8 @@ const SERVERS: usize = 3;
 const SENTINELS: usize = 3;
 const MASTER: &str = "mymaster";
 const QUORUM: &str = "2";
-/// By its own pace a sentinel needs up to twenty seconds to make a replica of a primary that comes
-/// back: it asks each ten seconds what a server is, and lets it be wrong for four greetings of two
-/// seconds.
+/// Shortens Sentinel's timers. By default it takes up to 20 s to demote a returning primary: it
+/// polls each server's role every 10 s, and tolerates a wrong role for four hello periods of 2 s.
 const PACE: [&str; 6] = [
     "SENTINEL",
     "DEBUG",
@@ -36,7 +35,7 @@ const PACE: [&str; 6] = [
     "publish-period",
     "500",
 ];
-/// How long one question may take.
+/// The timeout for one command.
 const ASK: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -117,7 +116,8 @@ impl System for Failover {
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
         let server = |i: usize| {
-            // Else a primary lets a replica wait for five seconds, in case that another one comes.
+            // By default a primary delays a replica's sync for five seconds, in case another
+            // replica arrives.
             let spec = redis::server(site, i, self.aof).args(["--repl-diskless-sync-delay", "0"]);
             match i {
                 0 => spec,
@@ -166,7 +166,7 @@ impl System for Failover {
         let ours = host.owns_nodes();
         for sentinel in sentinels(site) {
             if ours {
-                // A version that does not know the command keeps its own pace.
+                // A version that lacks this command keeps its default timers.
                 let _ = ask(sentinel, &PACE).await;
             }
             until_ready("redis-failover", within, || knows_all(sentinel)).await?;
@@ -182,7 +182,8 @@ impl System for Failover {
             version,
             leader_hint: Some(control.clone()),
             transfer_leader: Some(control.clone()),
-            // The sentinels forget what they were set to.
+            // A promotion resets the sentinels' settings, so it is not offered for the user's own
+            // servers.
             promote: ours.then_some(control as Arc<dyn Promote>),
             server_clock: Some(Arc::new(Clock(servers, None))),
             ..Service::default()
@@ -213,7 +214,7 @@ async fn knows_all(sentinel: SocketAddr) -> Result<(), String> {
     ))
 }
 
-/// Sentinel's commands, and what an operator does without it.
+/// Changes the primary, either through Sentinel or manually as an operator would.
 struct Control {
     servers: Vec<SocketAddr>,
     sentinels: Vec<SocketAddr>,
@@ -227,7 +228,7 @@ async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
 }
 
 impl Control {
-    /// The primary as the first sentinel that answers names it.
+    /// Returns the primary according to the first sentinel that responds.
     async fn primary(&self) -> Option<usize> {
         for sentinel in &self.sentinels {
             let named = ask(*sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER]).await;
@@ -242,7 +243,7 @@ impl Control {
         None
     }
 
-    /// A server by its id; else one that answers and is not the primary.
+    /// Returns the server `to`, or by default any responding server that is not the primary.
     async fn replica(&self, to: Option<ProcId>) -> Result<SocketAddr, String> {
         if let Some(id) = to {
             let ProcId::Node(n) = id else {
@@ -309,8 +310,8 @@ impl TransferLeader for Control {
 
 #[async_trait]
 impl Promote for Control {
-    /// As an operator does it: the replica becomes a primary, the other one follows it, the
-    /// sentinels are told. The old primary is not asked.
+    /// Promotes a replica as an operator would: makes it the primary, points the other replica at
+    /// it, and reconfigures the sentinels. The old primary is not contacted.
     async fn promote(&self, to: Option<ProcId>) -> Result<(), String> {
         let old = self.primary().await.map(|i| self.servers[i]);
         let new = self.replica(to).await?;
@@ -323,8 +324,9 @@ impl Promote for Control {
         {
             let _ = ask(*other, &["REPLICAOF", &ip, &port]).await;
         }
-        // Every sentinel forgets the old primary first. One that still knew it would tell the
-        // others, who would prefer its higher epoch. After an interrupted attempt it is unknown.
+        // Remove the old primary from every sentinel first. A sentinel that still knew it would
+        // tell the others, which would prefer its higher epoch. Errors are ignored, because an
+        // interrupted attempt may have removed it already.
         let remove = ["SENTINEL", "REMOVE", MASTER];
         join_all(
             self.sentinels

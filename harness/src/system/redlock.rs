@@ -48,7 +48,8 @@ fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
 impl System for Redlock {
     fn facts(&self) -> Facts {
         Facts {
-            // The usual counter is none that can be relied on; it is there to show that.
+            // The commonly used counter is not a reliable token. It is offered in order to
+            // demonstrate that.
             fence: self.client.get("counter").is_some_and(|c| c == true),
             durable: self.aof == Aof::Always,
             ..Facts::leased("redlock")

@@ -3,7 +3,7 @@
 use super::{Params, System, SystemEntry, SystemError, common, described, files};
 use crate::quantities;
 
-/// The lock services that take code; the others are files of `scenarios/systems/`.
+/// The lock services that are implemented in Rust. The others are files in `scenarios/systems/`.
 pub const SYSTEMS: &[SystemEntry] = &[
     super::raftlock::ENTRY,
     super::redis::ENTRY,
@@ -15,7 +15,7 @@ pub const SYSTEMS: &[SystemEntry] = &[
     super::noop::ENTRY,
 ];
 
-/// The one that is run where none is named: it needs nothing installed.
+/// The default system, which needs nothing installed.
 pub(crate) const DEFAULT: &str = super::raftlock::ENTRY.name;
 
 /// Name and description of every lock service that can be run by name.
@@ -33,14 +33,13 @@ pub fn all() -> Vec<(String, String)> {
     coded.chain(described).collect()
 }
 
-/// The system of that name, configured.
+/// Configures the system with this name.
 ///
-/// Every system takes `release` (of the image, such as `7.0`), `image` and `program` (one of
-/// another's making) and `disk_mb` (a small disk under each node's data), `disk` (one that faults
-/// can bend).
+/// Every system accepts `release` (such as `7.0`), `image` and `program` (for a third-party image),
+/// `disk_mb` (a small disk for each node's data) and `disk` (a disk that faults can act on).
 ///
 /// # Errors
-/// An unknown name, or a parameter that the system does not know.
+/// If the name is unknown, or the system rejects a parameter.
 pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemError> {
     if let Some(entry) = SYSTEMS.iter().find(|s| s.name == name) {
         quantities::convert(&mut params);

@@ -4,7 +4,8 @@
 use super::*;
 use crate::host::{HostKind, Site};
 
-/// The run's own: addresses, ports, places, members, names.
+/// Settings that depend on the run and need no documentation: addresses, ports, paths, members and
+/// names.
 const OWN: &[&str] = &[
     "bind",
     "port",

@@ -20,7 +20,7 @@ pub enum Which {
     Described(Arc<Definition>),
 }
 
-/// What is wrong with a file that a word names.
+/// An error in reading a system file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error("cannot read system {path}: {cause}")]
@@ -34,11 +34,11 @@ pub enum FileError {
 }
 
 impl Which {
-    /// By a word: a path (with a slash or ending in `.toml`) is read, below `dir` where it is
-    /// relative.
+    /// Interprets a `--system` value. If it contains a slash or ends in `.toml`, it is read as a
+    /// file, relative to `dir`. Otherwise it names a built-in system.
     ///
     /// # Errors
-    /// When the file cannot be read or is refused.
+    /// If the file cannot be read or is invalid.
     pub fn find(word: &str, dir: &Path) -> Result<Self, FileError> {
         if !refusal::is_path(word) {
             return Ok(Self::Named(word.into()));
@@ -53,10 +53,11 @@ impl Which {
         Ok(Self::Described(Arc::new(table)))
     }
 
-    /// As the scenario in this file means it: a table learns its place, a path is read.
+    /// Resolves the system of the scenario file at `path`. A path is read relative to that file,
+    /// and an inline table records the file's location and is validated.
     ///
     /// # Errors
-    /// As [`Which::find`]; a table is refused at its place in `text`.
+    /// The same as for [`Which::find`]. Errors in an inline table give its position in `text`.
     pub(crate) fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
         match self {
             Self::Named(word) => {
@@ -94,10 +95,10 @@ impl Which {
         }
     }
 
-    /// The system, configured.
+    /// Configures the system with these parameters.
     ///
     /// # Errors
-    /// As [`super::open`].
+    /// The same as for [`super::open`].
     pub fn open(&self, params: Params) -> Result<Box<dyn System>, SystemError> {
         match self {
             Self::Named(name) => open(name, params),
@@ -108,7 +109,7 @@ impl Which {
     }
 }
 
-/// Commands are code: what a run has written down is no place to run them from.
+/// Refuses to run commands from a system file inside a run folder, which may not be trustworthy.
 fn not_of_a_run(path: &str, table: &Definition) -> Result<(), FileError> {
     let commands = !table.commands().is_empty() || !table.worker.is_empty();
     let beside = |name: &str| Path::new(path).with_file_name(name).exists();

@@ -25,10 +25,10 @@ const PORT: u16 = 2181;
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// The jar names no logger of its own: without this one it says nothing.
+/// The ZooKeeper jar includes no logger, and logs nothing without this one.
 const LOGGER: &str = "/usr/share/java/slf4j-simple.jar";
 const ASK: Duration = Duration::from_secs(1);
-/// For a session and one request in it.
+/// The timeout for opening a session and making one request.
 const SESSION: Duration = Duration::from_secs(4);
 /// ZooKeeper silently shortens a session to its maximum, which is 20 ticks by default. With our
 /// short tick, a client would then lose its lock long before the end of the lease that it asked
@@ -92,7 +92,7 @@ impl ZooKeeper {
         }
     }
 
-    /// `ids` are those of the members, by node.
+    /// The configuration files of one node. `ids` holds the member id of each node.
     fn files(&self, site: &Site, index: usize, ids: &[u64]) -> Vec<FileSpec> {
         let file = |path: &str, contents| FileSpec {
             path: path.into(),
@@ -110,7 +110,7 @@ impl ZooKeeper {
         let dir = site.node_data_dir(index);
         let server = |(i, id): (usize, &u64)| self.server(site, i, *id) + "\n";
         let servers: String = ids.iter().enumerate().map(server).collect();
-        // Only a superuser may change the members, unless nobody's rights are checked.
+        // Changing the members requires a superuser, unless ACL checks are skipped.
         let reconfig = match self.reconfig {
             true => "reconfigEnabled=true\nskipACL=yes\n",
             false => "",
@@ -146,12 +146,13 @@ impl System for ZooKeeper {
         let ids: Vec<u64> = (1..=self.nodes as u64).collect();
         let node = |i: usize| {
             let mut spec = NodeSpec::new(format!("zookeeper-{i}"), "zookeeper", "java").args([
-                // Three of them start at once, on few cores.
+                // Keep the JVM light, because three start at once on few cores.
                 "-Xmx256m".to_string(),
                 "-XX:+UseSerialGC".into(),
                 "-XX:TieredStopAtLevel=1".into(),
                 "-Dzookeeper.jmx.log4j.disable=true".into(),
-                // Else a vote that was missed on a busy machine is repeated after up to a minute.
+                // Otherwise a vote that is missed on a busy machine is resent after up to a
+                // minute.
                 "-Dzookeeper.fastleader.maxNotificationInterval=1000".into(),
                 "-cp".into(),
                 // Debian's layout, then the official image's: its release is unpacked in its
@@ -224,7 +225,7 @@ fn mode(text: &str) -> Option<&str> {
     text.lines().find_map(|l| l.strip_prefix("Mode: "))
 }
 
-/// `Zookeeper version: 3.8.0-5a02a05e…, built on …`
+/// Extracts the version from a line such as `Zookeeper version: 3.8.0-5a02a05e…, built on …`.
 fn version_in(text: &str) -> Option<String> {
     let rest = text.split_once("version: ")?.1;
     let end = rest.find(['-', ',', '\n']).unwrap_or(rest.len());
@@ -237,7 +238,7 @@ struct Control {
 }
 
 impl Control {
-    /// Asks in a new session, which only a server with a quorum opens.
+    /// Makes a request in a new session, which a server opens only if it has a quorum.
     async fn ask<T, F>(&self, via: ProcId, ask: impl FnOnce(Client) -> F) -> Result<T, String>
     where
         F: Future<Output = Result<T, zookeeper_client::Error>>,
@@ -264,7 +265,7 @@ impl Control {
         self.ask(via, ask).await.map(drop)
     }
 
-    /// The id of who follows: no two nodes ever have the same.
+    /// The id for the replacement of `old`, chosen so that no two nodes ever share an id.
     fn successor(&self, old: Member) -> u64 {
         old.id + self.system.nodes as u64
     }
@@ -277,7 +278,8 @@ impl ServerVersion for Control {
     }
 }
 
-/// Remove, start, add: <https://zookeeper.apache.org/doc/current/zookeeperReconfig.html>
+/// Replaces a member by removing it, starting the new server and adding it:
+/// <https://zookeeper.apache.org/doc/current/zookeeperReconfig.html>
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {
@@ -311,7 +313,7 @@ impl Membership for Control {
     }
 
     async fn admit(&self, via: ProcId, old: Member) -> Result<(), String> {
-        // It follows without a vote first, so that it has the log when it gets one.
+        // Wait until it follows without a vote, so that it has the log before it becomes a voter.
         self.members(old.node).await?;
         let new = self.successor(old);
         if self.members(via).await?.iter().any(|m| m.id == new) {

@@ -22,7 +22,8 @@ use parking_lot::Mutex;
 use super::launch;
 use crate::system::fill;
 
-/// Has the name of the worker's socket. With it and without arguments, this program is `{hold}`.
+/// The environment variable with the name of the worker's socket. If it is set and there are no
+/// arguments, `fencepost` acts as `{hold}`.
 const SOCKET: &str = "FENCEPOST_HOLD";
 /// If this parameter is false, the command does not renew its lease.
 pub(crate) const RENEWS: &str = "command_renews";
@@ -86,7 +87,8 @@ impl CommandLock {
         command.stdin(Stdio::null()).stderr(stderr).spawn()
     }
 
-    /// Silence is no refusal, so this blocks for as long as the command does.
+    /// Runs the command once. This blocks until the command gets the lock or exits, because a
+    /// silent command may still be waiting.
     fn run_once(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
         let ttl = match launch::uses(&self.words, "ttl") {
             true => Duration::from_secs(ask.ttl.as_millis().div_ceil(1000) as u64),

@@ -94,7 +94,7 @@ pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
     }
 }
 
-/// A line for a message: lossy, without control characters, of bounded length.
+/// Formats a line for an error message: decoded lossily, without control characters, and truncated.
 pub(crate) fn shown(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(SHOWN * 4)]);
     let length = text.chars().count();

@@ -11,7 +11,7 @@ use crate::system::{fill, placeholders};
 
 /// The placeholders that stand for the servers.
 const SERVERS: [&str; 4] = ["addr", "addrs", "host", "port"];
-/// The further placeholders of a command that is a lock.
+/// The additional placeholders for a command-line lock tool.
 const OF_COMMAND: [&str; 5] = ["lock", "hold", "ttl", "ttl_ms", "dir"];
 /// A parameter with this prefix is an environment variable. A system file sets one that way.
 const ENV_PARAM: &str = "env.";
@@ -24,13 +24,13 @@ pub(crate) fn is_assignment(word: &str) -> bool {
     word.split_once('=').is_some_and(|(name, _)| is_name(name))
 }
 
-/// The value of `--env`.
+/// Parses the value of `--env`.
 pub(crate) fn assignment(word: &str) -> Result<String, String> {
     let wrong = "write it as NAME=VALUE, such as REDIS_URL=redis://{addr}";
     is_assignment(word).then(|| word.into()).ok_or(wrong.into())
 }
 
-/// The assignments and the command.
+/// Splits the words into the leading assignments and the command.
 fn split(words: &[String]) -> (&[String], &[String]) {
     words.split_at(words.iter().take_while(|word| is_assignment(word)).count())
 }
@@ -59,6 +59,8 @@ pub(super) fn server(name: &str, endpoints: &[String]) -> Option<String> {
     Some([first, &endpoints.join(","), host, port][at].into())
 }
 
+/// Validates a worker's command line.
+///
 /// # Errors
 /// If a placeholder is unknown or has no value, or if the program is missing.
 fn check(words: &[String], has_servers: bool) -> Result<(), String> {
@@ -101,11 +103,11 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
     }
 }
 
-/// The words that start the worker `words`. This takes the variables out of the parameters of
-/// `system`. `own` is this program, and `dir` a folder that all workers share.
+/// Builds the full command that starts the worker `words`. Environment variables are moved out of
+/// the parameters of `system`. `own` is this binary, and `dir` is a folder that all workers share.
 ///
 /// # Errors
-/// If the command line is wrong.
+/// If the command line is invalid.
 pub(crate) fn command_line(
     words: &[String],
     system: &mut SystemConf,

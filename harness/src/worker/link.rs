@@ -45,16 +45,16 @@ impl Framing {
     }
 }
 
-/// Requests out, lines in, with a buffer for each.
+/// The buffered pipes to and from a worker.
 pub(crate) struct Link {
     stdin: Option<File>,
     stdout: File,
-    /// For one read: to zero room in the inbox each time would cost more than the read.
+    /// A reusable read buffer. Zeroing space in the inbox each time would cost more than the read.
     chunk: Box<[u8]>,
     inbox: Vec<u8>,
-    /// Start of the first line that was not handed out yet.
+    /// The start of the first line that has not been returned yet.
     from: usize,
-    /// Start and end of the line handed out last.
+    /// The start and end of the most recently returned line.
     last: (usize, usize),
     outbox: Vec<u8>,
     relayed: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Link {
     log: Option<File>,
 }
 
-/// What a read came to.
+/// The state of the pipe after a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
     /// The pipe is empty for now.
@@ -72,10 +72,10 @@ pub(crate) enum Reading {
 }
 
 impl Link {
-    /// Takes both pipes over and makes them non-blocking.
+    /// Takes ownership of both pipes and makes them non-blocking.
     ///
     /// # Errors
-    /// Those of `fcntl`.
+    /// If `fcntl` fails.
     pub(crate) fn new(stdin: OwnedFd, stdout: OwnedFd) -> io::Result<Self> {
         for fd in [stdin.as_fd(), stdout.as_fd()] {
             let flags = OFlag::from_bits_retain(fcntl(fd, FcntlArg::F_GETFL)?);
@@ -101,8 +101,8 @@ impl Link {
         Link { relayed, ..self }
     }
 
-    /// Appends to `log` whatever the worker prints before its first response, and beside its marked
-    /// lines.
+    /// Appends the worker's non-protocol output to `log`. That is anything before its first
+    /// response, and anything outside its marked lines.
     ///
     /// # Errors
     /// If the log cannot be opened.
@@ -114,7 +114,7 @@ impl Link {
         })
     }
 
-    /// Whether an empty pipe proves that every byte that the worker wrote has been handed out.
+    /// Whether an empty pipe proves that all of the worker's output has been returned.
     pub(crate) fn is_caught_up(&self) -> bool {
         !self.relayed && self.unfinished().is_empty()
     }
@@ -127,7 +127,7 @@ impl Link {
         self.stdout.as_fd()
     }
 
-    /// The worker's input, when bytes wait for room in it.
+    /// The worker's input pipe, if there are bytes waiting for space in it.
     pub(crate) fn blocked_input(&self) -> Option<BorrowedFd<'_>> {
         if self.outbox.is_empty() {
             None
@@ -141,8 +141,8 @@ impl Link {
         &mut self.outbox
     }
 
-    /// Writes as much as the pipe takes; the rest stays for later. A worker that has
-    /// closed its input is noticed when its output closes.
+    /// Writes as much as the pipe accepts, and keeps the rest for later. If the worker has closed
+    /// its input, that is detected when its output closes.
     pub(crate) fn send(&mut self) {
         let Some(stdin) = &mut self.stdin else {
             self.outbox.clear();
@@ -169,10 +169,10 @@ impl Link {
         self.stdin = None;
     }
 
-    /// Takes what the pipe holds now.
+    /// Reads everything that is currently in the pipe.
     ///
     /// # Errors
-    /// Those of `read`, or a line that is longer than the protocol allows.
+    /// If `read` fails.
     pub(crate) fn fill(&mut self) -> io::Result<Reading> {
         self.inbox.drain(..self.from);
         self.from = 0;
@@ -186,7 +186,7 @@ impl Link {
             self.inbox.extend_from_slice(&self.chunk[..count]);
             match result {
                 Ok(0) => return Ok(Reading::Closed),
-                // A short read emptied the pipe: no second call to learn that.
+                // A short read means that the pipe is empty, which saves a second call.
                 Ok(n) if n < CHUNK => return Ok(Reading::Drained),
                 Ok(_) => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(Reading::Drained),
@@ -218,12 +218,12 @@ impl Link {
         }
     }
 
-    /// The line handed out last, until the next [`fill`](Self::fill).
+    /// The most recently returned line. It is valid until the next [`fill`](Self::fill).
     pub(crate) fn last_line(&self) -> &[u8] {
         &self.inbox[self.last.0..self.last.1]
     }
 
-    /// The part of a line that has come without its end.
+    /// The bytes of an incomplete last line.
     pub(crate) fn unfinished(&self) -> &[u8] {
         &self.inbox[self.from..]
     }

@@ -11,7 +11,8 @@ pub(crate) struct TestPromises {
 }
 
 impl TestPromises {
-    /// The rest of the line, and the promises. A value of a wrong type stays, and is refused later.
+    /// Returns the line without these promises, and the promises. A value of the wrong type stays
+    /// in the line, and is rejected later.
     pub(super) fn take(line: &[u8]) -> Option<(Vec<u8>, TestPromises)> {
         let mut reply: serde_json::Value = serde_json::from_slice(line).ok()?;
         let promises = reply.pointer_mut("/value/promises")?.as_object_mut()?;

@@ -21,8 +21,8 @@ use super::promises::TestPromises;
 use super::stack::{self, STACK, Stack};
 use crate::passwords;
 
-/// Stamps kept for `after`. One older than these counts as the run's beginning,
-/// which only shortens what a grant is certain to hold.
+/// The number of request stamps that are kept for resolving `after`. An older request counts as the
+/// start of the run, which can only shorten the time for which a grant is provably held.
 const STAMPS: usize = 1 << 16;
 
 /// The most lines that a worker may print in a burst. Each request allows it some more, so its part
@@ -31,20 +31,21 @@ const BURST: usize = 100_000;
 const LINES_PER_REQUEST: usize = 16;
 /// Added for each client of the worker, because each may renew its grants between two pings.
 const LINES_PER_CLIENT: usize = 4;
-/// A line counts once more for each this many bytes.
+/// A long line counts as one extra line for every this many bytes.
 const LINE_BYTES: usize = 256;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// A request without its answer.
+/// A request that is waiting for its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub op: OpName,
-    /// The client slot that waits for it; none for init, ping and close.
+    /// The client slot that waits for the response. It is `None` for init, ping and close.
     pub slot: Option<usize>,
-    /// Its invocation, or the last event before it and the time of its sending.
+    /// The request's invocation event. If it has none, this is the preceding event with the time
+    /// of sending.
     pub stamp: Stamp,
-    /// Nanoseconds after which a worker that runs counts as hung.
+    /// The timeout in nanoseconds, after which a worker that is not paused counts as hung.
     pub budget: i64,
 }
 
@@ -59,24 +60,25 @@ impl Asked {
     }
 }
 
-/// What a worker said.
+/// A message from a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Heard {
     /// A valid response to `init`.
     Hello(Hello),
     /// The response to a ping that was sent at `pinged`.
     Claims { claims: Vec<Claim>, pinged: Stamp },
-    /// `after` of a grant resolved to a stamp: no earlier was the try sent that was granted.
+    /// The response to a request. For a grant, `after` is the earliest time at which the successful
+    /// attempt can have been sent.
     Answer {
         asked: Asked,
         answer: Answer,
         after: Option<Stamp>,
     },
-    /// `after` resolved to a stamp.
+    /// An event, with its `after` field resolved to a stamp.
     Event { event: WorkerEvent, after: Stamp },
-    /// Nothing to record: the response to `stack`, or to a request that was given up.
+    /// A response that is not recorded, because it is to `stack` or to an abandoned request.
     Late,
-    /// A point or `queued`, with the slot of the operation it names.
+    /// A `point` or `queued` event, with the slot of the operation that it refers to.
     Of { event: WorkerEvent, slot: usize },
 }
 
@@ -87,7 +89,7 @@ pub(crate) struct Session {
     first_id: u64,
     next_id: u64,
     pending: HashMap<u64, Asked>,
-    /// Given up: an answer that still comes is no news.
+    /// The ids of abandoned requests, whose late responses are ignored.
     abandoned: HashSet<u64>,
     stamps: VecDeque<Stamp>,
     lines: u64,
@@ -111,7 +113,7 @@ impl Session {
         Session::beginning_at(1, worker, link)
     }
 
-    /// With this id for the first request.
+    /// Creates a session whose first request gets this id.
     pub(crate) fn beginning_at(first_id: u64, worker: usize, link: Link) -> Self {
         Session {
             worker,
@@ -138,7 +140,7 @@ impl Session {
         &self.link
     }
 
-    /// What was asked and has not left yet.
+    /// The requests that are staged but not yet written to the pipe.
     pub(crate) fn outbox(&mut self) -> &mut Vec<u8> {
         self.link.outbox()
     }
@@ -155,7 +157,7 @@ impl Session {
         self.lines
     }
 
-    /// Stages a request; it leaves at the next [`send`](Self::send).
+    /// Stages a request for the next [`send`](Self::send).
     pub(crate) fn ask(&mut self, op: Op, asked: Asked) -> u64 {
         if let Op::Init(init) = &op {
             self.refill = LINES_PER_REQUEST + LINES_PER_CLIENT * init.clients as usize;
@@ -203,7 +205,7 @@ impl Session {
         self.link.outbox().extend(line.bytes());
     }
 
-    /// Lets an operation go on that stopped at a point.
+    /// Resumes an operation that is suspended at a point.
     pub(crate) fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());
     }
@@ -225,7 +227,8 @@ impl Session {
         }
     }
 
-    /// The worker wrote every line that has been read since then after this moment.
+    /// The last moment at which the worker's output was known to be empty. Every line read since
+    /// then was written after it.
     pub(crate) fn output_empty(&self) -> Option<Stamp> {
         self.output_empty
     }
@@ -256,7 +259,7 @@ impl Session {
         self.abandoned.insert(id);
     }
 
-    /// Everything that was never answered, oldest first; nothing is pending afterwards.
+    /// Abandons all pending requests, and returns them oldest first.
     pub(crate) fn abandon(&mut self) -> Vec<(u64, Asked)> {
         let mut left: Vec<_> = self.pending.drain().collect();
         left.sort_unstable_by_key(|(id, _)| *id);
@@ -264,10 +267,10 @@ impl Session {
         left
     }
 
-    /// Reads what has come and hands every whole line on, in order.
+    /// Reads the available output, and passes each complete message to `each` in order.
     ///
     /// # Errors
-    /// The first thing that is wrong; what came before it was handed on.
+    /// The first protocol error. The messages before it have been passed on.
     pub(crate) fn read(&mut self, mut each: impl FnMut(Heard)) -> Result<Reading, WorkerError> {
         let reading = match self.link.fill() {
             Ok(r) => r,
@@ -381,7 +384,7 @@ impl Session {
         }
     }
 
-    /// Stamp of a request; the run's beginning when it is too long ago to be kept.
+    /// Returns a request's stamp, or the start of the run if the request is too old to be kept.
     fn stamp(&self, id: u64) -> Stamp {
         let first = self.next_id - self.stamps.len() as u64;
         id.checked_sub(first)

@@ -115,7 +115,7 @@ fn a_grant_may_name_the_last_request_before_its_try() {
     };
     assert_eq!(after(r#","after":2"#), Some(20));
     assert_eq!((after(""), after(r#","after":null"#)), (None, None));
-    // Of a request that was never sent: no line of the protocol.
+    // Naming a request that was never sent is a protocol error.
     assert!(heard(r#","after":3"#).1.is_some());
 }
 

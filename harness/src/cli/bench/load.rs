@@ -27,33 +27,33 @@ impl Work {
     }
 }
 
-/// One turn of one service.
+/// The settings for one measurement (a turn) of one service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub work: Work,
-    /// Lease asked for; `None` where the service has none.
+    /// The lease to request, or `None` if the service has no leases.
     pub ttl: Option<Duration>,
-    /// Not measured, at the beginning.
+    /// The warm-up time, which is not measured.
     pub warm: Duration,
-    /// Measured.
+    /// The measured time.
     pub length: Duration,
 }
 
 /// Longest wait for a contended lock.
 const WAIT: Duration = Duration::from_secs(30);
-/// After a failure a client tries again so much later.
+/// How long a client waits after a failure before it retries.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// What came out of a turn.
+/// The measurements of one turn.
 pub(crate) struct Outcome {
-    /// Locks taken and given back, the latter within the turn.
+    /// The number of acquire-release cycles that finished within the turn.
     pub cycles: u64,
     /// Calls that failed.
     pub failures: u64,
-    /// What the first of them said.
+    /// The error of the first failed call.
     pub why: Option<String>,
-    /// Microseconds from asking to having it, of all that were had after the warming up: also
-    /// those that the turn was too short for, or a slow service would seem to have no latency.
+    /// Acquire latencies in microseconds, after the warm-up. This includes acquires that finished
+    /// after the end of the turn, since a slow service would otherwise seem to have no latency.
     acquire: Histogram<u64>,
     length: Duration,
 }
@@ -75,7 +75,7 @@ impl Outcome {
         self.cycles += part.cycles;
         self.failures += part.failures;
         self.why = self.why.take().or(part.why);
-        // It grows by itself.
+        // This cannot fail, because the histogram resizes itself.
         let _ = self.acquire.add(&part.acquire);
     }
 
@@ -95,7 +95,7 @@ impl Outcome {
         self.cycles as f64 / self.length.as_secs_f64()
     }
 
-    /// A quantile of the acquires, ms.
+    /// A quantile of the acquire latency, in milliseconds.
     pub(crate) fn acquire_ms(&self, quantile: f64) -> f64 {
         self.acquire.value_at_quantile(quantile) as f64 / 1000.0
     }
@@ -154,7 +154,7 @@ async fn one(client: &dyn LockClient, key: Arc<str>, plan: Plan, begin: Instant)
         };
         let over = Instant::now();
         if over > begin && taken.is_ok() {
-            // It grows by itself.
+            // This cannot fail, because the histogram resizes itself.
             let _ = outcome.acquire.record((had - sent).as_micros() as u64);
         }
         match failure {
@@ -179,7 +179,8 @@ mod tests {
 
     use super::*;
 
-    /// Grants after so many ms, but every third release finds nothing.
+    /// A fake lock that grants after this many milliseconds. Every third release finds the lock not
+    /// held.
     struct Forgetful(u64, AtomicU64);
 
     async fn turn(answers_after_ms: u64) -> Outcome {
@@ -187,7 +188,7 @@ mod tests {
             work: Work::Free,
             ttl: None,
             warm: Duration::from_millis(35),
-            // Three locks and the pause after the third.
+            // Long enough for three cycles and the pause after the third.
             length: Duration::from_millis(350),
         };
         let client = Forgetful(answers_after_ms, AtomicU64::new(0));

@@ -61,7 +61,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(e) => return fail(exit::USAGE, e),
     };
     if args.on == "local" {
-        // Before there is a second thread.
+        // This must happen before a second thread is started.
         host::namespace::enter_run_namespace();
     }
     let logs = match tempfile::tempdir() {
@@ -76,7 +76,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let measured = block_on(async {
         tokio::select! {
             measured = measure(args, systems, logs.path()) => Some(measured),
-            // Hosts that are dropped kill what they started.
+            // Dropping a host kills the processes that it started.
             () = crate::testbed::signals::interrupted() => None,
         }
     });
@@ -121,7 +121,8 @@ fn systems(args: &Args) -> Result<Vec<(String, Params)>, String> {
     Ok(systems)
 }
 
-/// All services stay up, so that what an idle one costs is the same for each.
+/// Keeps all services running throughout, so that the load from idle ones is the same for every
+/// measurement.
 async fn measure(
     args: &Args,
     systems: Vec<(String, Params)>,
@@ -180,8 +181,8 @@ async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, RunE
     Ok(cases)
 }
 
-/// A list has a figure for each turn. `first_is` says how many times the cycles of this service the
-/// first one did.
+/// Summarises one service as JSON. Each list has one value per turn. `first_is` is the first
+/// service's throughput divided by this one's.
 fn figures(service: &Service, mine: &[Outcome], first: &[Outcome]) -> Value {
     let each = |of: fn(&Outcome) -> f64| -> Vec<f64> { mine.iter().map(of).map(round).collect() };
     let ratio = |(first, mine): (&Outcome, &Outcome)| {

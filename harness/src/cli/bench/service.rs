@@ -11,16 +11,16 @@ use crate::host::{Host, HostError, HostKind, HostOptions};
 use crate::system::{self, Params, System};
 use crate::testbed::{self, RunError, Testbed};
 
-/// Longest answer to a client's call.
+/// The timeout for a client's call.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Lease asked for: longer than a turn, so that none is renewed in it.
+/// The lease to request. It is longer than a turn, so that no renewal is needed.
 const TTL: Duration = Duration::from_secs(60);
 
-/// One that was started for this.
+/// A lock service that was started for the benchmark.
 pub(crate) struct Service {
     pub name: String,
     pub version: String,
-    /// Lease of its locks; `None` where they have none.
+    /// The lease of its locks, or `None` if they have none.
     pub ttl: Option<Duration>,
     pub nodes: usize,
     host: Arc<dyn Host>,
@@ -28,10 +28,10 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Starts its servers, their logs under `dir`, and waits until they answer.
+    /// Starts the servers with their logs under `dir`, and waits until they respond.
     ///
     /// # Errors
-    /// An unknown name or parameter, or what host or service say.
+    /// If the name or a parameter is unknown, or the host or service fails to start.
     pub(crate) async fn start(
         name: &str,
         params: Params,
@@ -62,10 +62,10 @@ impl Service {
         Ok(service)
     }
 
-    /// So many clients, each with connections of its own.
+    /// Creates `count` clients, each with its own connections.
     ///
     /// # Errors
-    /// Parameters that its lock client does not take.
+    /// If the lock client rejects its parameters.
     pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, RunError> {
         let system = self.system.client(self.host.site());
         let client = |number: usize| {
@@ -83,7 +83,7 @@ impl Service {
         (0..count).map(client).collect()
     }
 
-    /// Ends its servers.
+    /// Stops the servers.
     pub(crate) async fn stop(self) {
         if let Err(error) = self.host.stop().await {
             tracing::warn!("stopping {}: {error}", self.name);

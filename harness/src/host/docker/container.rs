@@ -25,15 +25,15 @@ pub(super) struct Wanted<'a> {
     pub addr: Ipv4Addr,
     pub id: UnitId,
     pub spec: &'a NodeSpec,
-    /// The program that only waits, on this machine.
+    /// The local path of the idle program, which is the container's first process.
     pub idle: &'a Path,
-    /// Whether this program is brought along.
+    /// Whether the `fencepost` binary is mounted in the container.
     pub ourselves: bool,
     /// The container whose network and mounts it shares.
     pub beside: Option<&'a str>,
 }
 
-/// Creates and starts it. Answers its id and the pid of its first process as this machine sees it.
+/// Creates and starts the container. Returns its id and the host pid of its first process.
 pub(super) async fn start(docker: &Docker, w: &Wanted<'_>) -> Result<(String, i32), HostError> {
     let name = format!("fencepost-{}-{}", w.run_id, w.id.file_name());
     let (name, body) = match w.beside {
@@ -123,8 +123,8 @@ fn beside(w: &Wanted<'_>, home: &str) -> ContainerCreateBody {
     }
 }
 
-/// SELinux would deny a container this program, which may be in a system folder and keeps its
-/// label, and a FUSE disk, which cannot be labelled.
+/// Disables SELinux labelling if the container needs this binary or a FUSE disk. The binary may be
+/// in a system folder and must keep its label, and a FUSE disk cannot be labelled.
 fn security_options(w: &Wanted<'_>) -> Option<Vec<String>> {
     (w.ourselves || w.spec.layered).then(|| vec![NO_SELINUX_LABEL.into()])
 }

@@ -11,7 +11,7 @@ use tokio::net::UnixStream;
 use super::config::{Endpoint, variable};
 use crate::host::error::HostError;
 
-/// The label of everything that a run creates: its id.
+/// The label on everything that a run creates. Its value is the run's id.
 pub const LABEL: &str = "fencepost.run";
 /// Committing an image of some hundred megabytes takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
@@ -25,10 +25,10 @@ pub(crate) const NO_SELINUX_LABEL: &str = "label=disable";
 /// Set it to try an engine that [`supported_engine`] would refuse.
 const ANY_ENGINE: &str = "FENCEPOST_ANY_ENGINE";
 
-/// Connects to the engine that the Docker CLI would use, and settles the API version.
+/// Connects to the engine that the Docker CLI would use, and negotiates the API version.
 ///
 /// # Errors
-/// When it does not answer.
+/// If the engine does not respond.
 pub async fn engine() -> Result<Engine, HostError> {
     connect(&Endpoint::selected()?).await
 }
@@ -125,7 +125,7 @@ async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// Words for what the engine answered.
+/// Converts a Docker API error into a one-line `HostError`.
 pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {
     let reason = match e {
         Error::DockerResponseServerError { message, .. } => message.clone(),
@@ -137,8 +137,8 @@ pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {
     }
 }
 
-/// How the names of a run's volumes begin. An engine that dies while it makes one keeps it without
-/// container or label.
+/// The name prefix of a run's volumes. They are found by name, because an engine that dies while
+/// creating one leaves it with no container or label.
 pub(crate) fn volumes_of(run_id: &str) -> String {
     format!("fencepost-{run_id}.")
 }

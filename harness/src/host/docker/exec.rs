@@ -34,7 +34,7 @@ pub(in crate::host) struct Exec<'a> {
 }
 
 impl Exec<'_> {
-    /// Runs a program to its end.
+    /// Runs a program in the container, and fails unless it exits successfully.
     pub(crate) async fn to_end(
         &self,
         id: UnitId,
@@ -58,8 +58,7 @@ impl Exec<'_> {
         }
     }
 
-    /// Starts the node's program. Answers its pid as this machine sees it, and what the engine
-    /// calls this.
+    /// Starts the node's program. Returns its host pid and Docker's id for the exec.
     pub(crate) async fn start(&self, id: UnitId) -> Result<(i32, String), HostError> {
         let exec = self.create(&self.spec.program, &self.args().await?).await?;
         let output = self.attach(&exec).await?;
@@ -111,7 +110,7 @@ impl Exec<'_> {
             .collect())
     }
 
-    /// Runs a command to its end, or for so long at most, and keeps what it prints.
+    /// Runs a command for at most `within`, and captures its output.
     pub(crate) async fn ran(&self, command: &[String], within: Duration) -> Result<Ran, HostError> {
         let name = command.first().map_or("", String::as_str);
         let exec = self
@@ -141,7 +140,7 @@ impl Exec<'_> {
         })
     }
 
-    /// How the program that [`start`](Self::start) started has ended.
+    /// Describes the exit of the program that [`start`](Self::start) started, if it has exited.
     pub(crate) async fn ended(&self, exec: &str) -> Option<String> {
         let seen = self.inspect(exec).await.ok()?;
         let code = seen.exit_code.filter(|_| seen.running != Some(true))?;
@@ -192,7 +191,7 @@ impl Exec<'_> {
     }
 }
 
-/// The engine tells of a signal as a shell does, by 128 + its number.
+/// Describes an exit code. Like a shell, Docker reports a signal as 128 plus its number.
 pub(in crate::host) fn in_words(code: i64) -> String {
     let signal = i32::try_from(code - 128).ok().map(Signal::try_from);
     match signal {

@@ -18,7 +18,7 @@ const CODE: (u16, &[u8]) = (
     ],
 );
 
-/// Where it is inside a container.
+/// The idle program's path inside a container.
 pub(super) const INSIDE: &str = "/.fencepost-idle";
 
 /// Mounts the file in a container. It is the run's own, so SELinux may relabel it (`z`).
@@ -49,7 +49,7 @@ fn program((machine, code): (u16, &[u8])) -> Vec<u8> {
     elf
 }
 
-/// Writes it into a directory, once.
+/// Writes the idle program into a directory unless it is already there, and returns its path.
 pub(super) fn write(dir: &Path) -> io::Result<PathBuf> {
     let path = dir.join("idle");
     if !path.exists() {

@@ -57,30 +57,33 @@ pub struct Docker {
     inside: Option<Inside>,
 }
 
-/// The container in which this process runs, where it is a swarm's agent.
+/// The container in which this process runs, if it is a swarm agent.
 pub(super) struct Inside {
     pub image: String,
-    /// Its temporary directory, as the engine finds it.
+    /// The container's temporary directory, as a path on the engine's host.
     pub temp_dir: PathBuf,
 }
 
 struct Node {
     spec: NodeSpec,
     unit: Arc<Unit>,
-    /// The container that has its network and its data.
+    /// The container that owns the node's network and data.
     home: String,
-    /// The one in which its program is started.
+    /// The container in which the node's program is started.
     container: String,
-    /// All of them, by image.
+    /// All of the node's containers, by image.
     containers: HashMap<String, String>,
-    /// What the engine calls the running of its program.
+    /// Docker's id for the exec that runs the node's program.
     exec: Mutex<Option<String>>,
     disk: Disk,
 }
 
 impl Docker {
+    /// Connects to the engine and creates the run's network.
+    ///
     /// # Errors
-    /// Without an engine, or without the privilege to plug workers into its networks.
+    /// If there is no engine, or this process lacks the privileges to connect workers to its
+    /// networks.
     pub async fn open(options: HostOptions) -> Result<Self, HostError> {
         let engine = supported_engine().await?;
         can_plug()?;
@@ -109,7 +112,7 @@ impl Docker {
         })
     }
 
-    /// One engine's part of a run on a swarm, whose network is there already.
+    /// Creates the host for one engine of a swarm run, whose network already exists.
     pub(super) fn of_agent(
         engine: Engine,
         options: HostOptions,
@@ -128,8 +131,8 @@ impl Docker {
         })
     }
 
-    /// On an overlay a worker runs in the network namespace of a container that only waits. Starts
-    /// that, once.
+    /// Starts a worker's idle container, unless it exists. On an overlay network, a worker runs in
+    /// the network namespace of such a container.
     pub(super) async fn make_room(&self, id: UnitId) -> Result<(), HostError> {
         let (Some(inside), None) = (&self.inside, self.machine.unit(id)) else {
             return Ok(());
@@ -141,7 +144,7 @@ impl Docker {
         self.machine.note(&Arc::new(unit))
     }
 
-    /// The image of a node, made or pulled the first time.
+    /// Returns a node's image, building or pulling it on first use.
     async fn image(&self, spec: &NodeSpec) -> Result<Image, HostError> {
         let options = &self.machine.options;
         let own = spec.image.clone();
@@ -365,7 +368,7 @@ impl Host for Docker {
         let lost = each.find_map(|n| n.disk.is_lost().then(|| n.unit.id()));
         self.machine.kill_everything().await?;
         nodes.clear();
-        // An agent is in one of them itself: its task removes them.
+        // An agent runs in one of these containers, so its swarm task removes them instead.
         if self.inside.is_none() {
             network::remove_run(&self.engine, &self.machine.options.run_id).await?;
         }
@@ -387,7 +390,7 @@ fn find(nodes: &HashMap<usize, Node>, index: usize) -> Result<&Node, HostError> 
     nodes.get(&index).ok_or(HostError::NoSuchUnit { id })
 }
 
-/// Hands the data to whom the program runs as.
+/// Makes the user that the program runs as the owner of its data.
 fn own(dir: &Path, spec: &NodeSpec) -> Result<(), HostError> {
     match spec.run_as {
         RunAs::Same => Ok(()),
@@ -395,7 +398,7 @@ fn own(dir: &Path, spec: &NodeSpec) -> Result<(), HostError> {
     }
 }
 
-/// Whether workers can be plugged into the engine's bridges.
+/// Checks that this process may connect workers to the engine's bridges.
 pub(super) fn can_plug() -> Result<(), HostError> {
     let refused = |reason: String| HostError::Unavailable {
         what: "host docker".into(),

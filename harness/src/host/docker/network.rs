@@ -21,10 +21,11 @@ use crate::host::machine::blocking;
 use crate::host::{HostError, net};
 
 pub(super) const PREFIX: u8 = 22;
-/// Where free subnets are looked for: 128 of 1,024 addresses, in a corner of 10/8 that few use.
+/// The first of 128 candidate subnets of 1,024 addresses each, in a rarely used part of 10/8.
 const FIRST: Ipv4Addr = Ipv4Addr::new(10, 214, 0, 0);
 const CANDIDATES: u32 = 128;
-/// How long a volume may stay in use: its container is still being made, or removed by another.
+/// How long to retry removing a volume that is in use. Its container may still be being created, or
+/// another process may be removing it.
 const IN_USE: Duration = Duration::from_secs(30);
 
 pub(super) struct Made {
@@ -48,7 +49,7 @@ pub(super) async fn create(docker: &Docker, run_id: &str, bridge: &str) -> Resul
     in_free_subnet(docker, run_id, kind).await
 }
 
-/// A network over all engines of a swarm, without a way out. Answers its first address.
+/// Creates an internal overlay network across the swarm's engines, and returns its first address.
 pub(crate) async fn create_overlay(
     docker: &Docker,
     run_id: &str,
@@ -80,12 +81,12 @@ async fn in_free_subnet(
     let overlay = kind.attachable == Some(true);
     let mut free: Vec<Ipv4Addr> = candidates(&taken).collect();
     if overlay {
-        // A swarm refuses no overlap, it lets the network fail later: runs that begin together had
-        // better choose differently.
+        // A swarm accepts overlapping subnets, and the network fails later. Choose at random, so
+        // that runs that start together are unlikely to collide.
         free.shuffle(&mut rand::rng());
     }
     for base in free {
-        // A swarm takes an address for each engine: from the last 128, which no unit has.
+        // A swarm assigns an address to each engine. Limit it to the last 128, which no unit uses.
         let own = Ipv4Addr::from(u32::from(base) + (1 << (32 - PREFIX)) - 128);
         let gateway = Ipv4Addr::from(u32::from(base) + 1);
         let request = NetworkCreateRequest {
@@ -143,7 +144,7 @@ fn cidr(text: &str) -> Option<Range> {
     Some((from, from | host))
 }
 
-/// Networks that this machine has a route to, but for the default route.
+/// The networks to which this machine has a route, excluding the default route.
 fn routes() -> Vec<Range> {
     let table = procfs::net::route();
     let table = table.inspect_err(|e| tracing::warn!("cannot read the routing table: {e}"));
@@ -235,10 +236,10 @@ async fn remove_volumes(docker: &Docker, run_id: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// As [`remove_run`], after somebody was killed: the engine finishes what it was asked for although
-/// nobody waits for it.
+/// Like [`remove_run`], but for a killed controller. Docker completes requests even after their
+/// client has died, so this repeats until nothing new appears.
 pub(crate) async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Removed, HostError> {
-    /// Once an engine has shown nothing of a run for so long, nothing more comes.
+    /// If nothing new has appeared for this long, the engine is assumed to be finished.
     const SETTLED: Duration = Duration::from_secs(2);
     let (mut all, mut found) = (Removed::default(), Instant::now());
     while found.elapsed() < SETTLED {
@@ -253,13 +254,13 @@ pub(crate) async fn remove_settled(docker: &Docker, run_id: &str) -> Result<Remo
     Ok(all)
 }
 
-/// The bridge's name, and the prefix of the veths on it: short, since names of interfaces are.
+/// The bridge's name, which is also the prefix of its veths. Interface names must be short.
 pub(in crate::host) fn bridge_name(run_id: &str) -> String {
     format!("fp{:06x}", fnv(run_id.as_bytes()) & 0xff_ffff)
 }
 
-/// Removes interfaces of the run that are in this namespace still. A veth goes with the namespace
-/// of its other end, a bridge with its network: there are some only where that failed.
+/// Removes any of the run's interfaces that remain in this namespace. Normally there are none,
+/// because a veth disappears with its peer's namespace, and a bridge with its network.
 pub(crate) async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> {
     let prefix = bridge_name(run_id);
     let mine: Vec<String> = nix::net::if_::if_nameindex()
@@ -273,7 +274,7 @@ pub(crate) async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> 
     Ok(count)
 }
 
-/// Somebody else (a `heal`) was quicker.
+/// Ignores the error if another process, such as `fencepost heal`, has already removed the object.
 pub(crate) fn gone(e: Error) -> Result<(), Error> {
     match e {
         DockerResponseServerError {

@@ -10,8 +10,8 @@ use crate::host::machine::{Machine, blocking};
 use crate::host::namespace::NetNs;
 use crate::host::{HostError, NodeSpec, UnitId, net};
 
-/// Gives this machine the witness's address on an overlay: a container that only waits is attached,
-/// under `label` in the place of a run's id, and its interface taken.
+/// Gives this machine the reference store's address on an overlay network. It attaches an idle
+/// container, labelled with `label` instead of the run's id, and takes over its interface.
 pub(crate) async fn plug_controller(
     engine: &Docker,
     machine: &Machine,

@@ -18,23 +18,24 @@ use super::idle;
 use crate::host::error::HostError;
 use crate::host::running::address;
 
-/// A network with more free addresses than this below a container's own has lost others meanwhile.
+/// The maximum number of placeholders. More free addresses than this below a container's own would
+/// mean that other containers have left the network.
 const MOST: usize = 16;
 
 pub(in crate::host) struct Seats<'a> {
     pub engine: &'a Engine,
     pub run_id: &'a str,
     pub network: &'a str,
-    /// An image that is there; none of its programs are run.
+    /// Any image that is present. None of its programs is run.
     pub image: &'a str,
 }
 
 impl Seats<'_> {
-    /// Takes what is free below `addr`. Whoever calls it removes the run's containers once its own
-    /// has started.
+    /// Occupies the free addresses below `addr`. The caller must remove the run's containers once
+    /// the user's container has started.
     ///
     /// # Errors
-    /// When the engine refuses a container.
+    /// If Docker fails to create or start a container.
     pub(crate) async fn take_below(&self, addr: Ipv4Addr, scratch: &Path) -> Result<(), HostError> {
         let idle = idle::write(scratch).map_err(HostError::io(scratch.display()))?;
         for _ in 0..MOST {

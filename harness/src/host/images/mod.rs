@@ -19,8 +19,8 @@ pub(super) const OURSELVES: &str = "/usr/local/bin/fencepost";
 pub struct Image {
     pub name: String,
     pub id: String,
-    /// The image that it was built on; empty where it was not built here.
+    /// The base image, or empty if Fencepost did not build this image.
     pub base: String,
-    /// `package version`, as dpkg says.
+    /// The installed packages as `package version`, according to dpkg.
     pub packages: Vec<String>,
 }

@@ -1,16 +1,16 @@
 //! The recipes from which Fencepost builds its Docker images. A recipe names a Debian release and
 //! the packages to install on it, such as `etcd-server` for etcd.
 
-/// How the image of a service is made. A new service is one line in `RECIPES`.
+/// Describes how to build a service's image. To add a service, add a line to `RECIPES`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recipe<'a> {
     pub name: &'a str,
-    /// Of the service, where there are recipes for several; else empty.
+    /// The service's release if there are recipes for several, and otherwise empty.
     pub release: &'a str,
     /// Debian release that it is built on.
     pub base: &'a str,
     pub packages: &'a [&'a str],
-    /// Programs that it brings, for hints where one is missing on PATH.
+    /// The programs that the image provides. They are used for hints if one is missing from PATH.
     pub programs: &'a [&'a str],
 }
 
@@ -45,8 +45,8 @@ pub(crate) const RECIPES: &[Recipe<'static>] = &[
     recipe("raftlock", "", "trixie", &[], &[]),
 ];
 
-/// What a swarm's agents need beside this program: the tools of faults, and Python for the workers
-/// of built-in systems.
+/// The base of the agents' image: the tools that faults need, and Python for the workers of
+/// built-in systems.
 pub(crate) const AGENT: Recipe<'static> = recipe(
     "agent",
     "",
@@ -56,7 +56,7 @@ pub(crate) const AGENT: Recipe<'static> = recipe(
 );
 
 impl Recipe<'_> {
-    /// The image's name; the tag changes with the recipe, so that a rerun is quick and never stale.
+    /// The image's name. Its tag is a hash of the recipe, so a cached image is never stale.
     #[must_use]
     pub fn tag(&self) -> String {
         let text = format!("{}\n{}\n{}", self.base, self.packages.join(" "), SCRIPT);
@@ -65,13 +65,13 @@ impl Recipe<'_> {
     }
 }
 
-/// The recipe of that name.
+/// Looks up a recipe by name.
 #[must_use]
 pub fn recipe_of(name: &str) -> Option<&'static Recipe<'static>> {
     RECIPES.iter().find(|r| r.name == name)
 }
 
-/// The recipe of the same service as the one of that name, in this release.
+/// Finds the recipe for another release of the service that the recipe `name` builds.
 #[must_use]
 pub(crate) fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> {
     let service = |r: &Recipe<'static>| r.name.trim_end_matches(r.release).trim_end_matches('-');
@@ -81,14 +81,14 @@ pub(crate) fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'st
         .find(|r| service(r) == wanted && r.release == release)
 }
 
-/// The Debian package that brings a program.
+/// The Debian package that provides a program.
 #[must_use]
 pub(crate) fn package_of(program: &str) -> Option<&'static str> {
     let recipe = RECIPES.iter().find(|r| r.programs.contains(&program))?;
     recipe.packages.first().copied()
 }
 
-/// Run in the bare image; its arguments are the packages.
+/// The script that installs packages in the base image. Its arguments are the packages.
 pub(in crate::host) const SCRIPT: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
 printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d
@@ -106,7 +106,7 @@ if [ $# -gt 0 ]; then
 fi
 "#;
 
-/// FNV-1a: a short name for a text, the same on every machine.
+/// The FNV-1a hash, which gives the same short id for a text on every machine.
 pub(crate) fn fnv(text: &[u8]) -> u64 {
     text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)

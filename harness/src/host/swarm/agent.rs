@@ -32,15 +32,15 @@ use super::tls::Tls;
 use crate::host::docker::{self, DATA, Docker, Inside, docker_error};
 use crate::host::{Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId, data};
 
-/// Bytes of one log in one answer.
+/// The maximum bytes of one log in one response.
 const PIECE: u64 = 256 << 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Serves as `engine:INDEX` until its controller, its task or its engine is gone. The run's
-/// certificate comes on standard input, up to a zero byte.
+/// Serves as `engine:INDEX` until its controller, its swarm task or its engine is gone. It reads
+/// the run's certificate from standard input, up to a zero byte.
 ///
 /// # Errors
-/// When it cannot begin.
+/// If the agent cannot start.
 pub async fn serve(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(), HostError> {
     let (mut task, mut pem) = (BufReader::new(tokio::io::stdin()), Vec::new());
     task.read_until(0, &mut pem)
@@ -94,7 +94,7 @@ pub async fn serve(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(), Ho
         }
     };
     let silence = async { while timeout(2 * SILENCE, agent.heard.notified()).await.is_ok() {} };
-    // Waiting for its own end, it learns of the engine's.
+    // Waiting for our own container returns only if the engine goes away.
     let mut engine_gone = Box::pin(engine.wait_container(&name, None));
     tokio::select! {
         () = agent.dismissed.notified() => {}
@@ -111,7 +111,7 @@ struct Agent {
     station: Station,
     here: Arc<Here>,
     tls: Arc<Tls>,
-    /// Of workers.
+    /// The exit status of each worker.
     exits: Mutex<BTreeMap<UnitId, watch::Receiver<Option<ExitStatus>>>>,
     heard: Notify,
     dismissed: Notify,
@@ -130,7 +130,8 @@ impl Agent {
         }
     }
 
-    /// Answers one call. Where it has started a worker, the connection is that one's from now on.
+    /// Handles one call. If the call starts a worker, returns it, and the connection then carries
+    /// that worker's input and output.
     async fn take(&self, call: Call, wire: &mut Wire) -> Result<Option<Process>, Reason> {
         let (host, mut worker) = (&self.host, None);
         let answer: Value = match call {
@@ -197,7 +198,7 @@ impl Agent {
 
 fn logs(dir: &Path, known: &BTreeMap<String, u64>) -> io::Result<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
-    // There is no such directory until something was started.
+    // The directory does not exist until a process has been started.
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         let (mut file, mut more) = (File::open(entry.path())?, Vec::new());
@@ -209,14 +210,14 @@ fn logs(dir: &Path, known: &BTreeMap<String, u64>) -> io::Result<BTreeMap<String
     Ok(all)
 }
 
-/// This engine's units, as faults see them.
+/// The `Env` that exposes this engine's units to faults.
 struct Here {
     run_id: String,
     units: Mutex<BTreeMap<UnitId, Arc<Unit>>>,
 }
 
 impl Here {
-    /// Answers its pid; 0 where it has ended already.
+    /// Records a unit and returns its pid, or 0 if it has already exited.
     fn note(&self, unit: Arc<Unit>) -> i32 {
         let pid = unit.pid().unwrap_or(0);
         self.units.lock().insert(unit.id(), unit);
@@ -241,7 +242,7 @@ impl Env for Here {
             .collect()
     }
 
-    /// Each share of a fault brings it along.
+    /// Unused, because each share of a fault carries the TTL.
     fn ttl(&self) -> Duration {
         Duration::ZERO
     }

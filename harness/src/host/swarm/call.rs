@@ -11,35 +11,37 @@ use serde::{Deserialize, Serialize};
 use crate::host::docker::DATA;
 use crate::host::{DataFate, FileSpec, HostKind, NetMode, NodeSpec, ProcessSpec, Site, UnitId};
 
-/// An agent that does not answer for so long is lost. It waits twice as long for its controller.
+/// An agent that does not respond for this long is considered lost. An agent waits twice as long
+/// for its controller.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 const PORT: u16 = 7401;
-/// Of the subnet's addresses, agents have those from here to the swarm's own.
+/// The offset of the first agent's address in the subnet. Agents use the addresses from here up to
+/// the range that the swarm uses.
 const FIRST_AGENT: u32 = 768;
 
-/// What an agent is told on its command line, as JSON.
+/// The settings that an agent receives as JSON on its command line.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Brief {
     pub run_id: String,
-    /// Of the agents.
+    /// The agents' image.
     pub image: String,
     /// The swarm's ids of the run's engines, `engine:0` first.
     pub engines: Vec<String>,
 }
 
 impl Brief {
-    /// Of the run's network, secret and service.
+    /// The name of the run's network, secret and service.
     pub(super) fn name(&self) -> String {
         format!("fencepost-{}", self.run_id)
     }
 
-    /// Of the agent's container, on every engine.
+    /// The name of the agent's container, which is the same on every engine.
     pub(super) fn agent(&self) -> String {
         format!("{}-agent", self.name())
     }
 
-    /// In the place of the run's id on the container whose interface the controller has: it
-    /// outlasts the agent beside it.
+    /// The label of the container whose interface the controller uses. It differs from the run's
+    /// id, so that this container outlives the agent on the same engine.
     pub(super) fn controller(&self) -> String {
         format!("{}-controller", self.run_id)
     }
@@ -67,20 +69,21 @@ pub(crate) fn agent_addr(base: Ipv4Addr, index: usize) -> SocketAddr {
         .into()
 }
 
-/// As the methods of a host, where nothing else is said. Whatever starts a process answers its pid.
+/// A request to an agent. Undocumented variants correspond to methods of `Host`. A request that
+/// starts a process returns its pid.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Answers the agent's version. It ends when this connection does.
+    /// Returns the agent's version. The agent exits when this connection closes.
     Stay,
-    /// The heartbeat. Answers what each log has beyond so many bytes, base64.
+    /// The heartbeat. Returns each log's contents beyond the given offset, in base64.
     Logs(BTreeMap<String, u64>),
-    /// Writes files, by absolute paths.
+    /// Writes files at absolute paths.
     Files(Vec<FileSpec>),
-    /// Gives a worker its place on the network.
+    /// Creates a worker's network namespace and address.
     Room(UnitId),
-    /// After the answer, the connection is its standard input and output.
+    /// Starts a worker. After the response, the connection carries its standard input and output.
     StartProcess(ProcessSpec),
-    /// Answers when that pid has ended; of a worker, its wait status.
+    /// Responds once the process with this pid has exited. For a worker, returns its wait status.
     Ended(UnitId, i32),
     StartNode(usize, NodeSpec),
     KillNode(usize),
@@ -96,7 +99,8 @@ pub(crate) enum Call {
     Fault(Ask),
 }
 
-/// What tells this program from another build: workers and raftlock on an engine are the agent's.
+/// Identifies this build of the program. Agents must match it, because they run the built-in
+/// workers and raftlock from their own binary.
 pub(super) fn build() -> String {
     let bytes = std::fs::metadata("/proc/self/exe").map_or(0, |file| file.len());
     format!("{} of {bytes} bytes", env!("CARGO_PKG_VERSION"))

@@ -19,9 +19,9 @@ use crate::host::HostError;
 use crate::host::docker::{self, docker_error, gone};
 
 const BRIEF: &str = "fencepost.swarm";
-/// Seconds since 1970.
+/// The label with the run's start time, in seconds since the Unix epoch.
 const SINCE: &str = "fencepost.since";
-/// For what a swarm does in seconds as a rule.
+/// The timeout for swarm operations, which normally take seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Labels of the run's network.
@@ -47,11 +47,11 @@ async fn records(docker: &Docker) -> Result<Vec<(Brief, u64)>, HostError> {
     Ok(all.into_iter().filter_map(|n| read(n.labels?)).collect())
 }
 
-/// The ids of the runs on this engine's swarm, and whether each is under way: agents end when their
-/// controller is gone.
+/// Lists the ids of the runs on this swarm, and whether each is still in progress. That is judged
+/// by its agents, which exit when their controller is gone.
 ///
 /// # Errors
-/// When there is a run and this engine is no manager.
+/// If there is a run and this engine is not a swarm manager.
 pub async fn runs(docker: &Docker) -> Result<Vec<(String, bool)>, HostError> {
     let mut all = Vec::new();
     for (brief, age) in records(docker).await? {
@@ -64,16 +64,16 @@ pub async fn runs(docker: &Docker) -> Result<Vec<(String, bool)>, HostError> {
     Ok(all)
 }
 
-/// Removes what is left of a run whose controller is gone. Answers on how many engines.
+/// Cleans up a run whose controller is gone, and returns the number of engines cleaned.
 ///
 /// # Errors
-/// When an engine is down, or refuses: the others are clean then, and the run stays on record.
+/// If an engine is down or fails. The other engines are still cleaned, and the run stays on record.
 pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
     let mut all = records(docker).await?.into_iter();
     let Some((brief, _)) = all.find(|(brief, _)| brief.run_id == run_id) else {
         return Ok(0);
     };
-    // An engine that lacks the image has made nothing, and cannot be swept.
+    // An engine that lacks the image has created nothing, and cannot run the cleanup task.
     let mut rejected = service::tasks(docker, &brief.name()).await?;
     rejected.retain(|t| t.state == TaskState::REJECTED);
     let mut unsure = brief.engines.clone();
@@ -82,8 +82,8 @@ pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
     clear(docker, &brief, unsure).await.map(|()| swept)
 }
 
-/// The same by the controller. The tasks of the agents that it has `dismissed` clean up by
-/// themselves.
+/// Cleans up at the normal end of a run. The tasks of the `dismissed` agents clean their own
+/// engines.
 pub(crate) async fn after_run(
     docker: &Docker,
     brief: &Brief,
@@ -91,7 +91,7 @@ pub(crate) async fn after_run(
 ) -> Result<(), HostError> {
     let tasks = ended(docker, &brief.name(), dismissed).await?;
     unplug(docker, brief).await?;
-    // One that was rejected has made nothing.
+    // A rejected task has created nothing.
     let done = |t: &&Task| matches!(t.state, TaskState::COMPLETE | TaskState::REJECTED);
     let mut unsure = brief.engines.clone();
     unsure.retain(|id| !tasks.iter().filter(done).any(|t| t.engine == *id));
@@ -114,7 +114,7 @@ async fn clear(docker: &Docker, brief: &Brief, unsure: Vec<String>) -> Result<()
     if !unsure.is_empty() {
         sweep(docker, brief, &unsure).await?;
     }
-    // The manager learns a little later that containers have left it.
+    // Retry, because the manager takes a moment to learn that containers have left the network.
     let until = Instant::now() + PATIENCE;
     loop {
         match docker.remove_network(&name).await.or_else(gone) {
@@ -125,14 +125,13 @@ async fn clear(docker: &Docker, brief: &Brief, unsure: Vec<String>) -> Result<()
 }
 
 async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(), HostError> {
-    // The engine takes the beginning of a service's name for the whole: it must not begin with the
-    // agents'.
+    // Docker matches service names by prefix, so this must not start with the agents' service name.
     let name = format!("fencepost-sweep-{}", brief.run_id);
     service::remove(docker, &name).await?;
     service::create(docker, &name, brief, &["sweep"], &[]).await?;
     let tasks = ended(docker, &name, engines).await?;
     let mut failed = Vec::new();
-    // An engine that was removed from the swarm is nobody's to clean any more.
+    // Only current members are checked. An engine that has left the swarm cannot be cleaned.
     for member in service::members(docker).await? {
         let why = match tasks.iter().find(|t| t.engine == member.id) {
             _ if !engines.contains(&member.id) => continue,
@@ -153,8 +152,8 @@ async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(),
     })
 }
 
-/// The tasks of a service, once it has ended on those of these engines that are up, or patience
-/// has.
+/// Waits until the service's tasks have ended on all of these engines that are up, or until the
+/// timeout. Returns the tasks.
 async fn ended(docker: &Docker, name: &str, engines: &[String]) -> Result<Vec<Task>, HostError> {
     let until = Instant::now() + PATIENCE;
     loop {

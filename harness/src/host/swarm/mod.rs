@@ -43,7 +43,8 @@ mod tls;
 pub use self::call::Brief;
 pub use self::clear::{heal, runs};
 
-/// Names the agents' image, where it is not the one that `fencepost images build agent` makes.
+/// An environment variable that overrides the agents' image, which is by default the one that
+/// `fencepost images build agent` builds.
 const IMAGE_VAR: &str = "FENCEPOST_AGENT_IMAGE";
 
 pub(super) struct Swarm {
@@ -51,11 +52,11 @@ pub(super) struct Swarm {
     machine: Machine,
     brief: Brief,
     members: Vec<Member>,
-    /// Started at their first use, so that a start that fails or is interrupted is cleaned up by
-    /// `stop`.
+    /// The agents. They are started on first use, so that `stop` cleans up after a failed or
+    /// interrupted start.
     peers: OnceCell<Vec<Arc<Peer>>>,
     nodes: Mutex<BTreeMap<usize, (Arc<Unit>, NodeSpec)>>,
-    /// Of workers.
+    /// The exit status of each worker.
     exits: Mutex<BTreeMap<UnitId, watch::Receiver<Option<ExitStatus>>>>,
     stopped: OnceCell<()>,
 }
@@ -64,7 +65,8 @@ impl Swarm {
     pub(crate) async fn open(options: HostOptions) -> Result<Self, HostError> {
         let engine = docker::supported_engine().await?;
         let mut members = service::members(&engine).await?;
-        // This machine's is `engine:0` in any case: where it takes no tasks, its agent is missed.
+        // This machine's engine is always `engine:0`. If it accepts no tasks, its agent is reported
+        // missing.
         let others = members.split_off(members.len().min(1));
         members.extend(others.into_iter().filter(|m| m.ready));
         docker::can_plug()?;
@@ -104,7 +106,7 @@ impl Swarm {
 
     async fn start(&self) -> Result<Vec<Arc<Peer>>, HostError> {
         let peers = start::agents(&self.engine, &self.brief, &self.machine).await?;
-        // All at once, and before the time runs that workers have for their start.
+        // Create all workers' namespaces concurrently, before their start timeout begins.
         let mut rooms = Vec::new();
         for id in (0..self.machine.options.workers).map(UnitId::Worker) {
             rooms.push(peers[self.engine_of(id)?].call::<()>(Call::Room(id)));
@@ -215,7 +217,8 @@ impl Host for Swarm {
         if std::env::current_exe().is_ok_and(|own| own == spec.program) {
             spec.program = images::OURSELVES.into();
         }
-        // Told later, the end of the one before would be taken for this one's.
+        // Wait for the previous process's exit. Reported later, it would be mistaken for the new
+        // one's.
         let before = self.exits.lock().remove(&id);
         if let Some(mut exit) = before {
             let _ = timeout(call::SILENCE, exit.changed()).await;
@@ -265,7 +268,7 @@ impl Host for Swarm {
         try_join_all(each).await.map(drop)
     }
 
-    /// Engines that have built an image each for itself may have different packages in it.
+    /// Lists the images per engine, because separately built images may contain different packages.
     async fn images(&self) -> Vec<Image> {
         let mut all = Vec::new();
         for peer in self.started() {
@@ -282,7 +285,8 @@ impl Host for Swarm {
     }
 
     async fn machines(&self) -> Result<Vec<MachineFacts>, HostError> {
-        // Where a run has neither nodes nor a witness, this is their first use.
+        // Start the agents, which have not been used yet if the run has no nodes and no reference
+        // store.
         self.peer(UnitId::Witness).await?;
         let facts = |m: &Member| MachineFacts {
             name: m.name.clone(),

@@ -26,12 +26,12 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 
 pub(crate) struct Peer {
     pub agent: Agent,
-    /// The agent ends when this does.
+    /// The agent exits when this connection is closed.
     stay: Mutex<Option<Wire>>,
     logs: PathBuf,
-    /// Bytes of each log that are here.
+    /// The number of bytes fetched so far from each log.
     fetched: tokio::sync::Mutex<BTreeMap<String, u64>>,
-    /// When the last heartbeat that it answered was sent.
+    /// When the last acknowledged heartbeat was sent.
     heard: Mutex<Instant>,
     lost: OnceLock<Reason>,
 }
@@ -64,7 +64,8 @@ impl Peer {
         }
     }
 
-    /// The error of a call: the agent's own, unless a heartbeat shows that it is gone.
+    /// Converts a failed call into an error. It is the agent's own error, unless a heartbeat shows
+    /// that the agent is lost.
     pub(crate) async fn failed(&self, why: Reason) -> HostError {
         self.beat().await;
         match self.lost() {
@@ -77,7 +78,7 @@ impl Peer {
         }
     }
 
-    /// When it was last known to be there, and why it was given up.
+    /// If the agent is lost, returns when it was last known to be alive, and the reason.
     pub(crate) fn lost(&self) -> Option<(Instant, &Reason)> {
         Some((*self.heard.lock(), self.lost.get()?))
     }
@@ -89,7 +90,8 @@ impl Peer {
         self.agent.give_up();
     }
 
-    /// Fetches what is new in its logs, or gives it up. Answers whether there was anything.
+    /// Sends a heartbeat, which fetches new log output, and marks the agent as lost if that fails.
+    /// Returns whether there was new output.
     async fn beat(&self) -> bool {
         let mut fetched = self.fetched.lock().await;
         let (sent, call) = (Instant::now(), Call::Logs(fetched.clone()));
@@ -117,8 +119,8 @@ impl Peer {
         !more.is_empty()
     }
 
-    /// The unit has this pid until the agent says that it has ended. Of a lost agent's units nobody
-    /// says so.
+    /// Sets the unit's pid, and clears it when the agent reports the exit. No exit is reported for
+    /// the units of a lost agent.
     pub(crate) fn watch(
         self: &Arc<Self>,
         unit: &Arc<Unit>,
@@ -130,10 +132,10 @@ impl Peer {
             let call = Call::Ended(unit.id(), pid);
             let status: Option<i32> = match peer.agent.call(&call).await {
                 Ok(status) => status,
-                // Its end would go unseen.
+                // Give up on the agent, because this process's exit would go unnoticed.
                 Err(why) => return peer.lose(why),
             };
-            // Whoever hears of its end reads its last words.
+            // Fetch the logs first, because whoever sees the exit will read their last lines.
             peer.beat().await;
             if peer.lost().is_none() {
                 unit.ended_far(pid);
@@ -143,7 +145,7 @@ impl Peer {
         exit
     }
 
-    /// Ends what runs there, fetches the rest of its logs, and lets it go.
+    /// Stops the agent's processes, fetches the remaining logs, and lets the agent exit.
     pub(crate) async fn dismiss(&self) -> Result<(), HostError> {
         let stopped = self.call(Call::Stop).await;
         while self.beat().await && stopped.is_ok() {}

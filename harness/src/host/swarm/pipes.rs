@@ -9,7 +9,7 @@ use fencepost_nemesis::far::Wire;
 use tokio::io::{AsyncWriteExt, copy, sink, split};
 use tokio::process::{ChildStdin, ChildStdout};
 
-/// Both ends of a new pipe, as if a child were between them.
+/// Creates a pipe whose ends have the types of a child's stdin and stdout.
 pub(crate) fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
     let (read, write) = io::pipe()?;
     Ok((
@@ -18,7 +18,7 @@ pub(crate) fn pipe() -> io::Result<(ChildStdin, ChildStdout)> {
     ))
 }
 
-/// Copies both ways, each to its own end.
+/// Copies data in both directions, until each has reached its end.
 pub(crate) async fn carry(
     wire: Wire,
     mut from: ChildStdout,
@@ -31,8 +31,8 @@ pub(crate) async fn carry(
     };
     let back = async move {
         match copy(&mut comes, &mut to).await {
-            // Closed with something unread, the connection would be reset, and a dead worker's last
-            // lines lost.
+            // Drain the input. Closing with unread data would reset the connection, and lose a dead
+            // worker's last lines.
             Err(e) if e.kind() == io::ErrorKind::BrokenPipe => copy(&mut comes, &mut sink()).await,
             ended => ended,
         }

@@ -18,7 +18,7 @@ use super::call::{Brief, SILENCE};
 use crate::host::HostError;
 use crate::host::docker::{LABEL, docker_error, gone};
 
-/// The engine's own, on every machine.
+/// The Docker socket's path on every machine.
 pub(crate) const SOCKET: &str = "/var/run/docker.sock";
 /// Where a task finds the run's certificate.
 pub(crate) const SECRET: &str = "/run/secrets/fencepost";
@@ -29,7 +29,7 @@ pub(crate) struct Member {
     pub id: String,
     pub name: String,
     pub cores: u64,
-    /// It takes tasks now.
+    /// Whether the engine currently accepts tasks.
     pub ready: bool,
 }
 
@@ -65,7 +65,7 @@ fn member(node: Node) -> Option<Member> {
     })
 }
 
-/// Hands the run's certificate to the swarm. Answers how a service refers to it.
+/// Stores the run's certificate as a swarm secret, and returns the reference to it for a service.
 pub(crate) async fn secret(docker: &Docker, brief: &Brief, pem: &str) -> Result<Value, HostError> {
     let spec = SecretSpec {
         name: Some(brief.name()),
@@ -97,7 +97,8 @@ pub(crate) async fn create(
         // SELinux would deny the socket, which must keep its label.
         "Privileges": { "SELinuxContext": { "Disable": true } },
         "Secrets": secrets,
-        // With the machine's network: for the interface that a killed controller leaves.
+        // Together with the host network, this lets the task remove a killed controller's
+        // interface.
         "CapabilityAdd": ["CAP_NET_ADMIN"],
     });
     let spec: ServiceSpec = from_json(json!({
@@ -114,7 +115,7 @@ pub(crate) async fn create(
     made.map(drop).map_err(|e| docker_error(name, &e))
 }
 
-/// A request in the words of the engine's own documentation.
+/// Builds a request from JSON, so that it can be written as in Docker's API documentation.
 pub(crate) fn from_json<T: serde::de::DeserializeOwned>(request: Value) -> Result<T, HostError> {
     serde_json::from_value(request).map_err(|e| HostError::io("a request to the engine")(e.into()))
 }
@@ -137,7 +138,7 @@ impl Task {
         self.state > TaskState::RUNNING
     }
 
-    /// Why it has ended: its last words, or the swarm's.
+    /// Explains why the task ended, with its last line of stderr or else the swarm's error.
     pub(crate) async fn why(&self, docker: &Docker) -> String {
         let options = LogsOptionsBuilder::default().stderr(true).tail("1").build();
         let mut lines = Box::pin(docker.task_logs(&self.id, Some(options)));
@@ -150,7 +151,7 @@ impl Task {
     }
 }
 
-/// Those of a service; none where there is no such service.
+/// Lists the tasks of a service. The list is empty if the service does not exist.
 pub(crate) async fn tasks(docker: &Docker, name: &str) -> Result<Vec<Task>, HostError> {
     let filters = HashMap::from([("service", vec![name])]);
     let options = ListTasksOptionsBuilder::default().filters(&filters).build();

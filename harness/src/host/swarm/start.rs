@@ -20,7 +20,7 @@ use crate::host::{FileSpec, HostError, docker};
 /// An engine may have to pull the image first.
 const START_WITHIN: Duration = Duration::from_secs(300);
 
-/// `engine:0` first.
+/// Starts all agents, and returns them in order from `engine:0`.
 pub(crate) async fn agents(
     engine: &Docker,
     brief: &Brief,
@@ -106,7 +106,7 @@ async fn meet(
     Ok(peer)
 }
 
-/// A built-in system that brings its own worker has written it there.
+/// Reads the worker files that a built-in system has written to `dir`, if any.
 fn worker_files(dir: &Path) -> std::io::Result<Vec<FileSpec>> {
     let mut files = Vec::new();
     if !dir.is_dir() {

@@ -23,13 +23,13 @@ use super::service::{SECRET, SOCKET, from_json};
 use crate::host::HostError;
 use crate::host::docker::{self, LABEL, docker_error};
 
-/// A volume of the agent's container, for all that it writes.
+/// The mount point of the volume that holds everything the agent writes.
 pub(super) const SCRATCH: &str = "/scratch";
 
-/// Keeps the agent of a run whose subnet begins at `base`.
+/// Runs the agent for a run whose subnet starts at `base`, and cleans up after it.
 ///
 /// # Errors
-/// When the agent does not start, or the engine is not known to be clean after it.
+/// If the agent does not start, or the cleanup fails.
 pub(crate) async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
     let mut removed = signal(SignalKind::terminate()).map_err(HostError::io("SIGTERM"))?;
     let engine = docker::engine().await?;
@@ -40,10 +40,10 @@ pub(crate) async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError>
     remove(&engine, brief).await.and(ran)
 }
 
-/// Removes whatever a run has on this engine, its controller's interface too.
+/// Removes everything that a run has on this engine, including its controller's interface.
 ///
 /// # Errors
-/// What the engine refuses.
+/// If a Docker request fails.
 pub(crate) async fn sweep(brief: &Brief) -> Result<(), HostError> {
     let engine = docker::engine().await?;
     remove(&engine, brief).await?;
@@ -51,7 +51,7 @@ pub(crate) async fn sweep(brief: &Brief) -> Result<(), HostError> {
 }
 
 async fn remove(engine: &Docker, brief: &Brief) -> Result<(), HostError> {
-    // First, if it still runs: it would tell of servers that end by themselves.
+    // Kill the agent first. Otherwise it would report the removed servers as unexpected exits.
     let _ = engine
         .kill_container(&brief.agent(), None::<KillContainerOptions>)
         .await;
@@ -70,7 +70,7 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
         .swarm
         .and_then(|s| s.node_id);
     let Some(index) = brief.engines.iter().position(|id| Some(id) == own.as_ref()) else {
-        // It has joined since the run began.
+        // This engine joined the swarm after the run began.
         return Ok(());
     };
     let addr = json!({ "IPAMConfig": { "IPv4Address": agent_addr(base, index).ip() } });
@@ -82,7 +82,8 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
         "OpenStdin": true,
         "StdinOnce": true,
         "HostConfig": {
-            // Namespaces and mounts, rules, clocks, the layered disk: what faults need, and not all that there is.
+            // Grant only what faults need: namespaces, mounts, firewall rules, clocks and the
+            // layered disk.
             "CapAdd": ["SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE"],
             "Devices": [{ "PathOnHost": "/dev/fuse", "PathInContainer": "/dev/fuse", "CgroupPermissions": "rw" }],
             "SecurityOpt": ["apparmor=unconfined", docker::NO_SELINUX_LABEL],
@@ -112,8 +113,8 @@ async fn run(engine: &Docker, brief: &Brief, base: Ipv4Addr) -> Result<(), HostE
         .start_container(&name, None::<StartContainerOptions>)
         .await
         .map_err(failed)?;
-    // By its input the key is on no disk and in no `docker inspect`; and at the end of that, the
-    // agent ends.
+    // Passing the key on stdin keeps it off the disk and out of `docker inspect`. The agent exits
+    // when its stdin closes.
     let mut pem = std::fs::read(SECRET).map_err(HostError::io(SECRET))?;
     pem.push(0);
     agent

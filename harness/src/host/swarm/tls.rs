@@ -23,7 +23,7 @@ use crate::host::HostError;
 
 const NAME: &str = "agent.fencepost.invalid";
 
-/// A new certificate and its key, PEM. It is valid whatever a machine's clock says.
+/// Generates a certificate and its key, in PEM format. It is valid whatever a machine's clock says.
 pub(crate) fn secret() -> Result<String, HostError> {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).map_err(unusable)?;
     Ok(format!(
@@ -43,7 +43,7 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// From a [`secret`].
+    /// Builds the TLS settings from the output of [`secret`].
     pub(crate) fn new(pem: &[u8]) -> Result<Self, HostError> {
         Self::showing(pem, pem).map_err(unusable)
     }

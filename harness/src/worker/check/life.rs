@@ -9,7 +9,7 @@ use super::terms::{Found, Start, Terms, greet};
 /// No version of the protocol will ever have this number.
 const NO_VERSION: u32 = 999_999;
 
-/// Who does not speak the version asked for says so.
+/// A worker must not claim to support an unknown protocol version.
 pub(crate) fn version(terms: &Terms, started: Started) -> Found {
     let mut talk = Talk::with(0, started, terms.timeout);
     let init = Init {
@@ -31,13 +31,14 @@ pub(crate) fn version(terms: &Terms, started: Started) -> Found {
     }
 }
 
-/// Numbers of 53 bits round it.
+/// A request id near 2^53, which a worker with less precise numbers would round.
 const BIG_ID: u64 = (1 << 53) - 1000;
 
-/// `close` frees what is held, the mere end of input does not; both end the process.
+/// Checks that `close` releases the held locks, that the end of input does not, and that both end
+/// the process.
 ///
 /// # Errors
-/// When a worker cannot be started.
+/// If a worker cannot be started.
 pub(crate) fn ends(
     terms: &Terms,
     mut first: Talk,
@@ -101,7 +102,7 @@ fn close(talk: &mut Talk) -> Result<(), Wrong> {
     }
 }
 
-/// After a crash a lock stays to the end of its lease.
+/// Checks that a lock stays held until its lease expires if its worker exits without `close`.
 fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
     let mut talk = Talk::with(3, started, terms.timeout);
     let asked = greet(terms, &mut talk, 3).and_then(|_| {
@@ -118,7 +119,7 @@ fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
     }
 }
 
-/// A newer controller may send more than this worker knows.
+/// Checks how the worker handles unknown fields, which a newer controller may send.
 fn unknown_members(mut talk: Talk) -> Found {
     let number = talk.ask_with(Op::Ping, r#","a_newer_member":[{"x":1}]"#);
     match talk.answer(number) {

@@ -15,13 +15,13 @@ pub(crate) use self::talk::{Started, Wrong};
 pub(crate) use self::terms::{Found, Terms};
 use self::terms::{Start, greet};
 
-/// Starts workers one after another and looks at all that they must do; `tell` hears of each step.
+/// Runs all steps, starting workers as needed, and reports each result to `tell`.
 ///
 /// Returns whether the worker could use the service. If it could not, the other steps are not run,
 /// because each would fail for the same reason.
 ///
 /// # Errors
-/// When a worker cannot be started.
+/// If a worker cannot be started.
 pub(crate) fn check(
     terms: &Terms,
     start: Start<'_>,

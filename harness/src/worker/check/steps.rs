@@ -32,12 +32,11 @@ pub(crate) const STEPS: &[(&str, Step)] = &[
     ("deadline", deadline),
 ];
 
-/// Every character that JSON writes by an escape, some that it may, and some that need none.
+/// A test string with characters that JSON must escape, may escape, and need not escape.
 const ESCAPES: &str =
     "\"\\/\u{8}\u{c}\n\r\t\u{0}\u{1f}\u{7f}\u{85}é\u{2028}\u{feff}漢😀'$`{}%s\\u0041";
 
-/// Longer than the buffers of line readers usually are (64 KiB), and well below the 1 MiB of a
-/// line.
+/// Longer than the usual 64 KiB buffer of a line reader, but well below the protocol's 1 MiB limit.
 const LONG: usize = 300_000;
 
 pub(crate) struct Bench<'a> {
@@ -70,7 +69,7 @@ impl<'a> Bench<'a> {
         Op::Acquire(self.terms.acquire(client, name, wait_ms))
     }
 
-    /// Client 0 takes the lock of this name, which is free.
+    /// Acquires the named lock, which must be free, as client 0.
     pub(super) fn take(&mut self, name: &str) -> Result<(usize, Granted, Hold), Wrong> {
         let response = self.talk.say(self.lock(0, name, 0));
         let succeeded = matches!(response, Ok((_, Answer::Granted(_))));
@@ -108,7 +107,8 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// A self-renewing worker leaves a grant out while its library is slow to confirm it.
+    /// Pings for the worker's claims, with retries. A self-renewing worker omits a grant while its
+    /// library is slow to confirm it.
     fn claims_while_holding(&mut self) -> Result<(usize, Vec<Claim>), Wrong> {
         let mut retries = if self.terms.facts.self_renewing {
             10
@@ -130,7 +130,7 @@ impl<'a> Bench<'a> {
         alone.then(|| Found::Skipped("the worker supports only one client".into()))
     }
 
-    /// Writes a value and reads it back; `None` where the worker has no store.
+    /// Writes a value and reads it back. Returns `None` if the worker has no store.
     fn keeps(&mut self, name: &str, value: Item) -> Result<Option<usize>, Wrong> {
         let (_, _, hold) = self.take(name)?;
         let (number, answer) = self.talk.say(write_of(&hold, value.clone(), None))?;
@@ -180,7 +180,8 @@ fn write_of(hold: &Hold, value: Item, stop_at: Option<&str>) -> Op {
     })
 }
 
-/// A free lock is granted, claimed until it is released, and granted to a new owner then.
+/// A free lock is granted, appears in ping responses until it is released, and then gets a new
+/// owner.
 fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (number, before) = b.claims()?;
     b.talk.require(
@@ -225,7 +226,7 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     ))
 }
 
-/// What another client holds is `busy`.
+/// Acquiring a lock that another client holds fails with `busy`.
 fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
@@ -252,7 +253,7 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     right("a lock that is held is refused")
 }
 
-/// Whoever waits for a busy lock keeps nobody else waiting, and gets it.
+/// A client that waits for a held lock does not block other requests, and gets the lock on release.
 fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
@@ -348,7 +349,7 @@ fn long_lines(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.kept("long-lines", values, "long lines are accepted")
 }
 
-/// The store is told the fence of the grant.
+/// The worker passes the grant's fencing token to the store.
 fn fences(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (_, granted, hold) = b.take("fences")?;
     let Some(fence) = granted.fence else {
@@ -391,7 +392,7 @@ fn add(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
 }
 
-/// At a point one operation stands still, and nothing else does.
+/// A pause point suspends only the one operation, until the worker receives `go`.
 fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.points.iter().any(|p| **p == *BEFORE_STORE_WRITE) {
         return skipped(
@@ -441,7 +442,7 @@ fn release_twice(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
 }
 
-/// Who checks its own deadline writes nothing under a grant that is over.
+/// A worker that checks its lease deadline must not write under a grant that has ended.
 fn deadline(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.deadline {
         return skipped("the worker does not check its lease deadline");

@@ -13,7 +13,7 @@ use super::super::link::{Link, Reading};
 use super::super::session::{Asked, Heard, Session};
 use crate::record::Stamp;
 
-/// How long a pipe is waited for at a time.
+/// The poll timeout for the worker's output, in milliseconds.
 const SLICE: u16 = 20;
 
 /// A worker's process.
@@ -33,7 +33,7 @@ pub(crate) enum Silence {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wrong {
     pub why: String,
-    /// The request that it is about, as it was sent.
+    /// The offending request, as it was sent.
     pub asked: Option<String>,
     pub answered: Option<String>,
     pub silence: Option<Silence>,
@@ -64,12 +64,12 @@ pub(crate) struct Talk {
 }
 
 impl Talk {
-    /// With a limit for each answer.
+    /// Starts a conversation in which `limit` is the timeout for each response.
     pub(crate) fn with(worker: usize, started: Started, limit: Duration) -> Self {
         Self::beginning_at(1, worker, started, limit)
     }
 
-    /// The same, with this id for the first request.
+    /// Like `with`, but the first request gets this id.
     pub(crate) fn beginning_at(id: u64, worker: usize, started: Started, limit: Duration) -> Self {
         Talk {
             session: Session::beginning_at(id, worker, started.link),
@@ -80,12 +80,12 @@ impl Talk {
         }
     }
 
-    /// Sends a request; the number is for [`answer`](Self::answer).
+    /// Sends a request, and returns the number to pass to [`answer`](Self::answer).
     pub(crate) fn ask(&mut self, op: Op) -> usize {
         self.ask_with(op, "")
     }
 
-    /// Sends a request with more members, written as `,"name":value`.
+    /// Sends a request with extra JSON fields, written as `,"name":value`.
     pub(crate) fn ask_with(&mut self, op: Op, more: &str) -> usize {
         let number = self.exchanges.len();
         let asked = Asked::new(&op, Some(number), Stamp::default(), 0);
@@ -109,7 +109,7 @@ impl Talk {
         number
     }
 
-    /// Lets the operation go on that stopped at a point.
+    /// Resumes an operation that is suspended at a point.
     pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);
         self.session.send();
@@ -121,18 +121,18 @@ impl Talk {
         self.session.send();
     }
 
-    /// The answer, once it is there.
+    /// Waits for the response to a request.
     ///
     /// # Errors
-    /// None came in time, or something came that is no line of the protocol.
+    /// If no response arrives in time, or the worker prints an invalid line.
     pub(crate) fn answer(&mut self, number: usize) -> Result<Answer, Wrong> {
         self.answer_within(number, self.limit)
     }
 
-    /// The same, with a limit of its own.
+    /// Like `answer`, with a custom timeout.
     ///
     /// # Errors
-    /// As [`answer`](Self::answer).
+    /// The same as for [`answer`](Self::answer).
     pub(crate) fn answer_within(
         &mut self,
         number: usize,
@@ -169,24 +169,24 @@ impl Talk {
         }
     }
 
-    /// Asks and waits.
+    /// Sends a request and waits for its response.
     ///
     /// # Errors
-    /// As [`answer`](Self::answer).
+    /// The same as for [`answer`](Self::answer).
     pub(crate) fn say(&mut self, op: Op) -> Result<(usize, Answer), Wrong> {
         let number = self.ask(op);
         self.answer(number).map(|answer| (number, answer))
     }
 
-    /// Whether the answer is there already.
+    /// Whether the response has already arrived.
     pub(crate) fn is_answered(&self, number: usize) -> bool {
         self.exchanges[number].answered.is_some()
     }
 
-    /// Waits for an event.
+    /// Waits for an event that `pick` accepts.
     ///
     /// # Errors
-    /// None came in time, or something came that is no line of the protocol.
+    /// If none arrives in time, or the worker prints an invalid line.
     pub(crate) fn event<T>(
         &mut self,
         number: usize,
@@ -209,13 +209,15 @@ impl Talk {
         }
     }
 
+    /// Asserts a condition about one exchange.
+    ///
     /// # Errors
-    /// `why`, about this exchange, unless `holds`.
+    /// An error with the reason `why`, if `holds` is false.
     pub(crate) fn require(&self, holds: bool, number: usize, why: &str) -> Result<(), Wrong> {
         holds.then_some(()).ok_or_else(|| self.wrong(number, why))
     }
 
-    /// What is wrong with an exchange.
+    /// Builds an error that quotes the request and response of an exchange.
     pub(crate) fn wrong(&self, number: usize, why: impl Into<String>) -> Wrong {
         let exchange = &self.exchanges[number];
         Wrong {
@@ -226,11 +228,11 @@ impl Talk {
         }
     }
 
-    /// Takes in what came within a moment. An error is about the exchange `number`.
+    /// Waits briefly for output and processes it. Any error is attributed to the exchange `number`.
     fn hear(&mut self, number: usize) -> Result<(), Wrong> {
         self.session.send();
         let mut fds = [PollFd::new(self.session.link().output(), PollFlags::POLLIN)];
-        // An interrupted wait is a short one.
+        // An interrupted poll is harmless, since it only shortens the wait.
         let _ = poll(&mut fds, PollTimeout::from(SLICE));
         let (exchanges, events) = (&mut self.exchanges, &mut self.events);
         let reading = self.session.read(|heard| match heard {
@@ -264,10 +266,10 @@ impl Talk {
         }
     }
 
-    /// Closes its input and waits for its end.
+    /// Closes the worker's input and waits for it to exit.
     ///
     /// # Errors
-    /// It runs on.
+    /// If it keeps running.
     pub(crate) fn hang_up(mut self) -> Result<String, Wrong> {
         self.session.hang_up();
         self.exited(self.limit).ok_or_else(|| {
@@ -276,7 +278,7 @@ impl Talk {
         })
     }
 
-    /// How it ended, within this time.
+    /// Waits up to `within` for the worker to exit, and describes its exit status.
     fn exited(&self, within: Duration) -> Option<String> {
         let until = Instant::now() + within;
         loop {

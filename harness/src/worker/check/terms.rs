@@ -11,29 +11,29 @@ use crate::system::Facts;
 use crate::system::promises::merged;
 use crate::worker::error::greeting;
 
-/// What one step found.
+/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// As it should be, in a few words.
+    /// The step passed. The text briefly says what was verified.
     Right(String),
-    /// Not looked at, and why.
+    /// The step was skipped for this reason.
     Skipped(String),
     Wrong(Wrong),
 }
 
-/// What a worker is told and judged by.
+/// The settings that are sent to the worker, and the promises that it is checked against.
 #[derive(Clone)]
 pub(crate) struct Terms {
-    /// Of worker 0.
+    /// The `init` request for worker 0.
     pub init: Init,
-    /// What the service promises, and then the lock on it.
+    /// The service's promises. After `init`, these include the worker's overrides.
     pub facts: Facts,
-    /// The lease that is asked for, where there are leases.
+    /// The lease to request, if the lock has leases.
     pub ttl_ms: u64,
-    /// The witness's log.
+    /// The reference store's log.
     pub store_log: PathBuf,
     pub start_timeout: Duration,
-    /// For every other answer.
+    /// The timeout for every response except the one to `init`.
     pub timeout: Duration,
 }
 
@@ -50,7 +50,7 @@ impl Terms {
         }
     }
 
-    /// With what the worker says of its lock.
+    /// Returns a copy that includes the promises that the worker declared.
     pub(crate) fn promised(&self, said: &Promises) -> Terms {
         let mut all = self.clone();
         all.facts = merged(&self.facts, &[said]);
@@ -59,13 +59,13 @@ impl Terms {
     }
 }
 
-/// Starts the worker of this number.
+/// A function that starts the worker with the given index.
 pub(crate) type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
 
-/// The first request of every session.
+/// Sends `init`, the first request of every session.
 ///
 /// # Errors
-/// It is not answered, or not as it should be.
+/// If there is no response, or it is invalid.
 pub(crate) fn greet(terms: &Terms, talk: &mut Talk, worker: u32) -> Result<Hello, Wrong> {
     let init = Init {
         worker,

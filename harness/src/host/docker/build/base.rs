@@ -15,7 +15,7 @@ use super::pull::pull;
 use crate::host::HostError;
 use crate::host::images::Say;
 
-/// The name of an image of that release, made or pulled if it is not there.
+/// Returns the name of a base image for this Debian release, pulling or building it if necessary.
 pub(super) async fn ensure(docker: &Docker, suite: &str, say: &Say) -> Result<String, HostError> {
     let ours = format!("fencepost/debian:{suite}");
     let theirs = format!("debian:{suite}-slim");
@@ -72,7 +72,7 @@ async fn debootstrap(docker: &Docker, suite: &str, name: &str, say: &Say) -> Res
     import(docker, &root, name, say).await
 }
 
-/// Passes lines on and answers the last one.
+/// Forwards each line of the output to `say`, and returns the last one.
 async fn tell_lines(out: Option<ChildStdout>, say: &Say) -> String {
     let mut last = String::new();
     let Some(out) = out else { return last };
@@ -84,10 +84,10 @@ async fn tell_lines(out: Option<ChildStdout>, say: &Say) -> String {
     last
 }
 
-/// As `tar | docker import` does.
+/// Imports a root file system as an image, like `tar | docker import`.
 async fn import(docker: &Docker, root: &Path, name: &str, say: &Say) -> Result<(), HostError> {
     say.line(&format!("importing {name}"));
-    // No service shall start while packages are installed on top of it.
+    // Keep services from starting when packages are later installed in the image.
     let policy = root.join("usr/sbin/policy-rc.d");
     std::fs::write(&policy, "#!/bin/sh\nexit 101\n").map_err(HostError::io(policy.display()))?;
     make_executable(&policy).map_err(HostError::io(policy.display()))?;

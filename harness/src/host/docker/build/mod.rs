@@ -23,17 +23,18 @@ mod base;
 mod login;
 mod pull;
 
-/// Containers in which images are made are called this and the pid of who makes them. (A label
-/// would be the image's too, and every container's that is made from it.)
+/// The name prefix of build containers, followed by the builder's pid. A label cannot be used,
+/// because the image and all of its containers would inherit it.
 const BUILD_NAME: &str = "fencepost-build-";
 const PACKAGES_LABEL: &str = "fencepost.packages";
 const BASE_LABEL: &str = "fencepost.base";
 const MARK: &str = "fencepost-version: ";
 
-/// The recipe's image, built if it is not there.
+/// Returns the recipe's image, building it if necessary.
 ///
 /// # Errors
-/// Without a registry, root or a Debian mirror, or when a package does not install.
+/// If no base image can be pulled or built (which needs root), no Debian mirror is reachable, or a
+/// package fails to install.
 pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<Image, HostError> {
     let tag = recipe.tag();
     if let Ok(found) = docker.inspect_image(&tag).await {
@@ -54,17 +55,17 @@ pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<I
         .map_err(|e| docker_error(&tag, &e))
 }
 
-/// The image of a swarm's agents, built if it is not there: it has this very program, and its hash
-/// for a tag.
+/// Returns the image for a swarm's agents, building it if necessary. It contains this binary, and
+/// is tagged with the binary's hash.
 ///
 /// # Errors
-/// As [`ensure`].
+/// The same as for [`ensure`].
 pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
     let own = std::env::current_exe().map_err(HostError::io("this program's own path"))?;
     let bytes = std::fs::read(&own).map_err(HostError::io(own.display()))?;
     let hash = fnv(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
-    // A swarm pulls before it starts anything: what runs privileged must not have a name that a
-    // public registry answers to.
+    // A swarm tries to pull an image before starting it. This one runs with privileges, so its name
+    // must not resolve to a public registry.
     let tag = format!("localhost/fencepost-agent:{hash:016x}");
     if docker.inspect_image(&tag).await.is_err() {
         let base = ensure(docker, &AGENT, say).await?.name;
@@ -82,10 +83,10 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
     named(docker, &tag, say).await
 }
 
-/// Somebody else's image, pulled if it is not there.
+/// Returns a third-party image, pulling it if necessary.
 ///
 /// # Errors
-/// When it is not there and no registry has it.
+/// If the image is not present and cannot be pulled.
 pub async fn named(docker: &Docker, name: &str, say: &Say) -> Result<Image, HostError> {
     if docker.inspect_image(name).await.is_err() {
         pull(docker, name, say)
@@ -106,7 +107,7 @@ fn describe(name: &str, found: ImageInspect) -> Image {
     let labels = found.config.and_then(|c| c.labels).unwrap_or_default();
     let label = |key: &str| labels.get(key).cloned().unwrap_or_default();
     let packages = label(PACKAGES_LABEL);
-    // By its digest a registry gives the same image again.
+    // Prefer the digest, with which the same image can be pulled again.
     let digests = found.repo_digests.unwrap_or_default();
     let pinned = name.split_once('@').map_or("", |(_, digest)| digest);
     let digest = digests.into_iter().find(|known| known.ends_with(pinned));
@@ -206,7 +207,7 @@ fn text(output: &LogOutput) -> String {
     String::from_utf8_lossy(output.as_ref()).into_owned()
 }
 
-/// A machine that reaches the mirror through a proxy does so in the container too.
+/// Passes this machine's proxy settings to the build container, so that it can reach the mirror.
 fn proxy_env() -> Vec<String> {
     ["http_proxy", "https_proxy", "no_proxy"]
         .iter()
@@ -224,7 +225,7 @@ async fn remove(docker: &Docker, id: &str) {
     }
 }
 
-/// Removes the containers of builds whose process is gone. Answers how many.
+/// Removes the containers of builds whose process is gone, and returns their number.
 pub(crate) async fn remove_leftovers(docker: &Docker) -> usize {
     let filters = HashMap::from([("name", vec![BUILD_NAME])]);
     let options = ListContainersOptionsBuilder::default()
@@ -248,7 +249,7 @@ pub(crate) async fn remove_leftovers(docker: &Docker) -> usize {
     removed
 }
 
-/// The pid in the name of a container in which an image is made.
+/// Extracts the builder's pid from the name of a build container.
 fn maker(name: &str) -> Option<i32> {
     let rest = name.trim_start_matches('/').strip_prefix(BUILD_NAME)?;
     rest.split('-').next()?.parse().ok()

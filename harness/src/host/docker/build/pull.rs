@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use super::login::Login;
 use crate::host::images::Say;
 
-/// Registries that do not answer shall not hold up a build.
+/// A timeout, so that an unresponsive registry does not hold up a build.
 const PULL_WITHIN: Duration = Duration::from_secs(30);
 
 /// Pulls `NAME`, `NAME:TAG`, `NAME@DIGEST` or `NAME:TAG@DIGEST`, with the saved login if there is
