@@ -31,6 +31,8 @@ impl fmt::Display for Outcome {
 }
 
 impl Outcome {
+    /// Asserts that the history is linearizable.
+    ///
     /// # Panics
     /// If the history is not linearizable, or the outcome is unknown.
     #[track_caller]
@@ -53,6 +55,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
+    /// Asserts that the history is linearizable and not empty.
+    ///
     /// # Panics
     /// If the history is not linearizable, the outcome is unknown, or no operation returned.
     #[track_caller]
@@ -90,6 +94,8 @@ impl fmt::Display for VerdictFile {
 }
 
 impl VerdictFile {
+    /// Asserts that the run passed.
+    ///
     /// # Panics
     /// If the outcome is not `as-expected`.
     #[track_caller]

@@ -31,7 +31,7 @@ pub enum CheckError {
 }
 
 impl CheckError {
-    /// The same, of an event on this line.
+    /// Adds a line number to an error about a malformed event.
     pub(crate) fn on(self, at: u64) -> CheckError {
         match self {
             CheckError::Malformed {

@@ -23,7 +23,7 @@ pub const OVER_LIMIT: u8 = 9;
 /// Interrupted by the user; what was recorded is kept and checked.
 pub const INTERRUPTED: u8 = 130;
 
-/// Code, name, meaning: for `--help` and the documentation.
+/// The code, name and meaning of each exit code, for `--help` and the documentation.
 pub const ALL: &[(u8, &str, &str)] = &[
     (OK, "ok", "as expected, or linearizable"),
     (

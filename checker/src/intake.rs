@@ -28,7 +28,7 @@ pub struct Intake {
 }
 
 impl Intake {
-    /// Whether every event is read as it stands.
+    /// Whether the events are used unchanged.
     pub(crate) fn is_plain(&self) -> bool {
         self.ignore.is_empty() && self.map.is_empty() && !self.independent
     }
@@ -83,7 +83,7 @@ impl Unread {
     }
 }
 
-/// Reads events as an [`Intake`] says.
+/// Applies the options of an [`Intake`] to events.
 pub(crate) struct Words<'a> {
     intake: &'a Intake,
     /// For each ignored operation, how often it was invoked and how often it failed.
@@ -98,7 +98,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// The event as the model is to see it; `None` if it is left out.
+    /// Returns the event as the model should see it, or `None` if it is ignored.
     pub(crate) fn read<'e>(&self, event: &'e Event) -> Result<Option<Cow<'e, Event>>, CheckError> {
         if matches!(event.process, Process::Named(_)) {
             return Ok(Some(Cow::Borrowed(event)));
@@ -146,7 +146,7 @@ impl<'a> Words<'a> {
     }
 }
 
-/// `[key, value]`, or a map of both, is the value of that key.
+/// Splits a value of the form `[key, value]`, or a map of both, into the event's key and value.
 fn split(event: &mut Cow<Event>) -> Result<(), CheckError> {
     let bad = |what: &str| {
         Err(CheckError::Malformed {
@@ -190,11 +190,12 @@ fn pair(value: &Value) -> Option<(&Value, &Value)> {
     }
 }
 
-/// Notices values that are all pairs with few firsts, which Jepsen's independent keys look like.
+/// Detects a history whose values are all pairs with few distinct first elements. That suggests
+/// Jepsen's independent keys.
 #[derive(Default)]
 pub(crate) struct Firsts {
     firsts: BTreeSet<String>,
-    /// Some value cannot be one.
+    /// Whether some value has ruled that out.
     others: bool,
     seen: u64,
 }
@@ -202,7 +203,7 @@ pub(crate) struct Firsts {
 impl Firsts {
     const FEW: usize = 64;
 
-    /// The next invocation.
+    /// Examines the next invocation.
     #[inline]
     pub(crate) fn see(&mut self, event: &Event) {
         if self.others {
@@ -219,7 +220,7 @@ impl Firsts {
     }
 
     pub(crate) fn note(&self) -> Option<String> {
-        // As many keys as values are no keys.
+        // If no first element repeats, they are not keys.
         let keys = self.firsts.len();
         let few = !self.others && (keys as u64) < self.seen;
         few.then(|| {

@@ -77,7 +77,7 @@ const READS: &[&str] = &[
     "compact",
     "defragment",
 ];
-/// Words that make a read a write, as in `get-and-set`.
+/// Words that turn a read into a write, as in `get-and-set`.
 const WRITES: &[&str] = &[
     "write", "add", "put", "set", "cas", "append", "delete", "incr",
 ];

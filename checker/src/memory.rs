@@ -5,10 +5,10 @@ use std::hash::{BuildHasher, Hash};
 
 use hashbrown::HashMap;
 
-/// How many operations ahead memory is reckoned.
+/// How many operations ahead the memory estimate looks.
 pub(crate) const SOON: usize = 1 << 16;
 
-/// Bytes that a table takes when it grows, where that is near.
+/// The bytes that a table will allocate if it is about to grow, and otherwise 0.
 pub(crate) fn growth<K: Eq + Hash, V, S: BuildHasher>(table: &HashMap<K, V, S>) -> u64 {
     match table.capacity() - table.len() < SOON {
         true => 2 * table.allocation_size() as u64,

@@ -5,7 +5,7 @@
 /// effect at any time after its call, or never.
 pub const NEVER: u64 = u64::MAX;
 
-/// Process of a grant from before the history.
+/// The process number of a grant that was made before the history began.
 pub(crate) const BEFORE: u64 = u64::MAX;
 
 /// One operation and the interval in which it took effect.

@@ -18,74 +18,74 @@ use crate::memory::growth;
 use crate::ops::{NEVER, Timed};
 use crate::vocabulary;
 
-/// Decoder of one family of objects' operations.
+/// Decodes the operations of one family of models, such as locks or registers.
 pub(crate) trait Family {
     type Op;
-    /// What the object knows, as a person would write it.
+    /// The names of the operations that the model knows.
     fn operations(&self) -> &'static [&'static str];
-    /// The operation as invoked, its answer unknown; `None` if this object has
+    /// Decodes an invocation into an operation of unknown outcome. Returns `None` if the model has
     /// no such operation.
     fn invoke(&mut self, event: &Event, process: u64) -> Result<Option<Self::Op>, String>;
-    /// Notes the answer; false if the operation says nothing and is dropped.
-    /// Called for `ok`, `fail` and `info`.
+    /// Records an `ok`, `fail` or `info` completion. Returns false if the operation carries no
+    /// information and should be dropped.
     fn complete(&mut self, op: &mut Self::Op, event: &Event) -> Result<bool, String>;
-    /// Whether one that returned says as little as one that did not.
+    /// Whether the outcome of an operation is unknown although it returned.
     fn answerless(&self, _: &Self::Op) -> bool {
         false
     }
     /// Whether an operation that never returned can matter.
     fn keep_unknown(&self, op: &Self::Op) -> bool;
-    /// Bytes that its tables will take at once within the next [`crate::memory::SOON`] operations:
-    /// one that grows is there twice.
+    /// The bytes that the decoder's tables will allocate within the next [`crate::memory::SOON`]
+    /// operations. A growing table exists twice for a moment.
     fn growth(&self) -> u64 {
         0
     }
 }
 
-/// Operations of one key, by call.
+/// The operations on one key, sorted by call.
 pub(crate) struct Keyed<O> {
     pub key: Option<Arc<str>>,
     pub ops: Vec<Timed<O>>,
-    /// Some operation did not fail.
+    /// Whether any operation did not fail.
     pub did: bool,
 }
 
-/// Return stamp of an operation that is left out: no other returns as early as that.
+/// The return stamp that marks a dropped operation. No real operation returns that early.
 const VOID: u64 = 0;
-/// So many of them may take room.
+/// The number of dropped operations from which the lists may be compacted.
 const MANY: usize = 4096;
 
-/// What is kept of an open call.
+/// The data that is kept for an open call.
 struct Begun {
-    /// Its key, and its place among the operations of that.
+    /// The index of its key. `place` is its position among that key's operations.
     key: usize,
     place: usize,
-    /// The key as the invocation names it, where its part does not say.
+    /// The key that the invocation names, if its partition does not identify it.
     named: Option<Arc<str>>,
 }
 
 pub(crate) struct Pairing<F: Family> {
     pub family: F,
-    /// The model's name, for who is refused.
+    /// The model's name, for error messages.
     model: String,
     partition: bool,
     pairs: Pairs<Begun>,
     keys: HashMap<Option<Arc<str>>, usize, foldhash::fast::RandomState>,
     parts: Vec<Keyed<F::Op>>,
-    /// The part that was used last.
+    /// The most recently used partition.
     at: usize,
-    /// Operations in all parts, and how many of them are left out.
+    /// The number of operations in all partitions. `void` counts the dropped ones among them.
     all: usize,
     void: usize,
-    /// Whether values look like those of independent keys.
+    /// Detects values that look like Jepsen's independent keys.
     pub firsts: Firsts,
-    /// Last stamps of an invocation and of a completion.
+    /// The stamps of the latest invocation and the latest completion.
     last: (Option<u64>, Option<u64>),
-    /// Events of named processes.
+    /// The number of events from named processes.
     pub named: u64,
     pub unknown: u64,
-    /// Keys at which every operation failed. That says nothing: the lock may have been held from
-    /// before the history began.
+    /// The number of keys on which every operation failed. That proves nothing, because the lock
+    /// may have been held since before the history.
     pub silent: u64,
 }
 
@@ -122,8 +122,8 @@ impl<F: Family> Pairing<F> {
         }
     }
 
-    /// Takes the next event with its stamp. Stamps are distinct, and those of
-    /// invocations rise; so do those of completions.
+    /// Processes the next event. Stamps must be distinct, and must increase among invocations and
+    /// among completions.
     pub(crate) fn push(&mut self, event: &Event, stamp: u64) -> Result<(), CheckError> {
         let last = if event.kind == EventType::Invoke {
             &mut self.last.0
@@ -239,7 +239,7 @@ impl<F: Family> Pairing<F> {
         Ok(())
     }
 
-    /// Counts an operation whose outcome nobody learned, and says whether it can matter.
+    /// Counts an operation of unknown outcome, and returns whether it can affect the verdict.
     fn matters(&mut self, begun: &Begun) -> bool {
         self.unknown += 1;
         let o = &self.parts[begun.key].ops[begun.place];
@@ -258,7 +258,7 @@ impl<F: Family> Pairing<F> {
         }
     }
 
-    /// Gives the room of what was left out back.
+    /// Compacts the lists by removing the dropped operations.
     fn close_up(&mut self) {
         for part in &mut self.parts {
             part.ops.retain(|o| o.ret != VOID);
@@ -270,8 +270,8 @@ impl<F: Family> Pairing<F> {
         (self.all, self.void) = (self.all - self.void, 0);
     }
 
-    /// Ends the history: what is still open is unknown. Parts in order of first
-    /// use, each sorted by call.
+    /// Ends the history, giving the open operations an unknown outcome. Returns the partitions in
+    /// order of first use, each sorted by call.
     pub(crate) fn finish(&mut self) -> Vec<Keyed<F::Op>> {
         for open in self.pairs.finish() {
             let matters = self.matters(&open.kept);

@@ -15,7 +15,7 @@ use crate::fold::{F, value_hash};
 pub struct StoreOp {
     pub seq: u64,
     pub f: F,
-    /// Register and set of one lock share its key.
+    /// The lock's name, which its register and its set share.
     pub key: Arc<str>,
     pub resource: Option<Arc<str>>,
     pub fence: Option<u64>,
@@ -23,18 +23,18 @@ pub struct StoreOp {
     /// Written value or added element.
     pub value: Value,
     pub accepted: bool,
-    /// Highest fence that it had accepted until then, this one included.
+    /// The highest fencing token that the store had accepted, including this operation's.
     pub highest: Option<u64>,
 }
 
-/// Names one change of one key: written values and added elements are unique.
+/// Identifies one change to a key. Written values and added elements are unique.
 pub type ChangeId = (F, u64);
 
 impl StoreOp {
-    /// From a parsed line; says what is missing.
+    /// Builds an operation from a parsed line.
     ///
     /// # Errors
-    /// One lower-case fragment.
+    /// A lower-case phrase that names the missing field.
     pub fn from_value(v: &Value) -> Result<StoreOp, &'static str> {
         let word = |n: &str| v.get(n).and_then(Value::as_str);
         let f = word("op").ok_or("op is missing")?;
@@ -63,27 +63,27 @@ impl StoreOp {
         })
     }
 
-    /// The change that it made, by which the history's operation is found.
+    /// Identifies the change that this operation made, to match it with the history's operation.
     pub fn change(&self) -> ChangeId {
         (self.f, value_hash(&self.value))
     }
 }
 
-/// How a pass over the log ended.
+/// The result of reading the store's log.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LogEnd {
-    /// 0 where there is no log.
+    /// The number of lines read, which is 0 if there is no log.
     pub lines: u64,
-    /// The last line is torn and was left out.
+    /// Whether the last line was incomplete and ignored.
     pub torn: bool,
-    /// The line that is malformed, and why; what follows it was not read.
+    /// The first malformed line and the reason. The lines after it were not read.
     pub malformed: Option<String>,
 }
 
-/// Hands every operation of the log of a run folder to `each`, in the store's order.
+/// Passes each operation in a run folder's store log to `each`, in the store's order.
 ///
 /// # Errors
-/// When the file cannot be read. No file is an empty log.
+/// If the file cannot be read. A missing file counts as an empty log.
 pub fn read_store(folder: &Path, mut each: impl FnMut(&StoreOp)) -> io::Result<LogEnd> {
     let mut end = LogEnd::default();
     let file = match File::open(folder.join("store.jsonl")) {

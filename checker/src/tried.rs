@@ -15,22 +15,22 @@ use crate::fold::{F, Fault, Fold, Grant, Seen, Stamp, What};
 #[serde(rename_all = "kebab-case")]
 pub enum Hit {
     Server,
-    /// A client that neither had the lock nor asked for it.
+    /// A client that neither held nor had requested the lock.
     Other,
-    /// A client that had asked for it.
+    /// A client whose acquire was pending.
     Asking,
-    /// A client that had asked to give it back.
+    /// A client whose release was pending.
     Releasing,
     Holder,
 }
 
-/// How far the lease of the lock had gone.
+/// How much of the lock's lease had elapsed, in quarters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Lease {
-    /// Nobody had the lock.
+    /// No client held the lock.
     #[serde(rename = "free")]
     Free,
-    /// Somebody had it, without a lease.
+    /// The lock was held without a lease.
     #[serde(rename = "held")]
     None,
     #[serde(rename = "quarter-1")]
@@ -41,26 +41,26 @@ pub enum Lease {
     Third,
     #[serde(rename = "quarter-4")]
     Fourth,
-    /// Its holder went on past it, as far as was known.
+    /// The lease had expired, and its holder was not known to have stopped.
     #[serde(rename = "past")]
     Past,
 }
 
-/// A fault, and how things stood with a lock.
+/// A fault, and the state of one lock when it struck.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Situation {
-    /// Its name, such as `pause`.
+    /// The fault's name, such as `pause`.
     pub fault: String,
     pub hit: Hit,
     pub lease: Lease,
-    /// Somebody who was not hit had asked for the lock, and waited.
+    /// Whether a client that the fault did not hit was waiting for the lock.
     pub waiters: bool,
-    /// Other faults that were in force, by name.
+    /// The names of the other active faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<String>,
 }
 
-/// How often a run has tried something.
+/// How often a situation occurred in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tried {
     #[serde(flatten)]
@@ -68,16 +68,17 @@ pub struct Tried {
     pub times: u64,
 }
 
-/// Counts the faults of a run that took hold: each once for every state in which it met a lock.
+/// Counts the faults that took effect in a run, once for each distinct lock state that they met.
 #[derive(Default)]
 pub struct Count {
-    /// Of faults, by their place in [`Fold::faults`], whose installation has not come to its end.
+    /// The situations of faults that are still being installed, by their index in
+    /// [`Fold::faults`].
     begun: BTreeMap<usize, BTreeSet<Situation>>,
     tried: BTreeMap<Situation, u64>,
 }
 
 impl Count {
-    /// The next event, and the state after it.
+    /// Processes the next event. `fold` is the state after it.
     pub fn event(&mut self, seen: &Seen, fold: &Fold) {
         let What::Fault(Some(i)) = seen.what else {
             return;
@@ -93,14 +94,14 @@ impl Count {
         }
     }
 
-    /// In a fixed order.
+    /// Returns the counts in a deterministic order.
     pub fn finish(self) -> Vec<Tried> {
         let all = self.tried.into_iter();
         all.map(|(what, times)| Tried { what, times }).collect()
     }
 }
 
-/// Of locks with which whoever was hit had something to do, where there are any.
+/// The situations that a fault meets. If its targets were using any locks, only those locks count.
 fn situations(fold: &Fold, fault: &Fault, now: Stamp) -> BTreeSet<Situation> {
     let number = |target: &str| target.strip_prefix("worker:")?.parse::<u32>().ok();
     let hit: Vec<u32> = fault.targets.iter().filter_map(|t| number(t)).collect();
@@ -109,7 +110,7 @@ fn situations(fold: &Fold, fault: &Fault, now: Stamp) -> BTreeSet<Situation> {
         true => Hit::Server,
         false => Hit::Other,
     };
-    // Before anybody has asked for one, all are free.
+    // Before the first request, count one free lock.
     let mut locks = vec![(nobody, Lease::Free, false); fold.keys().max(1) as usize];
     for (key, lock) in (0..fold.keys()).zip(&mut locks) {
         for grant in fold.live_of(key) {
@@ -148,16 +149,16 @@ fn situations(fold: &Fold, fault: &Fault, now: Stamp) -> BTreeSet<Situation> {
     met.collect()
 }
 
-/// What bends nobody, such as a copy of a disk, is over at once.
+/// Whether a fault is active. One that affects no process, such as a snapshot, never is.
 fn in_force(fault: &Fault) -> bool {
     fault.sure.is_some() && fault.heal.is_none() && (fault.nodes || !fault.workers.is_empty())
 }
 
-/// How far its lease has gone; `None` where the lock was given back or lost, or left to its lease,
-/// which is over.
+/// Returns how much of a grant's lease has elapsed. Returns `None` if the grant was released or
+/// lost, or was abandoned and has expired.
 fn lease(grant: &Grant, now: Stamp) -> Option<Lease> {
     let releasing = grant.release.is_some() && grant.until == grant.release;
-    // A lock that ends with its connection is no longer certain from this very fault on.
+    // Ignore an end at this very event. The fault itself makes a connection-bound lock uncertain.
     let ended = grant.until.is_some_and(|until| until.index < now.index);
     if ended && !releasing {
         return None;

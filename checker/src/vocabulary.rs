@@ -141,13 +141,14 @@ pub const MODELS: &[ModelEntry] = &[
     ),
 ];
 
-/// All names, in one line.
+/// The names of all models, separated by commas.
 pub(crate) fn names() -> String {
     let names: Vec<&str> = MODELS.iter().map(|m| m.name).collect();
     names.join(", ")
 }
 
-/// What other tools call operations. Offered, never guessed.
+/// Other tools' names for operations. They are suggested in errors, but never applied
+/// automatically.
 const ALIASES: &[(&str, &[&str])] = &[
     (
         "acquire",
@@ -173,7 +174,7 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("txn", &["transaction"]),
 ];
 
-/// The model's operation that this is most likely another name for.
+/// The model's operation for which `f` is most likely an alias or a typo.
 fn nearest(f: &str, known: &'static [&'static str]) -> Option<&'static str> {
     let plain: String = f
         .chars()
@@ -191,13 +192,13 @@ fn nearest(f: &str, known: &'static [&'static str]) -> Option<&'static str> {
     known.iter().find(alias).or_else(close).copied()
 }
 
-/// Models that know an operation of this very name.
+/// The models that have an operation with exactly this name.
 fn knowing(f: &str) -> Vec<&'static str> {
     let knows = |m: &&ModelEntry| m.operations.contains(&f);
     MODELS.iter().filter(knows).map(|m| m.name).collect()
 }
 
-/// Why an operation is refused, and what to do.
+/// The error message for an unknown operation, with suggestions.
 pub(crate) fn refusal(f: &str, model: &str, known: &'static [&'static str]) -> String {
     let shown = crate::models::values::clip(f);
     let all = known.join(", ");

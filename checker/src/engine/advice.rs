@@ -9,7 +9,7 @@ use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::Timed;
 use crate::pair::Keyed;
 
-/// Whether a fence was granted that other tools give where there is no grant.
+/// Returns a hint if token 0 was granted, because some tools use 0 to mean that there was no grant.
 pub(super) fn zero_fence(parts: &[Keyed<LockOp>]) -> Option<String> {
     let zero = |o: &Timed<LockOp>| o.op.call == LockCall::Acquire && o.op.fence == Some(0);
     parts.iter().any(|p| p.ops.iter().any(zero)).then(|| {
@@ -18,7 +18,7 @@ pub(super) fn zero_fence(parts: &[Keyed<LockOp>]) -> Option<String> {
     })
 }
 
-/// What a lock's history that a model does not allow may have meant.
+/// Suggests a model that may fit better, for a lock history that violates the chosen one.
 pub(super) fn advice(kind: ModelKind, parts: &[Keyed<LockOp>]) -> Option<String> {
     match kind {
         ModelKind::FencedMutex => {

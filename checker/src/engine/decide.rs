@@ -15,8 +15,8 @@ use crate::options::{Engine, Options};
 use crate::report::Spent;
 use crate::search::{self, Bounds, Found, Stop};
 
-/// Configurations that the search for the longest linearizable prefix may explore, where a
-/// near-linear checker declines a cut.
+/// The most configurations that the search for the longest linearizable prefix may explore. That
+/// search runs only if a near-linear checker declines a prefix.
 const PREFIX: u64 = 100_000;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -42,10 +42,11 @@ pub(crate) struct Decided {
     pub by: &'static str,
 }
 
-/// Engines gave different answers: fast's, search's.
+/// The conflicting verdicts of the near-linear checker and the search, in that order.
 pub(crate) type Disagreement = (String, String);
 
-/// What a first look found of a violation, to be told without looking again.
+/// The raw evidence from a first pass, kept so that the violation can be explained without checking
+/// again.
 pub(crate) enum Kept<S> {
     Fast(Finding),
     Search {
@@ -54,7 +55,7 @@ pub(crate) enum Kept<S> {
     },
 }
 
-/// A decision, and what was kept of it.
+/// A decision, and its raw evidence if that was kept.
 pub(crate) type Looked<S> = Result<(Decided, Option<Kept<S>>), Disagreement>;
 
 pub(crate) struct Task<'a, M: Model> {
@@ -65,8 +66,8 @@ pub(crate) struct Task<'a, M: Model> {
     pub states: &'a dyn TellState<M::State>,
     pub options: &'a Options,
     pub started: Instant,
-    /// Configurations that the search may explore, and no evidence beyond what it found: a first
-    /// look.
+    /// If set, this is a quick first pass. The search may explore this many configurations, and
+    /// the evidence is not refined.
     pub first_look: Option<u64>,
 }
 
@@ -75,7 +76,8 @@ impl<M: Model> Task<'_, M> {
         Ok(self.look(&|| false)?.0)
     }
 
-    /// A decision, and what a violation rests on, where that is wanted still.
+    /// Decides the key. For a violation, also returns the raw evidence if `wanted` still asks for
+    /// it.
     pub(crate) fn look(&self, wanted: &dyn Fn() -> bool) -> Looked<M::State> {
         let engine = self.options.engine;
         let fast = match (engine, self.fast) {
@@ -110,7 +112,7 @@ impl<M: Model> Task<'_, M> {
         }
     }
 
-    /// The decision on what a first look kept, with all its evidence.
+    /// Builds the full decision, with refined evidence, from what a first pass kept.
     pub(crate) fn told(&self, kept: Kept<M::State>) -> Decided {
         let (evidence, by) = match kept {
             Kept::Fast(f) => (self.found(f), "fast"),
@@ -151,8 +153,8 @@ impl<M: Model> Task<'_, M> {
         }
     }
 
-    /// Evidence of a near-linear checker. A sweep that merely got stuck has no
-    /// small evidence of its own; the search finds a window for it.
+    /// Converts a near-linear checker's finding into evidence. A sweep that only got stuck has no
+    /// small counterexample, so the search is used to find a window for it.
     fn found(&self, f: Finding) -> Evidence {
         let whole = f.class == "blocked-operation";
         if whole && self.first_look.is_none() {
@@ -181,7 +183,7 @@ impl<M: Model> Task<'_, M> {
         }
     }
 
-    /// The return at which nothing explains the history any more, where asked for and cheap to
+    /// Finds the first return that no order explains, if the options ask for it and it is cheap to
     /// find.
     fn prefix(&self, found: &Finding) -> Option<u64> {
         if !self.options.prefix || self.first_look.is_some() {
@@ -200,7 +202,8 @@ impl<M: Model> Task<'_, M> {
             ..self.bounds()
         };
         match search::run(self.model, self.ops, &[self.model.initial()], bounds).found {
-            // Of several, reads to come ruled out what was possible until then.
+            // If the search names several operations, later reads pruned it, so the exact return is
+            // unknown.
             Found::Stuck { ops, .. } if ops.len() == 1 => Some(self.ops[ops[0]].ret),
             _ => None,
         }
@@ -208,7 +211,7 @@ impl<M: Model> Task<'_, M> {
 
     fn window(&self, ops: &[usize], cut: Option<(u64, Vec<M::State>)>) -> Evidence {
         let found = Stuck { ops, cut };
-        // A verdict is not kept waiting for its words.
+        // Shrinking the evidence must not delay the verdict by more than a tenth of the time limit.
         let limit = self.options.limit.map(|l| Instant::now() + l / 10);
         let deadline = self.bounds().deadline.min(limit).or(limit);
         window::evidence(
@@ -259,7 +262,7 @@ pub(super) mod tests {
     use crate::models::lock_ops::{Answer, LockCall, LockOp};
     use crate::models::locks::Counting;
 
-    /// Two grants with no release between: more than one permit allows.
+    /// Two grants with no release between them, which a single permit does not allow.
     pub(in super::super) fn two_grants() -> [Timed<LockOp>; 2] {
         [0, 2].map(|call| Timed {
             call,
@@ -275,7 +278,7 @@ pub(super) mod tests {
         })
     }
 
-    /// Two grants under an engine and a near-linear checker that says what it is told to.
+    /// Checks two grants with this engine, and a near-linear checker that always returns `says`.
     fn decide(engine: Engine, says: Fast) -> Result<Decided, Disagreement> {
         let options = Options {
             engine,

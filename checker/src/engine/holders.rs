@@ -8,14 +8,15 @@ use crate::models::lock_ops::{Answer, LockCall, LockFamily, LockOp};
 use crate::ops::{BEFORE, NEVER, Timed};
 use crate::pair::Keyed;
 
-/// Stamps that the grants before the history take, so that those of the history come later.
+/// The stamps reserved for the initial holders' grants. The history's own stamps are shifted past
+/// them.
 pub(super) const STAMPS: u64 = 1 << 16;
 
-/// Holders, as `{"owner": "a", "fence": 7, "mode": "shared"}`, one or a list; for every key, or by
-/// key.
+/// The initial holders, each written like `{"owner": "a", "fence": 7, "mode": "shared"}`. The
+/// initial value is one holder or a list, either for all keys or in a map by key.
 pub(super) struct Holders(Vec<(Option<String>, Value)>);
 
-/// `None` where the value says no holders.
+/// Parses the initial value. Returns `None` if it does not describe holders.
 pub(super) fn read(initial: &Value) -> Option<Holders> {
     let one = |v: &Value| {
         v.get("owner")
@@ -48,7 +49,7 @@ impl Holders {
         !self.0.is_empty()
     }
 
-    /// Puts the grants before everything else.
+    /// Inserts a grant for each initial holder before all other operations.
     pub(crate) fn begin(
         &self,
         family: &mut LockFamily,

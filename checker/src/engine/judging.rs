@@ -39,18 +39,18 @@ fn outcome<O>(
     }
 }
 
-/// A question: which model, and with which bounds.
+/// The model name and limits of one linearizability check.
 pub(super) struct Job<'a> {
     pub name: &'a str,
     pub options: &'a Options,
     pub started: Instant,
-    /// From a stamp to its event's index.
+    /// Maps a stamp to its event's index.
     pub index: &'a dyn Fn(u64) -> u64,
     /// Receives what the model did not read.
     pub unread: &'a Cell<Unread>,
 }
 
-/// What a report says beside its verdict.
+/// The counts and caveats that a report includes with its verdict.
 #[derive(Default)]
 pub(super) struct Heard {
     pub unknown: u64,
@@ -58,15 +58,15 @@ pub(super) struct Heard {
     pub unjudged: Vec<Unjudged>,
 }
 
-/// Configurations of the first look at a key of several: what it decides is the same on every
-/// machine, and one hard key keeps no easy one waiting.
+/// The configuration limit for the first pass over each key, if there are several. It gives the
+/// same result on every machine, and stops one hard key from delaying the easy ones.
 const FIRST_LOOK: u64 = 200_000;
 
 pub(super) type Run = Result<Report, CheckError>;
 
 type Each = Result<Decided, Disagreement>;
 
-/// Results of `one` for 0..n, on all cores.
+/// Calls `one` for each of 0..n, on all cores if `parallel` is set.
 fn each<T: Send>(n: usize, parallel: bool, one: &(dyn Fn(usize) -> T + Sync)) -> Vec<T> {
     match parallel && n > 1 {
         true => (0..n).into_par_iter().map(one).collect(),
@@ -109,8 +109,8 @@ impl Job<'_> {
         }
     }
 
-    /// Decides every key, and tells the first violated one in order of first use, whatever finishes
-    /// first; the others are named and counted.
+    /// Checks every key. The first violated key in order of first use is explained, whichever
+    /// finishes first. The others are only listed and counted.
     pub(crate) fn judge<M: Model, T: Tell<M::Op> + TellState<M::State>>(
         &self,
         model: &M,
@@ -173,7 +173,8 @@ impl Job<'_> {
         Ok(report)
     }
 
-    /// Counts a key's answer. `broken`: some key is violated, and those that hold are worth naming.
+    /// Adds one key's decision to the report's counts. If `broken`, some key is violated, so the
+    /// linearizable keys are listed too.
     fn count<O>(&self, report: &mut Report, part: &Keyed<O>, decision: &Decision, broken: bool) {
         match decision {
             Decision::Linearizable => {
@@ -203,8 +204,8 @@ fn is(decided: &Each, what: fn(&Decision) -> bool) -> bool {
     decided.as_ref().is_ok_and(|d| what(&d.decision))
 }
 
-/// Decides `n` keys, on all cores. Of several, each gets a first look; then the first violated one
-/// is looked at in full, or where none is, those that are open still.
+/// Decides `n` keys in parallel. If there are several, each gets a quick first pass. Then the first
+/// violated key is examined in full, or if there is none, every undecided key is.
 fn decisions<'t, M: Model + 't>(
     n: usize,
     parallel: bool,
@@ -214,7 +215,7 @@ fn decisions<'t, M: Model + 't>(
     if n == 1 {
         return vec![whole(0)];
     }
-    // What the look at the first violated key found is kept, and of no key behind it.
+    // Keep the raw evidence only for the first violated key.
     let least = AtomicUsize::new(usize::MAX);
     let looks = each(n, parallel, &|i| {
         let wanted = || least.fetch_min(i, Ordering::Relaxed) > i;
@@ -243,7 +244,7 @@ fn decisions<'t, M: Model + 't>(
     all
 }
 
-/// Stamp of the last event that evidence rests on.
+/// The stamp of the last event in the evidence.
 fn last<O>(e: &Evidence, ops: &[Timed<O>]) -> Option<u64> {
     let end = |&i: &usize| match ops[i].is_optional() {
         true => ops[i].call,
@@ -262,8 +263,8 @@ mod tests {
     use crate::models::locks::Counting;
     use crate::options::Engine;
 
-    /// A near-linear checker that passes everything, against a search that finds two grants at
-    /// once.
+    /// A near-linear checker that passes everything disagrees with the search, which finds two
+    /// holders.
     #[test]
     fn a_wrong_verdict_is_a_disagreement_and_names_the_key() {
         let options = Options {

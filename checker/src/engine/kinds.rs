@@ -30,7 +30,7 @@ use crate::ops::Timed;
 use crate::pair::{Family, Keyed, Pairing};
 use crate::report::Outcome;
 
-/// Operations of a caller's own model, in their debug form.
+/// Describes the operations and states of a custom model by their `Debug` output.
 pub(super) struct Debugged;
 
 impl<O: std::fmt::Debug> Tell<O> for Debugged {
@@ -48,7 +48,7 @@ impl<S: std::fmt::Debug> TellState<S> for Debugged {
     }
 }
 
-/// Paired operations, and what pairing noticed.
+/// The paired operations, and the notes collected while pairing them.
 struct Paired<F: Family> {
     family: F,
     parts: Vec<Keyed<F::Op>>,
@@ -112,7 +112,8 @@ impl Job<'_> {
         partition: bool,
     ) -> Result<Paired<F>, CheckError> {
         let mut pairing = Pairing::new(family, self.name, partition);
-        // A near-linear checker takes about as long as reading.
+        // Reading may use half of the time limit, because a near-linear checker takes about as long
+        // again.
         let limit = self.options.limit.map(|l| self.started + l / 2);
         let mut fed = 0u32;
         feed(&mut |event, stamp| {
@@ -121,7 +122,8 @@ impl Job<'_> {
                 if limit.is_some_and(|l| Instant::now() >= l) {
                     return Err(CheckError::Late);
                 }
-                // Asking takes longer than reading the time.
+                // Check memory less often than the time, because reading the memory usage is
+                // slower.
                 let ask = self.options.bound_process && fed.is_multiple_of(SOON as u32);
                 let full = |r: u64| r + pairing.growth() > self.options.memory;
                 if ask && resident().is_some_and(full) {
@@ -316,7 +318,7 @@ impl Job<'_> {
     }
 }
 
-/// What the model of a lock looks at.
+/// Returns the parts of a lock operation that this model uses.
 pub(crate) fn view(kind: ModelKind, busy_counts: bool) -> LockView {
     let leased = kind == ModelKind::FencedMutexLeased;
     let modes = matches!(kind, ModelKind::Shared | ModelKind::ReentrantShared);
@@ -334,7 +336,7 @@ pub(crate) fn view(kind: ModelKind, busy_counts: bool) -> LockView {
     }
 }
 
-/// Bytes of memory that this process has, where the system tells.
+/// The resident memory of this process in bytes, if the operating system reports it.
 fn resident() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = text.split_whitespace().nth(1)?.parse().ok()?;

@@ -11,19 +11,20 @@ use hashbrown::HashMap;
 
 use crate::error::CheckError;
 
-/// Takes an event with its stamp.
+/// Receives an event with its stamp.
 pub(super) type Sink<'a> = dyn FnMut(&Event, u64) -> Result<(), CheckError> + 'a;
-/// Hands every event, with its stamp, to a sink.
+/// Passes every event, with its stamp, to a sink.
 pub(super) type Feed<'a> = Box<dyn FnOnce(&mut Sink) -> Result<(), CheckError> + 'a>;
 
-/// Gives each event a stamp of its own: in order of rank. Events of one rank are concurrent, so all
-/// invocations come before all completions; but one process's own calls keep their order.
+/// Gives each event a distinct stamp, in order of rank. Events of the same rank are concurrent, so
+/// their invocations come before their completions, except that each process keeps its own order.
 pub(crate) struct Stamps<E> {
     next: u64,
     rank: Option<u64>,
-    /// Events of this rank, with their lines.
+    /// The events of the current rank, with their line numbers.
     group: Vec<(E, u64)>,
-    /// Groups in which own orders made calls of other processes precede each other too.
+    /// The number of ranks in which keeping each process's order also forced an order between
+    /// different processes.
     pub forced: u64,
 }
 
@@ -80,14 +81,16 @@ impl<E: Borrow<Event>> Stamps<E> {
     }
 }
 
-/// Positions of a group's events in an order that keeps every process's own and adds as little as
-/// it can: in rounds, each its invocations and then the completions after which their processes
-/// invoke again; the other completions come last. And whether two processes' calls now precede each
-/// other although nothing says so.
+/// Orders a group of simultaneous events, keeping each process's order and adding as few other
+/// constraints as possible. It works in rounds. Each has its invocations, followed by the
+/// completions after which the same process invokes again. All other completions come last.
+///
+/// Returns the positions in that order, and whether it orders the calls of two different processes
+/// although the history does not.
 fn layers<E: Borrow<Event>>(group: &[(E, u64)]) -> (Vec<usize>, bool) {
     let mut round: HashMap<&Process, u64> = HashMap::new();
     let mut last: HashMap<&Process, usize> = HashMap::new();
-    // Round, then invocations before completions, then as in the file.
+    // Sort by round, then invocations before completions, then by position in the file.
     let mut at: Vec<(u64, bool, usize)> = Vec::with_capacity(group.len());
     for (i, (e, _)) in group.iter().enumerate() {
         let e: &Event = e.borrow();
@@ -96,7 +99,7 @@ fn layers<E: Borrow<Event>>(group: &[(E, u64)]) -> (Vec<usize>, bool) {
         if let Some(done) = last.insert(&e.process, i)
             && invokes
         {
-            // What came before it must be over.
+            // The process's previous call must complete before this invocation.
             at[done].0 = *round;
             *round += 1;
         }
@@ -113,16 +116,16 @@ fn layers<E: Borrow<Event>>(group: &[(E, u64)]) -> (Vec<usize>, bool) {
     (at.into_iter().map(|a| a.2).collect(), forced)
 }
 
-/// Which event has a stamp.
+/// Maps stamps back to event indexes.
 #[derive(Default)]
 pub(crate) struct Indexes {
-    /// Stamps up to here are the events' own indexes.
+    /// The stamps below this are equal to their events' indexes.
     same: u64,
     others: Vec<u64>,
 }
 
 impl Indexes {
-    /// The event with the next stamp.
+    /// Records the index of the event that gets the next stamp.
     pub(crate) fn push(&mut self, index: u64) {
         match self.others.is_empty() && index == self.same {
             true => self.same += 1,
@@ -167,7 +170,8 @@ mod tests {
             ordered("0invoke 0ok 0invoke 0ok"),
             (vec![0, 1, 2, 3], false)
         );
-        // An old call of 0 ends; 1 is concurrent with all.
+        // An earlier call of process 0 completes. The call of process 1 is concurrent with
+        // everything.
         assert_eq!(
             ordered("0ok 0invoke 1invoke 1ok"),
             (vec![2, 0, 1, 3], false)

@@ -16,7 +16,7 @@ use petgraph::visit::{Bfs, EdgeRef, Walker};
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::ops::Timed;
 
-/// Vertices above this are too many for a graph of all pairs.
+/// The most operations for which the graph of all pairs is built.
 const LARGE: usize = 64;
 
 fn graph(ops: &[Timed<RegOp>], at: &[usize], initial: u32) -> DiGraph<usize, ()> {
@@ -43,7 +43,7 @@ fn graph(ops: &[Timed<RegOp>], at: &[usize], initial: u32) -> DiGraph<usize, ()>
     g
 }
 
-/// Shortest path from `to` back to `from`, by breadth-first search.
+/// Finds a shortest path from `from` to `to`, by breadth-first search.
 fn path(g: &DiGraph<usize, ()>, from: NodeIndex, to: NodeIndex) -> Option<Vec<NodeIndex>> {
     let mut parent = vec![None; g.node_count()];
     for node in Bfs::new(g, from).iter(g) {

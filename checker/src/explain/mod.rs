@@ -10,9 +10,9 @@ use serde::Serialize;
 use self::tell::Tell;
 use crate::ops::{BEFORE, Timed};
 
-/// Operations told in a story at most; the evidence lists all of them up to `EVIDENCE`.
+/// The most operations that a trace describes. The evidence lists all, up to `EVIDENCE` events.
 const TOLD: usize = 12;
-/// Event indexes listed at most.
+/// The most event indexes that the evidence lists.
 const EVIDENCE: usize = 400;
 
 /// The smallest counterexample that was found for a violation.
@@ -57,17 +57,17 @@ pub struct StoryStep {
     pub text: String,
 }
 
-/// Evidence in terms of one key's operations.
+/// The evidence for a violation, as positions in one key's operations.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Evidence {
     pub class: &'static str,
     pub summary: String,
     pub ops: Vec<usize>,
-    /// Stamp from which it starts, and the states there.
+    /// The stamp at which the evidence starts. `start` holds the states that are possible there.
     pub from: Option<u64>,
     pub start: Vec<serde_json::Value>,
     pub cycle: Vec<usize>,
-    /// Stamp of the return that nothing explains.
+    /// The stamp of the return that no order explains.
     pub stuck: Option<u64>,
 }
 
@@ -115,7 +115,8 @@ fn answered<O>(o: &Timed<O>, tell: &dyn Tell<O>) -> String {
     format!("process {}: {call} → {answer}", o.process)
 }
 
-/// One operation in words; `last`: the stamp of the return that nothing explains.
+/// Describes one operation as trace steps. `last` is the stamp of the return that no order
+/// explains.
 fn steps<O>(
     o: &Timed<O>,
     last: Option<u64>,
@@ -127,7 +128,7 @@ fn steps<O>(
         let text = format!("before the history: {call}");
         return vec![StoryStep { index: 0, text }];
     }
-    // Its answer matters all the same: the object must come to give it.
+    // A later response still matters, because the object must reach a state that gives it.
     let later = last.is_some_and(|l| o.ret > l);
     let when = match (o.is_optional(), later) {
         (true, _) => ", with an unknown outcome".to_owned(),
@@ -147,7 +148,7 @@ fn steps<O>(
     steps
 }
 
-/// Characters of a state that are told at most.
+/// The longest state, in characters, that is shown in full.
 const STATE: usize = 4_000;
 
 fn bounded(state: &serde_json::Value) -> serde_json::Value {

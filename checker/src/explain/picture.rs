@@ -6,11 +6,11 @@ use super::Evidence;
 use super::tell::Tell;
 use crate::ops::{BEFORE, Timed};
 
-/// Operations drawn one by one, at most.
+/// The most operations that are drawn individually.
 const DRAWN: usize = 400;
 /// Stamps shown on each side of the evidence.
 const MARGIN: u64 = 12;
-/// Parts of the whole history in which operations are counted.
+/// The number of bins in the histogram of the whole history.
 const BINS: u64 = 240;
 
 /// The part of one key's history around a violation, prepared for drawing.
@@ -55,7 +55,7 @@ pub struct Bar {
     pub stuck: bool,
 }
 
-/// How many of these stamps lie in each part of a whole.
+/// Builds a histogram of these stamps over the range from 0 to `whole`.
 fn bins(stamps: impl Iterator<Item = u64>, whole: u64) -> Vec<u32> {
     let n = BINS.min(whole);
     let mut bins = vec![0; n as usize];
@@ -66,7 +66,7 @@ fn bins(stamps: impl Iterator<Item = u64>, whole: u64) -> Vec<u32> {
     bins
 }
 
-/// Stamps of operations within a window.
+/// The distinct stamps of these operations that lie in the window, sorted.
 fn places<'a, O: 'a>(
     ops: impl Iterator<Item = &'a Timed<O>>,
     window: RangeInclusive<u64>,
@@ -78,12 +78,12 @@ fn places<'a, O: 'a>(
     places
 }
 
-/// The last stamp of an operation that somebody saw.
+/// An operation's last observed stamp: its return, or its call if the outcome is unknown.
 fn known<O>(o: &Timed<O>) -> u64 {
     if o.is_optional() { o.call } else { o.ret }
 }
 
-/// The window around some evidence.
+/// Selects the window of operations around the evidence.
 pub(crate) fn picture<O>(
     evidence: &Evidence,
     ops: &[Timed<O>],
@@ -103,7 +103,7 @@ pub(crate) fn picture<O>(
     );
     let inside = |o: &Timed<O>| o.call <= to && o.ret >= from;
     let mine = |i: &usize| at.binary_search(i).is_ok();
-    // The evidence first; then what lies nearest its end.
+    // Prefer the evidence, and then the operations closest to its end.
     let mut drawn: Vec<usize> = (0..ops.len()).filter(|&i| inside(&ops[i])).collect();
     let chosen = drawn.len();
     drawn.sort_by_key(|i| (!mine(i), end.abs_diff(ops[*i].call)));

@@ -16,29 +16,29 @@ use crate::models::multi::Txn;
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::models::values::{Values, show};
 
-/// Puts an operation and its answer into words.
+/// Describes an operation and its response in words.
 pub(crate) trait Tell<O>: Sync {
     fn call(&self, op: &O) -> String;
     fn answer(&self, op: &O) -> String;
 }
 
-/// Says which state an object is in.
+/// Describes an object's state as JSON.
 pub(crate) trait TellState<S>: Sync {
     fn state(&self, state: &S) -> Json;
 }
 
-/// As JSON would write it; integers beyond 64 bits, which no file holds, as text.
+/// Converts a value to JSON. Integers beyond 64 bits, which no file contains, become text.
 fn plain(value: &Value) -> Json {
     let mut text = Vec::new();
     json::write_value(&mut text, value);
     serde_json::from_slice(&text).unwrap_or_else(|_| show(value).into())
 }
 
-/// Words for calls on a lock.
+/// Describes the operations and states of a lock.
 pub(crate) struct Locks {
-    /// Owners by number; empty where the model knows none.
+    /// The owners' names by number. Empty if the model has no owners.
     pub owners: Vec<String>,
-    /// Grants are exclusive or shared.
+    /// Whether the model distinguishes exclusive and shared grants.
     pub modes: bool,
 }
 
@@ -131,7 +131,7 @@ impl TellState<Option<(u32, u32)>> for Locks {
 }
 
 impl TellState<Fenced> for Locks {
-    /// `exact: false`: nobody learned the last fence; it is this or higher.
+    /// `exact: false` means that no client saw the last token, which is at least `fence`.
     fn state(&self, s: &Fenced) -> Json {
         let holds: Vec<Json> = s.holder.iter().map(|h| self.hold(*h)).collect();
         json!({"holds": holds, "fence": s.last, "exact": s.exact})
@@ -190,7 +190,8 @@ impl TellState<(u32, u64)> for Registers {
     }
 }
 
-/// Texts by key; no keys where each is checked by itself.
+/// Describes the operations and states of a key-value store. `keys` is empty if each key is checked
+/// separately.
 pub(crate) struct Strings {
     pub keys: Vec<String>,
     pub initial: Arc<str>,
@@ -199,7 +200,7 @@ pub(crate) struct Strings {
 type Texts = SmallVec<[(u32, Option<Arc<str>>); 1]>;
 
 impl TellState<Texts> for Strings {
-    /// Null: some text that no read to come shows.
+    /// Null stands for any string that no later read observes.
     fn state(&self, texts: &Texts) -> Json {
         let text = |t: &Option<Arc<str>>| t.as_deref().map_or(Json::Null, Json::from);
         if self.keys.is_empty() {
@@ -289,7 +290,7 @@ impl Tell<Txn> for Txns {
     }
 }
 
-/// Elements of queues and sets.
+/// Describes the operations and states of queues and sets.
 pub(crate) struct Elements(pub Values);
 
 impl TellState<Vec<u32>> for Elements {

@@ -20,18 +20,19 @@ use crate::model::Model;
 use crate::ops::{NEVER, Timed};
 use crate::search::{self, Bounds, Found};
 
-/// Configurations of one search of a window, and, with a charge for each operation looked at, of
-/// all. Bounded by these and not by time, so that the evidence is the same on every machine.
+/// The configuration limits for one search of a window, and for all of them together. The total
+/// also counts each operation examined. There is no time limit, so that the evidence is the same on
+/// every machine.
 const STATES: u64 = 200_000;
 const EFFORT: u64 = 2_000_000;
 /// Windows larger than this are not searched again.
 const LARGE: usize = 3_000;
 
-/// A search got stuck: at the return of the first of these operations, or where only reads to come
-/// ruled out everything, of one of the others at the latest.
+/// Where a search got stuck. That is the return of the first of `ops`. If later reads pruned the
+/// search, the violation may show only at the return of one of the others.
 pub(crate) struct Stuck<'a, S> {
     pub ops: &'a [usize],
-    /// No known operation was open at this stamp, and these states were possible.
+    /// A stamp at which no operation of known outcome was pending, and the states possible there.
     pub cut: Option<(u64, Vec<S>)>,
 }
 
@@ -43,7 +44,7 @@ struct Shrink<'a, M: Model> {
     deadline: Option<Instant>,
 }
 
-/// Operations that are illegal from some states, up to a return.
+/// Operations that have no legal order from any of `starts`, up to the return at `stuck`.
 struct Window<'s, S> {
     at: Vec<usize>,
     starts: &'s [S],
@@ -51,8 +52,8 @@ struct Window<'s, S> {
 }
 
 impl<M: Model> Shrink<'_, M> {
-    /// Whether these operations alone are illegal from the starts. What had not
-    /// returned by the stuck return may take effect or not.
+    /// Whether these operations alone are illegal from every start state. An operation that has not
+    /// returned by `stuck` counts as optional.
     fn illegal(&mut self, at: &[usize], starts: &[M::State], stuck: u64) -> bool {
         if at.len() > LARGE || self.effort == 0 {
             return false;
@@ -78,7 +79,8 @@ impl<M: Model> Shrink<'_, M> {
         matches!(searched.found, Found::Stuck { .. })
     }
 
-    /// What the contradiction at `stuck` can rest on, if it starts at `from`.
+    /// The operations that can matter for the violation at `stuck`, in a window that starts at
+    /// `from`.
     fn inside(&self, from: u64, stuck: u64) -> Vec<usize> {
         let matters = |o: &Timed<M::Op>| {
             o.call < stuck && (o.call >= from || o.is_optional() && !self.model.is_read(&o.op))
@@ -88,8 +90,8 @@ impl<M: Model> Shrink<'_, M> {
             .collect()
     }
 
-    /// Whether these are illegal with everything that was called before `from`, from the object's
-    /// start.
+    /// Whether these operations, plus all that were called before `from`, are illegal from the
+    /// initial state.
     fn whole_illegal(&mut self, at: &[usize], from: u64, stuck: u64) -> bool {
         let before = self.ops.partition_point(|o| o.call < from);
         let inside = at.iter().copied().filter(|i| *i >= before);
@@ -97,9 +99,9 @@ impl<M: Model> Shrink<'_, M> {
         self.illegal(&whole, &[self.model.initial()], stuck)
     }
 
-    /// The first of these returns by which nothing is possible from the starts. Reads up to the
-    /// last of them may have ruled out other states before `from`: up to an earlier one that
-    /// must be shown.
+    /// Finds the window that ends at the first of these returns for which no order exists from
+    /// `starts`. Reads up to the last return may have pruned other states before `from`, so a
+    /// window that ends earlier must also be confirmed against the whole history.
     fn first<'s>(
         &mut self,
         from: Option<u64>,
@@ -121,7 +123,7 @@ impl<M: Model> Shrink<'_, M> {
         })
     }
 
-    /// Reads after `from` that may have ruled out states before it.
+    /// The reads after `from` that may have pruned states before it.
     fn guiding(&self, from: u64) -> Vec<usize> {
         let coming = |&i: &usize| {
             let o = &self.ops[i];
@@ -140,8 +142,8 @@ impl<M: Model> Shrink<'_, M> {
         reads
     }
 
-    /// Drops reads, in halves, then quarters, and so on. One that may have ruled out states before
-    /// the window goes only if the whole history is illegal without it.
+    /// Drops reads from the window in halves, then quarters, and so on. A read that may have pruned
+    /// states before the window is dropped only if the whole history is illegal without it.
     fn without_reads(&mut self, window: &mut Window<M::State>, from: Option<u64>) {
         let ops = self.ops;
         let read = |&i: &usize| self.model.is_read(&ops[i].op) && ops[i].ret != window.stuck;
@@ -179,7 +181,7 @@ fn no_order<O>(answered: Option<&Timed<O>>, tell: &dyn Tell<O>) -> String {
     }
 }
 
-/// What a search that got stuck says by itself, without a window.
+/// Builds minimal evidence from a stuck search, without looking for a window.
 pub(crate) fn unseen<O>(ops: &[Timed<O>], stuck: &[usize], tell: &dyn Tell<O>) -> Evidence {
     let first = stuck.iter().copied().min_by_key(|&i| ops[i].ret);
     Evidence {
@@ -193,7 +195,7 @@ pub(crate) fn unseen<O>(ops: &[Timed<O>], stuck: &[usize], tell: &dyn Tell<O>) -
     }
 }
 
-/// Evidence for a search that got stuck.
+/// Builds the evidence for a stuck search, by finding and shrinking a window.
 pub(crate) fn evidence<M: Model>(
     model: &M,
     ops: &[Timed<M::Op>],
@@ -221,7 +223,8 @@ pub(crate) fn evidence<M: Model>(
         from = None;
         window = shrink.first(None, &initial, &stuck);
     }
-    // Too large to be searched again: everything, which the search has shown.
+    // If the window is too large to search again, use all operations, which are known to be
+    // illegal.
     let last = stuck.last().map_or(NEVER, |&i| ops[i].ret);
     let mut window = window.unwrap_or_else(|| Window {
         at: shrink.inside(0, last),

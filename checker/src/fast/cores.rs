@@ -28,7 +28,7 @@ use super::sessions::{self, Ghost, Hold, Holds};
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
-/// Load after each stamp at which it changes, with range minimum.
+/// The capacity in use after each stamp at which it changes, with range-minimum queries.
 struct Load {
     stamps: Vec<u64>,
     /// Iterative segment tree over the loads; leaf `i` is the load from stamp `i` on.
@@ -37,8 +37,8 @@ struct Load {
 
 impl Load {
     fn least(&self, from: u64, to: u64) -> u64 {
-        // Instants in (from, to): from the leaf that `from` falls in to the last one that starts
-        // below `to`.
+        // The instants in (from, to) span the leaves from the one that contains `from` to the last
+        // one that starts before `to`.
         let n = self.stamps.len() + 1;
         let (mut l, mut r) = (
             self.stamps.partition_point(|&s| s <= from) + n,
@@ -61,7 +61,7 @@ impl Load {
     }
 }
 
-/// Cores by stamp: stamp, is start, hold.
+/// The starts and ends of all cores as (stamp, is start, hold), sorted by stamp.
 fn edges(holds: &[Hold]) -> Vec<(u64, bool, usize)> {
     let mut edges = Vec::with_capacity(2 * holds.len());
     for (i, h) in holds.iter().enumerate() {
@@ -74,7 +74,7 @@ fn edges(holds: &[Hold]) -> Vec<(u64, bool, usize)> {
     edges
 }
 
-/// The heaviest of the active holds that together exceed the capacity.
+/// Reports the violation, citing the heaviest active holds that together exceed the capacity.
 fn crowd(
     ops: &[Timed<LockOp>],
     holds: &[Hold],
@@ -108,7 +108,8 @@ fn crowd(
     Fast::violated("overlapping-holds", what, ops)
 }
 
-/// Sweeps the cores; `Ok` gives the load if something asks for it.
+/// Sweeps over the cores, and fails if they exceed the capacity. If `loads` is set, returns the
+/// capacity in use over time.
 fn sweep(ops: &[Timed<LockOp>], holds: &[Hold], capacity: u64, loads: bool) -> Result<Load, Fast> {
     let edges = edges(holds);
     let mut load = 0u64;
@@ -154,7 +155,7 @@ fn sweep(ops: &[Timed<LockOp>], holds: &[Hold], capacity: u64, loads: bool) -> R
     })
 }
 
-/// Holds whose cores cover some of (from, to), at most a few of them.
+/// The operations of a few holds whose cores overlap (from, to).
 fn covering(holds: &[Hold], from: u64, to: u64) -> Vec<usize> {
     let cover = holds.iter().filter(|h| h.start < to && h.end > from);
     cover
@@ -171,7 +172,7 @@ pub(crate) fn no_room(holds: &[Hold], ghost: &Ghost) -> Fast {
     Fast::violated("ghost-without-room", what, ops)
 }
 
-/// The rooms that ghosts and "is free" reads need.
+/// Checks that the cores fit, and leave the free capacity that ghosts and "is free" reads need.
 fn rooms(ops: &[Timed<LockOp>], found: &Holds, capacity: u64) -> Option<Fast> {
     let load = match sweep(
         ops,
@@ -201,7 +202,8 @@ fn rooms(ops: &[Timed<LockOp>], found: &Holds, capacity: u64) -> Option<Fast> {
     None
 }
 
-/// Busy tries and "is held" reads under capacity 1; cores are known to fit.
+/// Checks the "busy" acquires and "is held" reads of a lock with capacity 1, whose cores are known
+/// to fit.
 pub(crate) fn busy(ops: &[Timed<LockOp>], found: &Holds) -> Fast {
     if found.held.is_empty() {
         return Fast::Linearizable;
@@ -252,7 +254,7 @@ pub(crate) fn busy(ops: &[Timed<LockOp>], found: &Holds) -> Fast {
     }
 }
 
-/// A hold that lasts for an instant needs what a ghost needs.
+/// Converts holds that last only an instant into ghosts, which have the same requirement.
 fn points(found: &mut Holds) {
     let Holds { holds, ghosts, .. } = found;
     holds.retain(|h| {
@@ -267,7 +269,7 @@ fn points(found: &mut Holds) {
     });
 }
 
-/// Owner-aware lock of some capacity (1: mutex).
+/// Checks an owner-aware lock of this capacity. Capacity 1 is a mutex.
 pub(crate) fn check(ops: &[Timed<LockOp>], capacity: u32) -> Fast {
     let rules = sessions::Rules {
         leased: false,
@@ -279,7 +281,7 @@ pub(crate) fn check(ops: &[Timed<LockOp>], capacity: u32) -> Fast {
     })
 }
 
-/// Decides from the holds: also for outermost re-entrant holds.
+/// Decides from the paired holds. The re-entrant checker also uses this for its outermost holds.
 pub(crate) fn finish(ops: &[Timed<LockOp>], found: &Holds, capacity: u32) -> Fast {
     if let Some(verdict) = rooms(ops, found, u64::from(capacity)) {
         return verdict;

@@ -40,7 +40,8 @@ struct Sweep<'a> {
     acquires: Pending,
     releases: Pending,
     done: Vec<bool>,
-    /// Unsatisfied pending reads that wait for: a full lock, a free one.
+    /// The unsatisfied pending reads that wait for a full lock. `free` has those that wait for a
+    /// free one.
     full: Vec<usize>,
     free: Vec<usize>,
 }
@@ -99,12 +100,12 @@ impl Sweep<'_> {
             }
             (LockCall::Acquire, _) => self.acquires.push(Reverse((o.ret, i))),
             (LockCall::Release, _) => self.releases.push(Reverse((o.ret, i))),
-            // Of leased locks only, which have fences.
+            // Renewals matter only for leased locks, which use the fenced checker.
             (LockCall::Renew, _) => self.done[i] = true,
         }
     }
 
-    /// False if nothing can make operation `i` possible by its return.
+    /// Handles the return of operation `i`. Returns false if it cannot have taken effect by then.
     fn ret(&mut self, i: usize) -> bool {
         if self.done[i] {
             return true;
@@ -133,7 +134,8 @@ impl Sweep<'_> {
     }
 }
 
-/// Operations called before the stamp at which the sweep got stuck.
+/// Reports that the sweep got stuck at operation `i`, citing all operations called before its
+/// return.
 fn stuck(ops: &[Timed<LockOp>], i: usize) -> Finding {
     let at = ops[i].ret;
     let what = match (ops[i].op.call, ops[i].op.answer) {

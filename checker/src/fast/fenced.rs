@@ -64,7 +64,8 @@ fn pair(ops: &[Timed<LockOp>], earlier: &Hold, later: &Hold, leased: bool) -> Fa
     Fast::violated("overlapping-holds", what, at)
 }
 
-/// Checks the order by fence; gives the running maximum of what must precede.
+/// Checks that the holds can be linearized in token order. Returns, for each hold, the latest call
+/// that must precede the next one.
 fn in_order(ops: &[Timed<LockOp>], holds: &[Hold], leased: bool) -> Result<Vec<u64>, Fast> {
     let mut precede = Vec::with_capacity(holds.len());
     let (mut max, mut who) = (0, 0);
@@ -75,7 +76,7 @@ fn in_order(ops: &[Timed<LockOp>], holds: &[Hold], leased: bool) -> Result<Vec<u
         if k > 0 && ops[h.acquire].ret < max {
             return Err(pair(ops, &holds[who], h, leased));
         }
-        // Of a point as of any hold: the latest call among its acquire and its release.
+        // For a point as for any hold, this is the later call of its acquire and its release.
         let last = if leased && h.release.is_none() {
             ops[h.acquire].call
         } else {
@@ -89,10 +90,11 @@ fn in_order(ops: &[Timed<LockOp>], holds: &[Hold], leased: bool) -> Result<Vec<u
     Ok(precede)
 }
 
-/// Places of each gap: gap k lies before hold k, the last one after all.
+/// Assigns each ghost an unused token in some gap. Gap k lies before hold k, and the last gap after
+/// all holds.
 fn place(ops: &[Timed<LockOp>], holds: &[Hold], precede: &[u64], ghosts: &[Ghost]) -> Fast {
     let n = holds.len();
-    // Before anything from k on returned.
+    // A ghost in gap k must take effect before any acquire from k on has returned.
     let mut until = vec![u64::MAX; n + 1];
     for k in (0..n).rev() {
         until[k] = until[k + 1].min(ops[holds[k].acquire].ret);
@@ -122,7 +124,7 @@ fn place(ops: &[Timed<LockOp>], holds: &[Hold], precede: &[u64], ghosts: &[Ghost
         }
         let mut room = match (k.checked_sub(1), holds.get(k)) {
             (None, None) => u64::MAX,
-            // Fences end with their 64 bits.
+            // The last gap ends at the largest 64-bit token.
             (Some(b), None) => u64::MAX - fence(ops, &holds[b]),
             (None, Some(h)) => fence(ops, h),
             (Some(b), Some(h)) => fence(ops, h) - fence(ops, &holds[b]) - 1,
@@ -139,7 +141,8 @@ fn place(ops: &[Timed<LockOp>], holds: &[Hold], precede: &[u64], ghosts: &[Ghost
     }
 }
 
-/// Ghosts that together have no fence left: all that must lie in gaps up to `last`.
+/// Reports the ghosts for which there are too few tokens: all that must lie in the gaps up to
+/// `last`.
 fn crowded(
     holds: &[Hold],
     ghosts: &[Ghost],
@@ -159,7 +162,8 @@ fn crowded(
     Fast::violated("ghost-without-fence", what, at)
 }
 
-/// Releases name fences: all, none, or a mix that the search must read.
+/// Whether all releases name a token (true) or none does (false). A mix returns `None`, and needs
+/// the search.
 fn by_fence(ops: &[Timed<LockOp>]) -> Option<bool> {
     let mut releases = ops
         .iter()
@@ -169,7 +173,8 @@ fn by_fence(ops: &[Timed<LockOp>]) -> Option<bool> {
     releases.all(|f| f == first).then_some(first)
 }
 
-/// Orders holds by fence and finishes: also for outermost re-entrant holds.
+/// Sorts the holds by token and decides. The re-entrant checker also uses this for its outermost
+/// holds.
 pub(crate) fn finish(ops: &[Timed<LockOp>], found: &mut Holds, leased: bool) -> Fast {
     found
         .holds
@@ -188,8 +193,9 @@ pub(crate) fn finish(ops: &[Timed<LockOp>], found: &mut Holds, leased: bool) -> 
     cores::busy(ops, found)
 }
 
-/// Renewals that were granted need their hold's lease: they lie between its grant and the next
-/// one's. So they are one more thing that the running maximum of what must precede counts.
+/// Checks a history with renewals. A successful renewal needs its hold's lease, so it lies between
+/// that grant and the next. It therefore counts towards the latest call that must precede the next
+/// grant.
 fn renewed(ops: &[Timed<LockOp>]) -> Fast {
     let renew = |o: &Timed<LockOp>| o.op.call == LockCall::Renew;
     let at: Vec<usize> = (0..ops.len())
@@ -215,10 +221,10 @@ fn renewed(ops: &[Timed<LockOp>]) -> Fast {
     renewals(ops)
 }
 
-/// The same, where all else is in order and every outcome is known. So a release was called after
-/// the ok of its grant, and is late enough if that is.
+/// Checks the renewals, given that the rest is linearizable and every outcome is known. Each
+/// release was then called after its grant returned, so it is late enough if that grant is.
 fn renewals(ops: &[Timed<LockOp>]) -> Fast {
-    // Of each grant by its fence: what must come after its call and before its release's return.
+    // Each grant as (token, position, call stamp), sorted by token.
     let mut holds: Vec<(u64, usize, u64)> = Vec::new();
     for (i, o) in ops.iter().enumerate() {
         if let (LockCall::Acquire, Answer::Yes, Some(f)) = (o.op.call, o.op.answer, o.op.fence) {
@@ -279,8 +285,8 @@ fn renewals(ops: &[Timed<LockOp>]) -> Fast {
     denials(ops, |f| find(f).map(|k| needs[k].0))
 }
 
-/// A release that was told "not held" says that its lease is over. It harms nothing if it can come
-/// after the last call that needs the lease of its fence.
+/// Checks the releases that returned "not held", which means that the lease had expired. That is
+/// consistent if the release can follow the last call that needs the lease with its token.
 fn denials(ops: &[Timed<LockOp>], needed: impl Fn(u64) -> Option<u64>) -> Fast {
     let denied = |o: &&Timed<LockOp>| (o.op.call, o.op.answer) == (LockCall::Release, Answer::No);
     let early = |o: &Timed<LockOp>| o.op.fence.is_none_or(|f| Some(o.ret) < needed(f));

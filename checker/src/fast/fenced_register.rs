@@ -30,7 +30,7 @@ use super::zones::{self, Cluster, Clusters};
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::ops::Timed;
 
-/// Clusters by fence, in order; fence `None` is the initial value.
+/// Clusters grouped by token, in order. The key `None` is the initial value.
 type ByFence<'a> = BTreeMap<Option<u64>, Vec<&'a Cluster>>;
 
 fn across(groups: &ByFence) -> Result<(), Fast> {
@@ -55,8 +55,8 @@ fn across(groups: &ByFence) -> Result<(), Fast> {
     Ok(())
 }
 
-/// Earliest stamp at which a fence above each can have been the highest:
-/// (fence, least E of this fence and all above), by fence.
+/// Returns (token, stamp) pairs sorted by token. The stamp is the earliest at which that token or a
+/// higher one can have been the highest, which is the minimum of E over those tokens.
 fn earliest(ops: &[Timed<RegOp>], groups: &ByFence, unread: &[usize]) -> Vec<(u64, u64)> {
     let mut optional: BTreeMap<u64, u64> = BTreeMap::new();
     for &w in unread {
@@ -111,7 +111,7 @@ fn earliest(ops: &[Timed<RegOp>], groups: &ByFence, unread: &[usize]) -> Vec<(u6
     out
 }
 
-/// A rejection that no higher fence explains.
+/// Fails if a write was rejected before any higher token can have been accepted.
 fn rejections(ops: &[Timed<RegOp>], groups: &ByFence, earliest: &[(u64, u64)]) -> Result<(), Fast> {
     for (i, o) in ops
         .iter()
@@ -123,7 +123,7 @@ fn rejections(ops: &[Timed<RegOp>], groups: &ByFence, earliest: &[(u64, u64)]) -
             continue;
         }
         let mut at = vec![i];
-        // What keeps the next higher fence from being first in time.
+        // Cite the operations that keep the next higher token from being accepted in time.
         let higher = groups
             .range((
                 std::ops::Bound::Excluded(Some(o.op.fence)),

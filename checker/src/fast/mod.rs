@@ -18,9 +18,10 @@ pub(crate) mod zones;
 pub(crate) struct Finding {
     pub class: &'static str,
     pub summary: String,
-    /// Positions of the operations that it rests on.
+    /// The positions of the operations that prove the violation.
     pub ops: Vec<usize>,
-    /// Operations each of which must come before the next, the last before the first.
+    /// A cycle of operations in which each must come before the next, and the last before the
+    /// first.
     pub cycle: Vec<usize>,
 }
 

@@ -14,9 +14,10 @@ use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::ops::{NEVER, Timed};
 
-/// An operation that can be taken back to before its answer.
+/// An operation that can be reverted to its state before the response.
 pub(crate) trait Pending: Clone {
-    /// With its outcome unknown; `None` where no other operation can need its effect.
+    /// Returns the operation with an unknown outcome, or `None` if no other operation can depend on
+    /// its effect.
     fn pending(&self) -> Option<Self>;
 }
 
@@ -46,8 +47,8 @@ impl Pending for LockOp {
 pub(crate) trait NearLinear<O>: Sync {
     fn check(&self, ops: &[Timed<O>]) -> Fast;
 
-    /// The first return that nothing explains, in a history of which this was found. `None` if it
-    /// declines a cut, or `go_on` says no before one.
+    /// Finds the first return that no order explains, in a history for which the checker reported
+    /// `found`. Returns `None` if the checker declines a prefix, or if `go_on` returns false.
     fn stuck(&self, ops: &[Timed<O>], found: &Finding, go_on: &dyn Fn() -> bool) -> Option<u64>;
 }
 
@@ -82,8 +83,8 @@ pub(super) fn cut<O: Pending>(ops: &[Timed<O>], stamp: u64) -> Vec<Timed<O>> {
     cut
 }
 
-/// Of a violated history, sorted by call: steps away from `guess` double until they pass the
-/// answer.
+/// Finds the first illegal prefix of a violated history, which must be sorted by call. It steps
+/// away from `guess` in doubling strides until it passes the answer, and then bisects.
 fn first_violated<O: Pending>(
     checker: &dyn NearLinear<O>,
     ops: &[Timed<O>],
@@ -92,7 +93,7 @@ fn first_violated<O: Pending>(
 ) -> Option<u64> {
     let mut returns: Vec<u64> = ops.iter().map(|o| o.ret).filter(|&r| r != NEVER).collect();
     returns.sort_unstable();
-    // The cuts before `good` are linearizable, the one at `bad` is not.
+    // The prefixes before `good` are linearizable, and the one at `bad` is not.
     let (mut good, mut bad) = (0, returns.len().checked_sub(1)?);
     let guessed = returns.partition_point(|&r| r < guess);
     let (mut at, mut step) = (guessed.min(bad.saturating_sub(1)), 1_usize);

@@ -38,9 +38,9 @@ struct Session<'a> {
     out: Holds,
     /// Grants of the open hold that are not yet released, outermost first.
     open: Vec<usize>,
-    /// Fence of the owner's last grant in this hold.
+    /// The owner's latest acquire in this hold, which has the hold's latest token.
     last: usize,
-    /// Highest fence of each hold, by its outermost acquire.
+    /// For each hold, its outermost acquire and the acquire with its highest token.
     tops: Vec<(usize, usize)>,
 }
 
@@ -153,7 +153,7 @@ impl Session<'_> {
         self.answers(calls, first_hold)
     }
 
-    /// "Not held" and "busy" answers.
+    /// Checks the owner's "not held" and "busy" responses.
     fn answers(&mut self, calls: &[usize], first_hold: usize) -> Result<(), Fast> {
         for &i in calls
             .iter()
@@ -183,7 +183,7 @@ impl Session<'_> {
     }
 }
 
-/// With `raise`, all fences of a hold lie below the first of the next.
+/// With `raise`, checks that all tokens of a hold are below the first token of the next hold.
 fn blocks(ops: &[Timed<LockOp>], tops: &mut [(usize, usize)]) -> Option<Fast> {
     tops.sort_unstable_by_key(|t| ops[t.0].op.fence);
     tops.windows(2)

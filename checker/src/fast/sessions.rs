@@ -33,13 +33,14 @@ use super::Fast;
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::{NEVER, Timed};
 
-/// A proven grant.
+/// A period in which an owner provably held the lock.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Hold {
     pub acquire: usize,
-    /// The release that ends it, known or not.
+    /// The release that ends the hold, whose outcome may be unknown.
     pub release: Option<usize>,
-    /// Core: both ends are stamps of events. A point has its end before its start.
+    /// The hold's core runs from stamp `start` to stamp `end`. For a point, `end` is before
+    /// `start`.
     pub start: u64,
     pub end: u64,
     /// Latest stamp to which the hold can last.
@@ -47,7 +48,7 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// Its owner's release `i` was told that it did not hold the lock.
+    /// Reports that the owner's release `i` returned "not held" during this hold.
     pub(crate) fn denied(&self, i: usize) -> Fast {
         let mut ops = vec![self.acquire, i];
         ops.extend(self.release);
@@ -57,14 +58,15 @@ impl Hold {
 }
 
 impl Hold {
-    /// Lasts for an instant between its end, the latest call that it needs, and its start, the ok
-    /// of its acquire.
+    /// Whether the core is empty. The hold then lasts one instant between `end`, the latest call
+    /// that it needs, and `start`, the ok of its acquire.
     pub(crate) fn is_point(&self) -> bool {
         self.end < self.start
     }
 }
 
-/// A grant that must have been, at some instant between two stamps.
+/// A grant of unknown outcome that a release proves. It happened at some instant between `from` and
+/// `to`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Ghost {
     pub acquire: usize,
@@ -77,17 +79,17 @@ pub(crate) struct Ghost {
 pub(crate) struct Holds {
     pub holds: Vec<Hold>,
     pub ghosts: Vec<Ghost>,
-    /// Busy tries and "is held" reads; "is free" reads.
+    /// The "busy" acquires and "is held" reads. `free` has the "is free" reads.
     pub held: Vec<usize>,
     pub free: Vec<usize>,
-    /// Releases that say "not held".
+    /// The releases that returned "not held".
     pub denied: Vec<usize>,
-    /// Least call of an unknown acquire that no hold needed.
+    /// The earliest call of an unknown acquire that no hold needed.
     pub spare: Option<u64>,
-    /// Releases of holds that could be cut in two, and their owners.
+    /// The releases of holds that could be split in two. `unsure` has their owners.
     choices: Set<usize>,
     unsure: Set<u32>,
-    /// Why owners are left out.
+    /// The reason why some owners were left out, if any were.
     left_out: Option<&'static str>,
 }
 
@@ -96,9 +98,9 @@ type Set<T> = HashSet<T, foldhash::fast::FixedState>;
 const CUT: &str = "an unknown acquire and an unknown release could cut a hold in two";
 
 impl Holds {
-    /// The verdict on these holds, where it holds of all readings of the sessions. Evidence that
-    /// rests on holds which are certain stands whatever other owners did; that nobody held the
-    /// lock, or that all is well, says something of every owner.
+    /// Returns the verdict if it is true for every interpretation of the calls, and otherwise
+    /// declines. A violation that rests on certain holds stands whatever other owners did. A pass,
+    /// or the claim that nobody held the lock, depends on every owner.
     pub(crate) fn settle(&self, ops: &[Timed<LockOp>], verdict: Fast) -> Fast {
         let other = self.left_out.or((!self.unsure.is_empty()).then_some(CUT));
         match (verdict, other) {
@@ -120,13 +122,13 @@ impl Holds {
         }
     }
 
-    /// Choices inside whose hold another one begins, or a ghost lies.
+    /// The releases of the splittable holds inside which another hold begins or a ghost lies.
     fn crossed(&self) -> Set<usize> {
         let holds = self.holds.iter().map(|h| (h.start, h.start));
         let ghosts = self.ghosts.iter().map(|g| (g.from, g.to));
         let mut all: Vec<(u64, u64)> = holds.chain(ghosts).collect();
         all.sort_unstable();
-        // Of those that begin at or after each: the first to be over.
+        // For each entry, find the earliest end among those that begin at or after it.
         for i in (1..all.len()).rev() {
             all[i - 1].1 = all[i - 1].1.min(all[i].1);
         }
@@ -140,7 +142,7 @@ impl Holds {
     }
 }
 
-/// Reads the sessions and judges their holds.
+/// Pairs the calls into holds and passes them to `judge`, retrying with split holds if necessary.
 pub(crate) fn decide(
     ops: &[Timed<LockOp>],
     rules: Rules,
@@ -165,26 +167,26 @@ pub(crate) fn decide(
     Fast::Declined(CUT)
 }
 
-/// Readings tried after the first, each with more holds cut.
+/// The number of further interpretations to try, each with more holds split.
 const ROUNDS: u32 = 8;
 
-/// How sessions are read.
+/// The rules for pairing an owner's calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// A lease may expire: a grant may follow a grant, and nothing is proven
-    /// to last except until a release that found it held.
+    /// Whether leases can expire. A grant may then follow a grant, and a hold provably lasts only
+    /// until a release that found it held.
     pub leased: bool,
-    /// Releases name the fence of the grant that they mean.
+    /// Whether each release names the token of its grant.
     pub by_fence: bool,
 }
 
 struct Walk<'a> {
     ops: &'a [Timed<LockOp>],
     rules: Rules,
-    /// Releases whose holds are read as cut.
+    /// The releases whose holds are treated as split.
     cut: &'a Set<usize>,
     out: Holds,
-    /// Unknown acquires and releases of this owner, by call, not yet used.
+    /// This owner's unknown acquires and releases that are not used yet, in order of call.
     acquires: VecDeque<usize>,
     releases: VecDeque<usize>,
     open: Option<usize>,
@@ -272,7 +274,7 @@ impl Walk<'_> {
         self.ghost(i)
     }
 
-    /// A release that proves an unknown grant.
+    /// Records a ghost for a release that no known grant explains.
     fn ghost(&mut self, i: usize) -> Step {
         let ret = self.ops[i].ret;
         match Self::take(&mut self.acquires, self.ops, ret) {
@@ -307,7 +309,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// A "not held" answer must reach outside the owner's cores.
+    /// Checks that no "not held" release lies entirely inside one of the owner's cores.
     fn denied(&mut self, denied: &[usize]) -> Step {
         let holds = &self.out.holds[self.first_hold..];
         for &i in denied {
@@ -363,12 +365,12 @@ impl Walk<'_> {
     }
 }
 
-/// Identity under which calls belong together.
+/// The key by which calls are grouped: the owner, and the token if releases name one.
 fn identity(o: &LockOp, by_fence: bool) -> (u32, Option<u64>) {
     (o.owner, if by_fence { o.fence } else { None })
 }
 
-/// Positions of the acquires and releases, grouped by identity, by call within it.
+/// The positions of the acquires and releases, sorted by identity and then by call.
 fn grouped(ops: &[Timed<LockOp>], by_fence: bool) -> Vec<usize> {
     let mut order: Vec<usize> = (0..ops.len())
         .filter(|&i| ops[i].op.call != LockCall::Held)
@@ -377,7 +379,7 @@ fn grouped(ops: &[Timed<LockOp>], by_fence: bool) -> Vec<usize> {
     order
 }
 
-/// Reads every owner's session. `Err` carries a verdict, or why there is none.
+/// Pairs the calls of every owner. `Err` holds a violation, or the reason for declining.
 fn read(ops: &[Timed<LockOp>], rules: Rules, cut: &Set<usize>) -> Result<Holds, Fast> {
     let order = grouped(ops, rules.by_fence);
     let mut walk = Walk {

@@ -22,7 +22,8 @@ fn cases() -> u64 {
         .unwrap_or(4_000)
 }
 
-/// Runs the cases; at most `declined` percent may be left to the search.
+/// Compares a checker with the oracle on random histories. It may decline at most `declined`
+/// percent.
 fn against_oracle<M, F>(make: impl Fn() -> M, habits: Habits, fast: F, declined: u64)
 where
     M: Model<Op = LockOp>,
@@ -89,8 +90,8 @@ fn stands_alone<M: Model>(model: &M, ops: &[Timed<M::Op>], found: &Finding) -> b
     !brute::linearizable(model, &alone, &[model.initial()])
 }
 
-/// Whether the checker names where the history is stuck; if so, that is the first return after
-/// which the oracle finds no order, and it finds none after any later one.
+/// Whether the checker locates the first illegal prefix. If it does, asserts that the oracle
+/// accepts exactly the prefixes before it.
 fn has_its_prefix<M: Model<Op: Pending>>(
     model: &M,
     ops: &[Timed<M::Op>],
@@ -321,7 +322,7 @@ fn fenced_register() {
     registers_against_oracle(make, mix, |ops| fenced_register::check(ops, 0, false));
 }
 
-/// The same faults in longer histories, against the search; `make` gives one of a shape.
+/// Compares a checker with the search on longer perturbed histories, which `make` generates.
 fn against_search<M: Model<Op: Pending>>(
     name: &str,
     model: &M,
@@ -360,8 +361,8 @@ fn against_search<M: Model<Op: Pending>>(
                     (&found, fast.stuck(&ops, &f, &|| true))
                     && let [at] = at[..]
                 {
-                    // The search knows the fence of a pending grant, and may be stuck before its
-                    // return.
+                    // The search knows a pending grant's token, so it may get stuck before that
+                    // grant returns.
                     let pending = |o: &Timed<M::Op>| o.call < ops[at].ret && o.ret == stuck;
                     assert!(
                         stuck >= ops[at].ret && ops.iter().any(pending),

@@ -39,16 +39,16 @@ pub(crate) struct Cluster {
     /// `None` for the initial value.
     pub write: Option<usize>,
     pub fence: u64,
-    /// Least return and the operation that has it.
+    /// The cluster's earliest return. `first_op` is the operation that has it.
     pub first: u64,
     pub first_op: Option<usize>,
-    /// Greatest call and the operation that has it.
+    /// The cluster's latest call. `last_op` is the operation that has it.
     pub last: u64,
     pub last_op: Option<usize>,
 }
 
 impl Cluster {
-    /// Operations that carry the evidence, with the write that explains them.
+    /// The operations that bound the cluster's zone, and its write.
     pub(crate) fn witness(&self) -> Vec<usize> {
         let mut ops: Vec<usize> = [self.write, self.first_op, self.last_op]
             .into_iter()
@@ -66,12 +66,12 @@ pub(crate) struct Clusters {
     pub unread: Vec<usize>,
 }
 
-/// Stamps move up by one: 0 is before everything.
+/// Shifts a stamp up by one, so that 0 can stand for the time before the history.
 fn up(stamp: u64) -> u64 {
     stamp.saturating_add(1)
 }
 
-/// A read of a value that nothing writes: no order explains it, whatever else there is.
+/// Finds a read of a value that nothing writes. No order can explain it, whatever else happened.
 pub(crate) fn unwritten(ops: &[Timed<RegOp>], initial: u32) -> Option<Fast> {
     let mut there: HashSet<u32, foldhash::fast::RandomState> = HashSet::default();
     there.insert(initial);
@@ -92,9 +92,9 @@ pub(crate) fn unwritten(ops: &[Timed<RegOp>], initial: u32) -> Option<Fast> {
 
 type ByValue = HashMap<u32, Cluster, foldhash::fast::RandomState>;
 
-/// Each written value, and the initial one.
+/// Creates a cluster for each written value and for the initial one.
 fn writes(ops: &[Timed<RegOp>], initial: u32) -> Result<ByValue, Fast> {
-    // A compare-and-set writes too: without it, what it wrote comes from nowhere.
+    // A compare-and-set also writes. Ignoring it would make its value appear to come from nowhere.
     if ops.iter().any(|o| o.op.call == RegCall::Cas) {
         return Err(Fast::Declined("compare-and-set needs the search"));
     }
@@ -131,7 +131,8 @@ fn writes(ops: &[Timed<RegOp>], initial: u32) -> Result<ByValue, Fast> {
     Ok(by_value)
 }
 
-/// Groups operations by value. `Err` where values repeat, or a read is wrong in itself.
+/// Groups the operations by value. Fails if a value is written twice, or if a read is illegal by
+/// itself.
 pub(crate) fn clusters(ops: &[Timed<RegOp>], initial: u32) -> Result<Clusters, Fast> {
     let mut by_value = writes(ops, initial)?;
     let mut read = vec![false; ops.len()];
@@ -176,7 +177,7 @@ pub(crate) fn clusters(ops: &[Timed<RegOp>], initial: u32) -> Result<Clusters, F
     })
 }
 
-/// Two clusters each of which must come before the other.
+/// Reports two clusters of which each must come before the other.
 fn cycle(u: &Cluster, v: &Cluster) -> Fast {
     let mut ops = u.witness();
     ops.extend(v.witness());
@@ -187,7 +188,7 @@ fn cycle(u: &Cluster, v: &Cluster) -> Fast {
     )
 }
 
-/// Whether clusters can follow each other; they must be sorted by `first`.
+/// Checks that the clusters can be ordered. They must be sorted by `first`.
 pub(crate) fn ordered<'a>(sorted: impl Iterator<Item = &'a Cluster> + Clone) -> Result<(), Fast> {
     let mut forward: Vec<&Cluster> = Vec::new();
     for c in sorted.clone().filter(|c| c.first < c.last) {
@@ -214,7 +215,7 @@ pub(crate) fn check(ops: &[Timed<RegOp>], initial: u32) -> Fast {
     }
 }
 
-/// Adds the shortest order cycle to evidence that is one.
+/// If the violation is an ordering cycle, adds the shortest such cycle to its evidence.
 pub(crate) fn with_cycle(verdict: Fast, ops: &[Timed<RegOp>], initial: u32) -> Fast {
     match verdict {
         Fast::Violated(f) if f.class == "zone-cycle" => {

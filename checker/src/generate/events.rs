@@ -49,7 +49,7 @@ pub fn of_register(ops: &[Timed<RegOp>]) -> impl Iterator<Item = Event> + '_ {
     })
 }
 
-/// What an operation is called, its value and its error; of the answer, or of the call.
+/// The function name, value and error of an invocation or a completion.
 type Said = (&'static str, Value, Option<&'static str>);
 
 fn events<'a, O>(

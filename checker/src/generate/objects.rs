@@ -53,7 +53,7 @@ impl Workload for KvClients {
         } else {
             KvCall::Append
         };
-        // A few texts repeat, or begin another.
+        // Some strings repeat, or are a prefix of others.
         let text = if rng.percent(20) {
             "x".into()
         } else {

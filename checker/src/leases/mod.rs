@@ -105,7 +105,7 @@ struct Decoded {
     locks: Vec<Lock>,
     indexes: Indexes,
     tell: Locks,
-    /// Why a violation would not be certain.
+    /// The reason why a violation would be uncertain, if there is one.
     doubt: Option<&'static str>,
     ignored_write: Option<String>,
 }
@@ -225,7 +225,7 @@ impl Decoded {
         all.filter(|(o, _)| (o.op.call, o.op.answer) == (LockCall::Acquire, Answer::Yes))
     }
 
-    /// An error at a grant, or at the first one.
+    /// An error located at this grant, or by default at the first one.
     fn error(&self, grant: Option<&Timed<LockOp>>, what: &str) -> CheckError {
         let grant = grant.or_else(|| Some(self.grants().next()?.0));
         CheckError::Malformed {
@@ -235,7 +235,8 @@ impl Decoded {
         }
     }
 
-    /// Every plausible reading of the times and leases. There is none if either is missing.
+    /// Every plausible interpretation of the units of times and leases. The list is empty if the
+    /// history lacks either.
     fn scales(&self, leases: &Leases, notes: &mut Vec<String>) -> Result<Vec<Scale>, CheckError> {
         let timings = || self.locks.iter().flat_map(|lock| &lock.timings);
         if leases.ttl.is_none() && self.grants().all(|(_, timing)| timing.ttl.is_none()) {

@@ -11,7 +11,7 @@ use crate::checks::{DOUBLE_HOLDER_SERVICE, Lineup};
 use crate::explain::Evidence;
 use crate::verdict::{CheckResult, Verdict};
 
-/// One way to read the numbers of a history.
+/// One interpretation of the units in a history.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scale {
     /// The earliest time. The checks of a run count from 0.

@@ -10,7 +10,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::ops::Timed;
 
-/// One event.
+/// One event to replay.
 pub(super) struct Step {
     pub stamp: u64,
     /// The position of the operation that it stands for.

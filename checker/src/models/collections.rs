@@ -112,7 +112,7 @@ impl Model for Set {
         matches!(op, SetOp::Remove(_))
     }
 
-    /// Without removals, what a read does not list can not have been added.
+    /// Without a removal, a read cannot omit an element that is already in the set.
     fn precludes(&self, state: &Vec<u32>, read: &SetOp) -> bool {
         match read {
             SetOp::Read(Some(all)) => state.iter().any(|v| all.binary_search(v).is_err()),
@@ -126,7 +126,7 @@ impl Model for Set {
     }
 }
 
-/// Initial contents from a list; null is empty.
+/// Parses the initial contents from a list. Null means empty.
 pub(crate) fn contents(values: &mut Values, initial: &Value) -> Option<Vec<u32>> {
     match initial {
         Value::Null => Some(Vec::new()),

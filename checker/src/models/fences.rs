@@ -5,7 +5,7 @@ use fencepost_history::Value;
 use super::values::show;
 use crate::intake::Intake;
 
-/// Where values have their fence, and which one is none.
+/// Which field holds the fencing token, and which value means that there is none.
 pub(crate) struct Fences {
     member: Option<String>,
     none: Option<i128>,
@@ -19,7 +19,7 @@ impl Fences {
         }
     }
 
-    /// What stands for the fence, whatever it is.
+    /// Returns the raw value of the token field, whatever its type.
     pub(crate) fn said<'a>(&self, value: &'a Value) -> Option<&'a Value> {
         let said = match self.member.as_deref() {
             None => value.get("fence"),
@@ -29,7 +29,7 @@ impl Fences {
         said.filter(|v| **v != Value::Null)
     }
 
-    /// Whether whole values are fences.
+    /// Whether the whole value of an event is its token.
     pub(crate) fn are_values(&self) -> bool {
         self.member.as_deref() == Some("value")
     }
@@ -47,7 +47,7 @@ impl Fences {
     }
 }
 
-/// Why a value is no fence.
+/// The error message for a value that is not a valid token.
 fn no_fence(value: &Value) -> String {
     format!(
         "fence {} is no fence: 0 to 2^64-1, a number or decimal text",

@@ -76,13 +76,13 @@ impl Model for Kv {
         Some(op.key)
     }
 
-    /// What was read after a put begins with what was put.
+    /// A put can enable a read only if the string that was read starts with the one that was put.
     fn resets(&self, op: &KvOp, read: &KvOp) -> bool {
         let begins = |(t, p): (&Arc<str>, &Arc<str>)| t.starts_with(&**p);
         op.call == KvCall::Put && read.text.as_ref().zip(op.text.as_ref()).is_some_and(begins)
     }
 
-    /// Appends only lengthen a text: what is no prefix of it now never will be.
+    /// Appends only lengthen a string, so if it is not a prefix of the read now, it never will be.
     fn precludes(&self, state: &Self::State, read: &KvOp) -> bool {
         let at = state.binary_search_by_key(&read.key, |e| e.0);
         let now = at.map_or(Some(&self.initial), |i| state[i].1.as_ref());
@@ -121,7 +121,7 @@ impl KvFamily {
         }
     }
 
-    /// Names of keys by number; none where each is checked by itself.
+    /// The keys' names by number. Empty if each key is checked separately.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names = vec![String::new(); self.keys.len()];
         for (name, &i) in &self.keys {
@@ -153,7 +153,7 @@ impl Family for KvFamily {
             "get" => KvCall::Get,
             "put" => KvCall::Put,
             "append" => KvCall::Append,
-            // What is not there reads as null, and so does nothing.
+            // A delete is a put of the empty string, since a missing key also reads as empty.
             "delete" => KvCall::Put,
             _ => return Ok(None),
         };

@@ -49,27 +49,27 @@ pub struct LockOp {
 /// [`use_first_tokens`](super::renewals::use_first_tokens) has seen it.
 pub(crate) const RETURNED_TOKEN: u32 = 1;
 
-/// What a lock model looks at.
+/// The parts of a lock operation that a model uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LockView {
     pub owners: bool,
     pub fences: bool,
-    /// Releases say which fence they mean.
+    /// Whether each release names the token of its grant.
     pub named_releases: bool,
     /// Weight of an exclusive grant.
     pub exclusive: u32,
-    /// Weight of a shared grant; `None` where modes do not matter.
+    /// The weight of a shared grant, or `None` if the model ignores modes.
     pub shared: Option<u32>,
-    /// Take `weight` from the invocation.
+    /// Whether to take `weight` from the invocation.
     pub weights: bool,
     pub busy_counts: bool,
-    /// Leases end, and are renewed.
+    /// Whether leases can expire and be renewed.
     pub leased: bool,
-    /// Releases say which mode they give back.
+    /// Whether each release names the mode that it releases.
     pub released_modes: bool,
 }
 
-/// Members of a lock's values.
+/// The known fields of a lock event's value.
 const MEMBERS: &[&str] = &[
     "owner", "fence", "mode", "weight", "held", "released", "locked", "ttl_ms", "after", "worker",
     "wait_ms", "permits", "due", "acquired", "granted", "ok", "ttl",
@@ -86,22 +86,22 @@ enum Name {
 pub(crate) struct LockFamily {
     view: LockView,
     owners: HashMap<Name, u32, foldhash::fast::RandomState>,
-    /// Whom the values name as the owner.
+    /// The fields that may name the owner.
     by: Vec<String>,
     fences: Fences,
-    /// The owner that each process was last known by.
+    /// The owner that each process was last seen to act as.
     known: HashMap<u64, u32, foldhash::fast::RandomState>,
     /// Processes whose open call names no owner.
     assumed: HashSet<u64, foldhash::fast::RandomState>,
-    /// Answers that named no owner, so that the process stood for it.
+    /// The number of responses that named no owner, so that the process was used instead.
     ownerless: u64,
-    /// The member that named owners, where it is not `owner`.
+    /// The field that named the owners, if it was not `owner`.
     named_by: Option<String>,
-    /// Grants whose fence means that there is none.
+    /// The number of grants whose token means "not granted".
     not_granted: u64,
-    /// Members of values, and those that no lock model looks at.
+    /// Tracks the fields in the values, to report those that no lock model reads.
     pub strange: Strange,
-    /// What only other models heed, and what says nothing to any.
+    /// Counts the values that this model ignores, by a description of each kind.
     passed_over: BTreeMap<&'static str, u64>,
     pub has_bare_values: bool,
 }
@@ -157,7 +157,8 @@ impl LockFamily {
         Some(self.intern(name))
     }
 
-    /// Whose call it is: whom it names, else whom its process was known as, else the process.
+    /// Finds the owner of a call: the one that it names, or else the last owner seen for its
+    /// process, or else the process itself.
     pub(crate) fn caller(&mut self, value: &Value, process: u64) -> u32 {
         if let Some(o) = self.owner(value) {
             return o;
@@ -169,13 +170,13 @@ impl LockFamily {
         }
     }
 
-    /// The answer may say whose the call was.
+    /// Updates the call's owner if its response names one.
     fn answered(&mut self, op: &mut LockOp, event: &Event) {
         let Process::Client(process) = event.process else {
             return;
         };
         let assumed = !self.assumed.is_empty() && self.assumed.remove(&process);
-        // A release that names an owner knows best.
+        // If a release named its owner, that takes precedence over the response.
         if !assumed && op.call != LockCall::Acquire {
             return;
         }
@@ -213,7 +214,7 @@ impl LockFamily {
         }
     }
 
-    /// Counts what an acquire asks for that this model does not know of.
+    /// Counts the options of an acquire, such as a weight or a mode, that this model ignores.
     fn pass_over(&mut self, members: &[(Arc<str>, Value)]) {
         for (name, v) in members {
             let what = match &**name {
@@ -229,7 +230,7 @@ impl LockFamily {
         }
     }
 
-    /// What the values say and no verdict rests on.
+    /// Lists the data in the values that did not affect the verdict.
     pub(crate) fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
         let passed = self.passed_over.iter().map(|(what, n)| Unjudged {
             what: (*what).to_owned(),
@@ -238,7 +239,7 @@ impl LockFamily {
         passed.chain(unread(&self.strange))
     }
 
-    /// What a reader should know of how the history was read.
+    /// Notes for the user about how the history was interpreted.
     pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         let told = |n: u64, what: &str| (n > 0).then(|| format!("{n} answers {what}"));
         let no_owner = "this model has no owners, so it accepts any grant that a release of unknown outcome can explain";
@@ -261,7 +262,7 @@ impl LockFamily {
         self.fences.of(value)
     }
 
-    /// Names of owners by number, for stories.
+    /// The owners' names by number, for traces.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names = vec![String::new(); self.owners.len()];
         for (name, &i) in &self.owners {
@@ -303,7 +304,7 @@ impl LockFamily {
     }
 }
 
-/// Members that nothing reads.
+/// Lists the fields that no model reads.
 pub(crate) fn unread(strange: &Strange) -> impl Iterator<Item = Unjudged> {
     let told = |(name, count): (String, u64)| Unjudged {
         what: format!("fields `{}` of values", clip(&name)),
@@ -312,7 +313,8 @@ pub(crate) fn unread(strange: &Strange) -> impl Iterator<Item = Unjudged> {
     strange.unread().into_iter().map(told)
 }
 
-/// What an answer says by one of these members, or by itself; `Some(None)`: that it does not know.
+/// Reads a boolean result from one of these fields, or from the value itself. `Some(None)` means
+/// that the response explicitly does not know.
 fn flag(answer: &Value, names: &[&str]) -> Result<Option<Option<bool>>, String> {
     let mut said = answer.as_bool().map(Some);
     for name in names {
@@ -333,7 +335,7 @@ fn is_shared(mode: &Value) -> bool {
     matches!(word, Some("shared" | "read"))
 }
 
-/// Whether an acquire that was answered was not granted, as `tryLock` says it.
+/// Whether an `ok` acquire actually reports a refusal, as `tryLock` does by returning false.
 fn refused(answer: &Value) -> bool {
     let no = |(name, v): &(Arc<str>, Value)| {
         matches!(&**name, "acquired" | "granted" | "held" | "locked" | "ok")
@@ -448,7 +450,7 @@ impl Family for LockFamily {
             }
             (EventType::Ok, LockCall::Release) => {
                 match flag(&event.value, &["held", "released", "ok"])? {
-                    // The lock does not say whether it was held.
+                    // The service does not report whether the lock was held.
                     Some(None) => {}
                     held => {
                         let held = held.flatten().unwrap_or(true);

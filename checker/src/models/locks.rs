@@ -163,7 +163,7 @@ impl Model for ReentrantShared {
             next
         };
         let same = |yes: bool| yes.then(|| held.clone());
-        // A release that names no mode gives back the stronger one.
+        // A release that names no mode releases the exclusive lock first.
         let back = match op.weight {
             1 => (s > 0).then(|| (x, s - 1)),
             0 if x == 0 => (s > 0).then(|| (x, s - 1)),
@@ -221,7 +221,8 @@ impl Fenced {
         })
     }
 
-    /// The same hold, now known to have fence `f`; `None` if it cannot have.
+    /// Refines the state, given that the current hold has this token. Returns `None` if it cannot
+    /// have.
     fn named(&self, fence: Option<u64>) -> Option<Fenced> {
         match (fence, self.last) {
             (None, _) => Some(*self),
@@ -277,7 +278,7 @@ impl Model for FencedMutex {
             (LockCall::Held, Answer::No) => (s.holder.is_none() || self.leased).then_some(*s),
             (LockCall::Held, Answer::Unknown) | (LockCall::Renew, Answer::Unknown) => Some(*s),
             (LockCall::Renew, Answer::Yes) => mine,
-            // It had run out by then.
+            // The lease had expired by then.
             (LockCall::Renew, Answer::No) => Some(if mine.is_some() { free } else { *s }),
         }
     }

@@ -45,7 +45,7 @@ impl Model for MultiRegister {
                 _ => {}
             }
         }
-        // A state is written in one way only: no trailing untouched registers.
+        // Trim trailing untouched registers, so that equal states have one representation.
         while next.len() > self.initial.len() && next.last() == Some(&self.other) {
             next.pop();
         }

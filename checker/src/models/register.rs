@@ -109,7 +109,7 @@ impl Model for FencedRegister {
     }
 }
 
-/// What a register model looks at.
+/// The parts of a register operation that a model uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RegView {
     pub cas: bool,
@@ -123,16 +123,16 @@ pub(crate) struct RegFamily {
     pub values: Values,
     pub initial: u32,
     null_reads: u64,
-    /// Some read or write failed without a reason.
+    /// Whether some read or write failed without an error message.
     other_fails: bool,
     null_written: bool,
     fences: Fences,
-    /// Writes that name no fence, where fences are looked at.
+    /// The number of writes without a token, if the model uses tokens.
     fenceless: u64,
     pub strange: Strange,
 }
 
-/// Members beside `value` of a register's values: of them only the fence is looked at.
+/// The known fields of a register event's value. Only `value` and `fence` are used.
 const MEMBERS: &[&str] = &["value", "fence", "worker", "owner", "prev", "set"];
 
 impl RegFamily {
@@ -152,7 +152,7 @@ impl RegFamily {
         }
     }
 
-    /// What the values say and no verdict rests on.
+    /// Lists the data in the values that did not affect the verdict.
     pub(crate) fn unjudged(&self) -> impl Iterator<Item = Unjudged> {
         let fenceless = Unjudged {
             what: "fences of writes that name none".to_owned(),
@@ -162,18 +162,17 @@ impl RegFamily {
         some.into_iter().chain(unread(&self.strange))
     }
 
-    /// Number of null, if reads answered it although it is no value of this
-    /// register: they say nothing, as in Knossos.
+    /// Returns null's interned number if reads returned null although the register never held it.
+    /// Such reads carry no information, as in Knossos.
     fn null_says_nothing(&mut self) -> Option<u32> {
         let null = self.values.intern(&Value::Null);
         (self.null_reads > 0 && !self.null_written && self.initial != null).then_some(null)
     }
 
-    /// Drops answers that say nothing here, with a note on each kind.
+    /// Drops the responses that carry no information, and adds a note about them.
     ///
-    /// A compare-and-set that failed without a reason is a mismatch, unless
-    /// reads or writes fail in that way too: those cannot mismatch, so there
-    /// `fail` says no more than that nothing happened.
+    /// A compare-and-set that failed without a reason counts as a mismatch, unless reads or writes
+    /// also fail that way. Those cannot mismatch, so `fail` then only means that nothing happened.
     pub(crate) fn drop_empty_answers(
         &mut self,
         ops: &mut Vec<Timed<RegOp>>,
@@ -197,7 +196,7 @@ impl RegFamily {
         }
     }
 
-    /// Beside its value a map may say more.
+    /// Records the other fields of a map that has a `value` field.
     fn strange(&mut self, event: &Event) {
         if let Value::Map(members) = &event.value
             && event.value.get("value").is_some()
@@ -208,7 +207,7 @@ impl RegFamily {
     }
 }
 
-/// `{"value":v}` or plain `v`.
+/// Unwraps `{"value":v}` to `v`, and returns any other value unchanged.
 fn plain(value: &Value) -> &Value {
     value.get("value").unwrap_or(value)
 }
@@ -277,7 +276,7 @@ impl Family for RegFamily {
                     self.null_reads += 1;
                 }
             }
-            // As `compareAndSet` says it.
+            // A result of false is a mismatch, as with Java's `compareAndSet`.
             (EventType::Ok, RegCall::Cas) if event.value == Value::Bool(false) => {
                 op.took = Took::No
             }

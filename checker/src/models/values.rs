@@ -9,11 +9,11 @@ use crate::memory::growth;
 #[derive(PartialEq, Eq, Hash)]
 enum Key {
     Int(i128),
-    /// Kind of value and its text, for everything else.
+    /// Any other value, as a tag for its type and its text.
     Text(u8, String),
 }
 
-/// Numbers values so that equal ones have equal numbers.
+/// Interns values, so that equal values get equal numbers.
 #[derive(Default)]
 pub(crate) struct Values {
     by_key: HashMap<Key, u32, foldhash::fast::RandomState>,
@@ -37,7 +37,7 @@ impl Values {
         })
     }
 
-    /// [`crate::pair::Family::growth`].
+    /// See [`crate::pair::Family::growth`].
     pub(crate) fn growth(&self) -> u64 {
         growth(&self.by_key)
     }
@@ -51,10 +51,10 @@ impl Values {
     }
 }
 
-/// Characters of a value that are told at most.
+/// The most characters of a value that are shown.
 const LONGEST: usize = 200;
 
-/// A value as a person would read it, clipped.
+/// Formats a value for a message, shortened if necessary.
 pub(crate) fn show(value: &Value) -> String {
     clip(&whole(value))
 }
@@ -98,12 +98,12 @@ mod tests {
             values.intern(&Value::Int(i));
             if values.by_key.capacity() != grown && grown > 0 {
                 let took = values.by_key.allocation_size() as u64;
-                // The old table was there beside the new one.
+                // While the table grew, the old one was allocated as well as the new one.
                 assert!(told > took * 9 / 10, "{told} told, {took} taken");
             }
             grown = values.by_key.capacity();
         }
-        // Far from its next growth nothing is reckoned.
+        // The estimate is 0 if the table is far from its next growth.
         assert_eq!(values.growth(), 0, "{} of {grown}", values.by_key.len());
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::options::Options;
 
-/// Bytes given back in a nanosecond.
+/// The assumed speed of freeing memory, in bytes per nanosecond.
 const FREED: u64 = 4;
 
 /// Bounds of one search.
@@ -34,7 +34,7 @@ impl Bounds {
         self.deadline.is_some_and(|d| Instant::now() >= d)
     }
 
-    /// Whether it will be, once so much memory has been given back.
+    /// Whether the time would be up after freeing this many bytes.
     pub(crate) fn late_to_free(&self, bytes: u64) -> bool {
         let freeing = Duration::from_nanos(bytes / FREED);
         self.deadline.is_some_and(|d| Instant::now() + freeing >= d)
@@ -47,6 +47,6 @@ pub(crate) enum Stop {
     Time,
     Memory,
     States,
-    /// More known operations pending at once than slots.
+    /// More operations of known outcome are pending at once than there are slots.
     Concurrency,
 }

@@ -2,22 +2,22 @@
 //! history so far may have happened. It consists of the model's state, and of which unfinished
 //! operations have already taken effect.
 
-/// One bit a slot.
+/// A bit set with one bit per slot.
 pub(crate) type Mask<const W: usize> = [u64; W];
 
-/// Everything about the past that the future can depend on.
+/// Everything about the history so far that later events can depend on.
 ///
-/// A pending operation is *done* (it took effect and was seen to), *free* (an
-/// overwriting operation took effect while it was pending, just before which it
-/// can be put, unseen; it may instead still take effect later), or neither.
+/// A pending operation is *done*, *free* or neither. It is done if it has taken effect. It is free
+/// if an overwriting operation took effect while it was pending. It can then be placed just before
+/// that one, where nothing observes it, or it can still take effect later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Config<const W: usize> {
     pub done: Mask<W>,
     pub free: Mask<W>,
     pub state: u32,
-    /// Optional operations that took effect.
+    /// The number of the set of optional operations that have taken effect.
     pub used: u32,
-    /// The last step was an overwriting operation that nothing has seen yet.
+    /// Whether the last step was an overwriting operation that nothing has observed yet.
     pub quiet: bool,
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn clear<const W: usize>(mask: &mut Mask<W>, slot: u32) {
 }
 
 impl<const W: usize> Config<W> {
-    /// Without the slot of an operation that returned.
+    /// Clears the slot of an operation that has returned.
     pub(crate) fn forget(mut self, slot: u32) -> Self {
         clear(&mut self.done, slot);
         clear(&mut self.free, slot);
@@ -42,9 +42,9 @@ impl<const W: usize> Config<W> {
         self
     }
 
-    /// Whether, in the same state and with no more used, everything that `other`
-    /// can still do this one can do too: each pending operation is free here, or
-    /// as it is there.
+    /// Whether this configuration allows everything that `other` does, assuming the same state and
+    /// no more optional operations used. Each pending operation must be free here, or have the same
+    /// status as in `other`.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         (0..W).all(|w| {
             let differs = self.done[w] ^ other.done[w] | other.free[w];

@@ -10,27 +10,29 @@ use super::frontier::{self, Visited};
 use super::states::Tables;
 use super::successors::{Around, Live, Seen, known, optional};
 
-/// From this layer size on, a layer is expanded on all cores.
+/// A layer of at least this size is expanded on all cores.
 const PARALLEL: usize = 2048;
 
-/// Bytes of configurations above which those that are through are pruned at once.
+/// If the finished configurations exceed this many bytes, they are pruned immediately.
 const MANY: usize = 4 << 20;
 
-/// How much of a frontier is kept.
+/// Limits on how much of a frontier is kept.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Width {
-    /// Configurations.
+    /// The maximum number of configurations.
     pub all: usize,
-    /// Those that differ only in which optional operations they used.
+    /// The maximum number of configurations that differ only in the optional operations that they
+    /// used.
     pub each: usize,
-    /// Configurations visited at one return.
+    /// The maximum number of configurations visited at one return.
     pub visits: usize,
-    /// Optional operations used at one return beyond the fewest that are enough.
+    /// How many optional operations one return may use beyond the fewest that suffice.
     pub slack: usize,
 }
 
 impl Width {
-    /// Each level keeps several times as much as the one before; the last, everything.
+    /// The limits for a level. Each level keeps several times as much as the previous one, and the
+    /// last keeps everything.
     pub(crate) fn level(level: u32) -> Width {
         if level >= Width::COMPLETE {
             return Width {
@@ -60,7 +62,7 @@ pub(super) struct Expander<'a> {
 }
 
 impl Expander<'_> {
-    /// Accounts for work and memory.
+    /// Accounts for work and memory, and fails if a limit is exceeded.
     fn charge<const W: usize>(&mut self, configs: usize, held: usize) -> Result<(), Stop> {
         self.explored += configs as u64;
         if self.explored > self.bounds.max_states {
@@ -78,8 +80,8 @@ impl Expander<'_> {
         }
     }
 
-    /// The frontier after the operation in slot `target` returned, and whether
-    /// something was left out of it.
+    /// Returns the frontier after the operation in slot `target` has returned, and whether it was
+    /// truncated.
     pub(crate) fn close<const W: usize>(
         &mut self,
         from: &[Config<W>],
@@ -99,7 +101,7 @@ impl Expander<'_> {
         }
         let mut visited: Visited<W> = Visited::new(width.each);
         let (mut visits, mut narrowed, mut spare) = (0usize, false, width.slack);
-        // Rounds use one optional operation more each.
+        // Each round uses one more optional operation.
         while !layer.is_empty() {
             let mut reached = if around.has_offers() {
                 layer.clone()
@@ -141,7 +143,8 @@ impl Expander<'_> {
         Ok((result, narrowed))
     }
 
-    /// Tells those that are through from those to go on with.
+    /// Moves the configurations in which `target` is done to `result`, and the unvisited others to
+    /// `layer`.
     fn sort_out<const W: usize>(
         &self,
         made: Vec<Config<W>>,
@@ -167,7 +170,8 @@ impl Expander<'_> {
         Ok(())
     }
 
-    /// All successors of a layer, by known operations or by optional ones.
+    /// Returns all successors of a layer, by optional operations if `offers` is set, and otherwise
+    /// by known ones.
     fn expand<const W: usize>(
         &mut self,
         layer: &[Config<W>],
@@ -175,8 +179,8 @@ impl Expander<'_> {
         offers: bool,
         held: usize,
     ) -> Result<Vec<Config<W>>, Stop> {
-        // Also on one core: the two ways number states differently, and numbers break ties in a
-        // narrow frontier.
+        // Use this path even on one core. The two paths number states differently, and those
+        // numbers break ties when a frontier is truncated.
         if self.bounds.parallel && !around.has_guides() && layer.len() >= PARALLEL {
             return self.expand_parallel(layer, around, offers, held);
         }
@@ -198,8 +202,8 @@ impl Expander<'_> {
         Ok(out)
     }
 
-    /// As `expand`; what the tables lack is computed on all cores between passes,
-    /// so that the result does not depend on how the work was shared.
+    /// The parallel version of `expand`. Missing table entries are computed between passes, so that
+    /// the result does not depend on how the work was divided.
     fn expand_parallel<const W: usize>(
         &mut self,
         layer: &[Config<W>],
@@ -214,7 +218,7 @@ impl Expander<'_> {
                 let run = |chunk: &[Config<W>]| {
                     let (mut out, mut seen) = (Vec::new(), Seen::new(tables));
                     for c in chunk {
-                        // Too late to be used; noticed below.
+                        // The time is up, which is reported below.
                         if bounds.late() {
                             break;
                         }

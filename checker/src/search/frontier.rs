@@ -8,17 +8,18 @@ use smallvec::SmallVec;
 use super::config::Config;
 use super::used::Used;
 
-/// How many configurations each is compared with at most.
+/// The most configurations that each one is compared with.
 const COMPARE: usize = 128;
 
 type Hash = foldhash::fast::RandomState;
 
-/// Configurations that one return has visited: for each, the least sets used.
+/// The configurations visited during one return, each with the smallest sets of optional operations
+/// that reach it.
 pub(super) struct Visited<const W: usize> {
     least: HashMap<Config<W>, SmallVec<[u32; 2]>, Hash>,
-    /// Sets kept for each.
+    /// The maximum number of sets kept for each configuration.
     keep: usize,
-    /// Something was turned away for want of room.
+    /// Whether a configuration was rejected because of that limit.
     pub narrowed: bool,
 }
 
@@ -31,7 +32,8 @@ impl<const W: usize> Visited<W> {
         }
     }
 
-    /// True unless the same was visited with no more used, or too often.
+    /// Records a visit. Returns false if the configuration was already reached with a subset of
+    /// these optional operations, or has reached its limit.
     pub(crate) fn insert(&mut self, c: &Config<W>, used: &Used) -> bool {
         let sets = self.least.entry(Config { used: 0, ..*c }).or_default();
         if sets.iter().take(COMPARE).any(|&s| used.within(s, c.used)) {
@@ -46,12 +48,13 @@ impl<const W: usize> Visited<W> {
     }
 }
 
-/// Less is better: fewer operations spent.
+/// Ranks a configuration by the operations that it has used up. Lower is better.
 fn rank<const W: usize>(c: &Config<W>, used: &Used) -> u32 {
     c.weight() + 2 * used.total(c.used)
 }
 
-/// Drops what another configuration covers. Order of the result depends on the set only.
+/// Drops each configuration that another one covers. The order of the result does not depend on the
+/// order of the input.
 pub(super) fn prune<const W: usize>(mut all: Vec<Config<W>>, used: &Used) -> Vec<Config<W>> {
     if all.len() < 2 {
         return all;
@@ -79,8 +82,8 @@ pub(super) fn prune<const W: usize>(mut all: Vec<Config<W>>, used: &Used) -> Vec
     kept
 }
 
-/// Keeps at most `each` that differ only in what they used, then the `width`
-/// best in all. True if something was dropped.
+/// Truncates a frontier. Of the configurations that differ only in their optional operations it
+/// keeps `each`, and then the best `width` overall. Returns true if any was dropped.
 pub(super) fn thin<const W: usize>(
     all: &mut Vec<Config<W>>,
     each: usize,

@@ -16,7 +16,7 @@
 
 use crate::ops::NEVER;
 
-/// An operation on a part.
+/// An operation that reads or writes one part of the state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Touch {
     pub part: u32,
@@ -31,17 +31,17 @@ pub(super) struct Touch {
 #[derive(Clone, Debug)]
 struct Read {
     it: Touch,
-    /// It guides after this stamp, at which the last reset was called.
+    /// The stamp at which the last reset was called. The read guides the search after it.
     after: u64,
-    /// Slot and return of each reset that is not over before `after`.
+    /// The slot and return stamp of each reset that may still be pending after `after`.
     resets: Vec<(u32, u64)>,
 }
 
-/// Reads of each part, by return.
+/// The reads of each part, sorted by return.
 #[derive(Debug, Default)]
 pub(super) struct Guides {
     parts: Vec<Vec<Read>>,
-    /// The same, without what guiding needs.
+    /// The same reads, without the data on resets.
     pub ahead: Vec<Vec<Ahead>>,
 }
 
@@ -54,25 +54,27 @@ pub(super) struct Ahead {
     pub class: u32,
 }
 
-/// A read that a state must not rule out, unless it is done already or a reset is not.
+/// A read that a state must not rule out, unless the read is already done or one of its resets is
+/// not.
 #[derive(Clone, Debug)]
 pub(super) struct Guide {
     pub class: u32,
     pub op: u32,
-    /// Where it is pending already.
+    /// The read's slot, if it is already pending.
     pub slot: Option<u32>,
     /// Slots of pending resets.
     pub resets: Vec<u32>,
 }
 
-/// Guides consulted per part: the first may be done where the next is not.
+/// The number of upcoming reads consulted per part. One is not enough, because it may be done
+/// already.
 pub(crate) const DEEP: usize = 6;
-/// Operations before a read that are looked at for resets; more, and it does not guide.
+/// The most writes before a read that are searched for resets. A read with more does not guide.
 const LOOK: usize = 4096;
 
 impl Guides {
-    /// Operations must come by call. `resets` says of two classes whether the
-    /// first can make a read of the second possible.
+    /// `touches` must be sorted by call. `resets` tells whether an operation of the first class can
+    /// make a read of the second class possible.
     pub(crate) fn new(
         touches: impl Iterator<Item = Touch>,
         resets: &dyn Fn(u32, u32) -> bool,
@@ -98,7 +100,7 @@ impl Guides {
         Guides { parts, ahead }
     }
 
-    /// Guides of each part at a moment.
+    /// Returns the guides of each part at the stamp `now`.
     pub(crate) fn at(&self, now: u64) -> Vec<Vec<Guide>> {
         let guide = |r: &Read| Guide {
             class: r.it.class,
@@ -121,13 +123,14 @@ impl Guides {
 }
 
 fn reads(touches: &[Touch], resets: &dyn Fn(u32, u32) -> bool) -> Vec<Read> {
-    // A part that is only read and never written in pieces needs no guide.
+    // Only writes to the part can be resets.
     let writes: Vec<&Touch> = touches.iter().filter(|t| !t.read).collect();
     let mut all = Vec::new();
     for it in touches.iter().filter(|t| t.read && t.ret != NEVER) {
         let before = writes.partition_point(|w| w.call < it.ret);
         let (mut after, mut open) = (0, Vec::new());
-        // Resets that returned long ago no longer matter when the read could guide.
+        // Search backwards from the read. Resets that returned long ago no longer matter once it
+        // can guide.
         for w in writes[..before]
             .iter()
             .rev()

@@ -55,22 +55,22 @@ use crate::ops::Timed;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Found<S> {
     Linearizable,
-    /// At the return of the first of these operations nothing is possible any more; it may be
-    /// because of one of the others, reads that were to come.
+    /// No configuration survives the return of the first of `ops`. The others are later reads that
+    /// may have caused this by pruning.
     Stuck {
         ops: Vec<usize>,
-        /// A stamp at which no known operation was pending, near the end, and
-        /// the states that the history before it allows.
+        /// A stamp near the end at which no operation of known outcome was pending, and the states
+        /// that are possible there.
         cut: Option<(u64, Vec<S>)>,
     },
     Stopped {
         stop: Stop,
-        /// Everything up to this stamp can be explained.
+        /// The history up to this stamp is linearizable.
         prefix: u64,
     },
 }
 
-/// Outcome with what it cost.
+/// The result of a search, and the resources that it used.
 #[derive(Clone, Debug)]
 pub(crate) struct Searched<S> {
     pub found: Found<S>,
@@ -111,7 +111,7 @@ pub(crate) fn run<M: Model>(
     }
 }
 
-/// The search proper, compiled for a few numbers of slots.
+/// Runs the search with the smallest mask size that has enough slots.
 fn walk(plan: &Plan, space: &mut dyn Space, starts: &[u32], bounds: Bounds) -> (End, u64, u64) {
     fn sized<const W: usize>(
         plan: &Plan,

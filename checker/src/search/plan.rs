@@ -18,7 +18,7 @@ use crate::ops::Timed;
 pub(crate) enum Step {
     /// A known operation is called.
     Call { slot: u32, class: u32 },
-    /// One more optional operation of a class may take effect from here on.
+    /// One more optional operation of this class may take effect from now on.
     Offer { class: u32 },
     /// A known operation returns: by now it must have taken effect.
     Return { slot: u32, op: u32 },
@@ -27,13 +27,13 @@ pub(crate) enum Step {
 /// What the search knows about a class of equal operations.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Class {
-    /// An operation of the class.
+    /// The position of one operation of the class.
     pub op: u32,
     pub read: bool,
     pub blind: bool,
-    /// Allowed in every state.
+    /// Whether the operation is allowed in every state.
     pub total: bool,
-    /// Part of the state that it touches, where that helps to prune.
+    /// The part of the state that it touches, if the model defines parts for pruning.
     pub part: Option<u32>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Plan {
     pub guides: Guides,
 }
 
-/// Position of every operation's class; classes.
+/// Groups equal operations. Returns the class number of each operation, and the classes.
 fn classes<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> (Vec<u32>, Vec<Class>) {
     let mut by_op: HashMap<&M::Op, u32, foldhash::fast::RandomState> = HashMap::default();
     let mut classes: Vec<Class> = Vec::new();
@@ -67,7 +67,7 @@ fn classes<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> (Vec<u32>, Vec<Class>) 
 }
 
 impl Plan {
-    /// Lays out operations, which must be sorted by call.
+    /// Builds the plan from operations that are sorted by call.
     pub(crate) fn new<M: Model>(model: &M, ops: &[Timed<M::Op>]) -> Plan {
         let (class_of, classes) = classes(model, ops);
         let spans: Vec<(u64, u64)> = ops.iter().map(|o| (o.call, o.ret)).collect();

@@ -12,25 +12,25 @@ use super::used::Used;
 use crate::model::Model;
 use crate::ops::Timed;
 
-/// Not allowed; not known yet.
+/// Special state numbers. `NO` is an illegal transition, and `MISSING` is one not computed yet.
 pub(crate) const NO: u32 = u32::MAX;
 pub(crate) const MISSING: u32 = u32::MAX - 1;
-/// Above this many classes, transitions are hashed instead of tabled.
+/// With more classes than this, transitions are stored in a hash map instead of a dense table.
 const TABLE: usize = 512;
 
 type Hash = foldhash::fast::RandomState;
 
-/// States of some model, by number.
+/// A model's states, identified by number.
 pub(super) trait Space: Sync {
     /// State after an operation of a class, or [`NO`].
     fn step(&mut self, state: u32, class: u32) -> u32;
-    /// As `step` for many, numbered in the order given.
+    /// Like `step` for many transitions. New states are numbered in the given order.
     fn steps(&mut self, wanted: &[(u32, u32)]) -> Vec<u32>;
-    /// Whether the state rules out a read for good (see `Model::part`).
+    /// Whether the state rules out a read until the next reset (see `Model::part`).
     fn precludes(&self, state: u32, class: u32) -> bool;
-    /// See `Model::fade`; the state itself where there is nothing to do.
+    /// See `Model::fade`. Returns the same state if the model has no placeholder.
     fn fade(&mut self, state: u32, part: u32) -> u32;
-    /// Rough bytes held.
+    /// The approximate memory in use, in bytes.
     fn bytes(&self) -> u64;
 }
 
@@ -107,15 +107,15 @@ impl<M: Model> Space for Named<'_, M> {
     }
 }
 
-/// What is known of transitions and of sets of used operations.
+/// The caches of transitions and of sets of used operations.
 pub(super) struct Tables<'a> {
     pub space: &'a mut dyn Space,
     classes: usize,
-    /// A row of all classes for each state, one after the other: a million states are given back
-    /// at once.
+    /// One row per state, with an entry for each class. A single vector can be freed at once, even
+    /// with a million states.
     rows: Vec<u32>,
     hashed: HashMap<(u32, u32), u32, Hash>,
-    /// Reads that each state leaves possible, by part.
+    /// The reads that are still possible, by state and part.
     live: HashMap<(u32, u32), Vec<Ahead>, Hash>,
     pub used: Used,
 }
@@ -132,7 +132,7 @@ impl<'a> Tables<'a> {
         }
     }
 
-    /// State after an operation of a class: a state, [`NO`], or [`MISSING`].
+    /// Looks up a transition. Returns a state, [`NO`] or [`MISSING`].
     pub(crate) fn look(&self, state: u32, class: u32) -> u32 {
         match self.classes <= TABLE {
             true => self
@@ -190,7 +190,7 @@ impl<'a> Tables<'a> {
             .any(is)
     }
 
-    /// Computes transitions.
+    /// Computes and caches these transitions.
     pub(crate) fn fill(&mut self, wanted: &[(u32, u32)]) {
         let next = self.space.steps(wanted);
         for (&(state, class), next) in wanted.iter().zip(next) {
@@ -198,7 +198,7 @@ impl<'a> Tables<'a> {
         }
     }
 
-    /// Rough bytes held.
+    /// The approximate memory in use, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let tables = self.rows.len() * 4 + self.hashed.capacity() * 13;
         self.space.bytes() + tables as u64 + self.used.bytes()

@@ -18,16 +18,17 @@ pub(super) struct Pending {
     pub blind: bool,
 }
 
-/// What is pending at a moment of the history, the same for all configurations.
+/// The operations that are pending at one point of the history. All configurations share this.
 #[derive(Clone)]
 pub(super) struct Around<const W: usize> {
     pub pending: Vec<Pending>,
     /// Slots whose operation is allowed in every state.
     total: Mask<W>,
-    /// Optional classes: how many were offered, whether they overwrite.
+    /// For each class of optional operations: the class, how many have been called, and whether
+    /// they overwrite.
     offers: Vec<(u32, u32, bool)>,
     classes: Arc<[Class]>,
-    /// Reads ahead, by part.
+    /// The upcoming reads that guide the search, by part.
     pub guides: Vec<Vec<Guide>>,
     pub now: u64,
     ahead: Arc<Vec<Vec<Ahead>>>,
@@ -60,7 +61,8 @@ impl<const W: usize> Around<W> {
         });
     }
 
-    /// Fading needs the tables to itself.
+    /// Whether reads guide the search. That rules out parallel expansion, because fading modifies
+    /// the tables.
     pub(crate) fn has_guides(&self) -> bool {
         !self.ahead.is_empty()
     }
@@ -94,7 +96,7 @@ impl<const W: usize> Around<W> {
         Some((part, self.ahead.get(part as usize)?))
     }
 
-    /// Whether a read ahead of the part that `class` touched is out of reach.
+    /// Whether an upcoming read of the part that `class` touched has become impossible.
     fn hopeless(&self, c: &Config<W>, class: u32, precludes: impl Fn(u32, u32) -> bool) -> bool {
         let part = self.classes[class as usize].part;
         let Some(guides) = part.and_then(|p| self.guides.get(p as usize)) else {
@@ -108,18 +110,19 @@ impl<const W: usize> Around<W> {
     }
 }
 
-/// Transitions and sets, either computed on demand or only looked up.
+/// Access to transitions and sets, which either computes missing entries or only looks them up.
 pub(super) trait Lookup {
-    /// A state, `NO`, or `MISSING` if it is not known yet.
+    /// Returns the next state, `NO`, or `MISSING` if it has not been computed.
     fn step(&mut self, state: u32, class: u32) -> u32;
     fn add(&mut self, set: u32, class: u32) -> Option<u32>;
     fn count(&self, set: u32, class: u32) -> u32;
     fn precludes(&self, state: u32, class: u32) -> bool;
-    /// The state, or the one that it fades to if it leaves no read possible for which `is` holds.
+    /// Returns the faded state if the state rules out every read for which `is` holds, and
+    /// otherwise the state itself.
     fn fade(&mut self, state: u32, part: u32, reads: &[Ahead], is: impl Fn(&Ahead) -> bool) -> u32;
 }
 
-/// Computes what is missing.
+/// A `Lookup` that computes missing entries.
 pub(super) struct Live<'s, 'a>(pub &'s mut Tables<'a>);
 
 impl Lookup for Live<'_, '_> {
@@ -144,7 +147,7 @@ impl Lookup for Live<'_, '_> {
     }
 }
 
-/// Notes what is missing.
+/// A read-only `Lookup` that records which entries are missing.
 pub(super) struct Seen<'s, 'a> {
     tables: &'s Tables<'a>,
     pub steps: Vec<(u32, u32)>,
@@ -187,8 +190,8 @@ impl Lookup for Seen<'_, '_> {
     }
 }
 
-/// Moves to `state` by an operation of `class`, then takes every pending read
-/// that it allows. `None` if that is a dead end.
+/// Moves to `state` by an operation of `class`, and applies every pending read that the new state
+/// allows. Returns `None` for a dead end.
 fn arrive<L: Lookup, const W: usize>(
     look: &mut L,
     around: &Around<W>,
@@ -221,7 +224,7 @@ fn arrive<L: Lookup, const W: usize>(
     Some(c)
 }
 
-/// Every configuration one known operation further.
+/// Appends every configuration that results from one more known operation.
 pub(super) fn known<L: Lookup, const W: usize>(
     look: &mut L,
     around: &Around<W>,
@@ -243,8 +246,8 @@ pub(super) fn known<L: Lookup, const W: usize>(
     }
 }
 
-/// Every configuration one optional operation further; where it is late, some of them, which nobody
-/// will use.
+/// Appends every configuration that results from one more optional operation. If the time is up, it
+/// stops early, and the result is not used.
 pub(super) fn optional<L: Lookup, const W: usize>(
     look: &mut L,
     around: &Around<W>,

@@ -221,7 +221,7 @@ fn registers_agree() {
     );
 }
 
-/// Good histories with stamps swapped, answers exchanged, operations dropped.
+/// Tests linearizable histories after swapping stamps, exchanging responses or dropping operations.
 fn objects<W, F>(make: F)
 where
     W: generate::Workload,

@@ -53,7 +53,7 @@ impl Model for Number {
     }
 }
 
-/// In a state, with nothing done or used.
+/// A configuration in this state, with nothing done or used.
 pub(super) fn at(state: u32) -> Config<1> {
     Config {
         done: [0],
@@ -73,7 +73,7 @@ fn timed<O: Clone>(call: u64, ret: u64, op: &O) -> Timed<O> {
     }
 }
 
-/// Each returns before the next is called: stamps 0 and 1, 2 and 3, and so on.
+/// Builds a sequential history, with stamps 0 and 1, then 2 and 3, and so on.
 pub(super) fn in_turn(ops: &[Op]) -> Vec<Timed<Op>> {
     ops.iter()
         .zip(0..)
@@ -81,7 +81,8 @@ pub(super) fn in_turn(ops: &[Op]) -> Vec<Timed<Op>> {
         .collect()
 }
 
-/// All are called before the first returns; slots and classes are in this order.
+/// Builds a history in which all operations are called before the first returns. Slots and classes
+/// are numbered in the given order.
 pub(super) fn at_once<O: Clone>(known: &[O], optional: &[O]) -> Vec<Timed<O>> {
     let all = (known.len() + optional.len()) as u64;
     let ret = |i: u64| {
@@ -129,7 +130,7 @@ fn first_return<M: Model, R>(
     test(&mut work, &around)
 }
 
-/// While these are pending. A state below 100 is its own number.
+/// Runs `test` while these operations are pending. Each state below 100 has itself as its number.
 pub(super) fn pending<R>(
     known: &[Op],
     optional: &[Op],
@@ -138,7 +139,7 @@ pub(super) fn pending<R>(
     first_return(&Number, &at_once(known, optional), 0..100, test)
 }
 
-/// While an append of "a", one of "b" and a read are pending. State 0 is the empty text.
+/// Runs `test` while appends of "a" and "b" and a read are pending. State 0 is the empty string.
 pub(super) fn appending<R>(read: &str, test: impl FnOnce(&mut Expander, &Around<1>) -> R) -> R {
     let model = Kv {
         initial: "".into(),

@@ -5,7 +5,7 @@
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-/// Sorted (class, count) pairs; number 0 is the empty set.
+/// A multiset as sorted (class, count) pairs. Set number 0 is the empty set.
 type Set = SmallVec<[(u32, u32); 3]>;
 
 pub(super) struct Used {
@@ -33,7 +33,7 @@ impl Used {
             .map_or(0, |e| e.1)
     }
 
-    /// Whether nothing optional was ever used.
+    /// Whether no optional operation has ever been used.
     pub(crate) fn is_trivial(&self) -> bool {
         self.sets.len() == 1
     }
@@ -42,12 +42,12 @@ impl Used {
         self.totals[set as usize]
     }
 
-    /// The set with one more of a class, if it is known already.
+    /// Looks up the set that has one more operation of `class`, if it has been computed.
     pub(crate) fn look(&self, set: u32, class: u32) -> Option<u32> {
         self.more.get(&(set, class)).copied()
     }
 
-    /// The set with one more of a class.
+    /// Returns the set that has one more operation of `class`.
     pub(crate) fn add(&mut self, set: u32, class: u32) -> u32 {
         if let Some(next) = self.look(set, class) {
             return next;
@@ -67,7 +67,7 @@ impl Used {
         number
     }
 
-    /// Whether `a` uses no more of anything than `b`.
+    /// Whether the multiset `a` is a subset of `b`.
     pub(crate) fn within(&self, a: u32, b: u32) -> bool {
         if a == b || a == 0 {
             return true;

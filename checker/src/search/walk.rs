@@ -10,11 +10,11 @@ use super::plan::{Plan, Step};
 use super::states::{NO, Space, Tables};
 use super::successors::Around;
 
-/// Returns between two snapshots of a narrowed frontier.
+/// The number of returns between two snapshots of a truncated frontier.
 const APART: usize = 24;
 const SNAPSHOTS: usize = 64;
 
-/// Where a walk can go on from.
+/// A position from which the search can resume.
 #[derive(Clone)]
 struct Point<const W: usize> {
     step: usize,
@@ -23,10 +23,10 @@ struct Point<const W: usize> {
     cut: Option<(u64, Vec<u32>)>,
 }
 
-/// How a walk ended; states by number.
+/// How a walk ended. States are given by number.
 pub(super) enum End {
     Linearizable,
-    /// At the return of `op`; it may be because of a read in `ahead`.
+    /// Stuck at the return of `op`, possibly because a read in `ahead` pruned the frontier.
     Stuck {
         op: u32,
         ahead: Vec<u32>,
@@ -41,12 +41,13 @@ pub(super) enum End {
 pub(super) struct Walk<'a, const W: usize> {
     plan: &'a Plan,
     pub work: Expander<'a>,
-    /// Last frontier that lacks nothing, if something was left out since.
+    /// The last complete frontier, if a later one has been truncated.
     complete: Option<Point<W>>,
-    /// Narrowed frontiers to go back to.
+    /// Truncated frontiers to backtrack to.
     snapshots: Vec<Point<W>>,
     level: u32,
-    /// Furthest step at which a narrowed frontier died, and how often since.
+    /// The furthest step at which a truncated frontier became empty. `deaths` counts the failures
+    /// since.
     worst: usize,
     deaths: u32,
 }
@@ -113,7 +114,7 @@ impl<'a, const W: usize> Walk<'a, W> {
                 match self.back(at.step) {
                     Some(point) => at = point,
                     None => {
-                        // A read ahead may be what rules everything out.
+                        // An upcoming read may be what ruled out every configuration.
                         let ahead = at.around.guides.iter().flatten().map(|g| g.op);
                         return End::Stuck {
                             op,
@@ -139,7 +140,7 @@ impl<'a, const W: usize> Walk<'a, W> {
 
     fn snapshot(&mut self, at: &Point<W>) {
         if self.snapshots.len() == SNAPSHOTS {
-            // Every other one stays: the further back, the further apart.
+            // Keep every other snapshot, so that older ones are further apart.
             let mut i = 0;
             self.snapshots.retain(|_| {
                 i += 1;
@@ -152,9 +153,9 @@ impl<'a, const W: usize> Walk<'a, W> {
         }
     }
 
-    /// Where to go on after a death: further back and wider each time; at last
-    /// from the complete frontier, leaving nothing out. `None` if nothing was
-    /// left out, so that the death is final.
+    /// Chooses where to resume after the frontier became empty. Each retry goes further back with a
+    /// wider frontier, and the last starts from the complete frontier without truncation. Returns
+    /// `None` if nothing was truncated, so the failure is final.
     fn back(&mut self, step: usize) -> Option<Point<W>> {
         self.complete.as_ref()?;
         if step > self.worst {
@@ -174,7 +175,7 @@ impl<'a, const W: usize> Walk<'a, W> {
         self.complete.take()
     }
 
-    /// Remembers a moment at which no known operation is pending.
+    /// Remembers the current point if no operation of known outcome is pending.
     fn note_cut(&self, at: &mut Point<W>) {
         if at.around.pending.is_empty() && at.frontier.len() <= 64 {
             let mut states: Vec<u32> = at.frontier.iter().map(|c| c.state).collect();

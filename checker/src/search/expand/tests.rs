@@ -7,10 +7,11 @@ use super::{Bounds, Config, Stop, Visited, Width};
 use crate::search::toy::Op::{self, Add, Cas, Read, Write};
 use crate::search::toy::{UNBOUNDED, appending, at, pending};
 
-/// Bytes charged for a configuration that is held.
+/// The bytes charged for each configuration in memory.
 const HELD: u64 = 3 * size_of::<Config<1>>() as u64 + 16;
 
-/// Size of the frontier after the first of `known` returned, and whether it lacks something.
+/// Returns the frontier's size after the first of `known` has returned, and whether it was
+/// truncated.
 fn closed(known: &[Op], optional: &[Op], visits: usize, slack: usize) -> (usize, bool) {
     let width = Width {
         visits,
@@ -87,19 +88,20 @@ fn what_is_held_counts_as_time_at_four_bytes_a_nanosecond() {
 fn the_peak_counts_what_is_through_visited_being_expanded_and_made() {
     pending(&[Add(1), Add(2)], &[Add(4)], |work, around| {
         let from: Vec<_> = (0..10).map(|i| at(8 * i)).collect();
-        // The second time, the tables do not grow.
+        // The tables do not grow during the second run.
         for _ in 0..2 {
             assert!(
                 work.close(&from, around, 0, Width::level(Width::COMPLETE))
                     .is_ok()
             );
         }
-        // From 0: 1 and 3 are through; 2, 4 and 6 visited; 4 and 6 make 5, 6 and 7.
+        // From state 0, states 1 and 3 are finished, and 2, 4 and 6 are visited. 4 and 6 lead to 5,
+        // 6 and 7.
         assert_eq!(work.peak, work.tables.bytes() + 10 * (2 + 3 + 2 + 3) * HELD);
     });
 }
 
-/// How many are kept of so many equal configurations that are through.
+/// Returns how many of `made` equal finished configurations are kept.
 fn sorted_out(made: usize, deadline: Option<Instant>) -> Result<usize, Stop> {
     let through = Config {
         done: [1; 64],
@@ -136,7 +138,7 @@ fn more_than_four_megabytes_that_are_through_are_pruned_at_once() {
     assert_eq!(sorted_out(fit + 1, None), Ok(1));
 }
 
-/// Configurations of a layer that are expanded before the bounds are looked at.
+/// Returns how many configurations of a layer are expanded before the limits are checked.
 fn portion(
     work: &mut super::Expander,
     around: &super::Around<1>,
@@ -201,7 +203,7 @@ fn a_layer_that_is_shared_out_has_the_same_successors() {
 #[test]
 fn a_layer_that_is_shared_out_is_charged_with_its_successors_and_what_was_held() {
     pending(&[Add(1), Add(2)], &[], |work, around| {
-        // Two portions, each with a state that is not in the tables.
+        // The layer has two chunks, each with a state that is not in the tables.
         let mut layer = vec![at(0); 8192];
         layer.push(at(1));
         assert!(work.expand_parallel(&layer, around, false, 5).is_ok());

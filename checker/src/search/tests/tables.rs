@@ -11,7 +11,7 @@ use crate::search::toy::Op::{Add, Cas};
 use crate::search::toy::{appending, pending};
 use crate::search::used::Used;
 
-/// Bytes of a map from pairs to numbers: an entry and a control byte for each that it has room for.
+/// The size of a map from pairs to numbers: one entry and one control byte per unit of capacity.
 fn map_bytes(entries: u32) -> usize {
     let mut map = HashMap::new();
     for n in 0..entries {

@@ -7,7 +7,7 @@ use crate::search::toy::Op::{Add, Read};
 use crate::search::toy::{Number, UNBOUNDED, at_once, in_turn};
 use crate::search::{Found, run};
 
-/// Before a walk through fifty operations in turn.
+/// Runs `test` on a walk over fifty sequential operations that has not started yet.
 fn walking(test: impl FnOnce(&mut Walk<1>)) {
     let ops = in_turn(&[Add(1); 50]);
     let plan = Plan::new(&Number, &ops);
