@@ -76,11 +76,11 @@ pub struct ServeArgs {
     pub unsafe_no_fsync: bool,
 }
 
-/// Shortest TTL that a node grants unless told otherwise: shorter ones make a pause of a client a
-/// lost lock, and keepalives most of the load.
+/// The default minimum TTL. With a shorter one, a brief client pause would lose the lock, and
+/// keepalives would make up most of the load.
 const MIN_TTL: Duration = Duration::from_secs(5);
 
-/// A replica's number and peer address, `ID=HOST:PORT`.
+/// Parses a replica's id and peer address, written `ID=HOST:PORT`.
 pub fn parse_peer(text: &str) -> Result<(u64, String), String> {
     let (id, addr) = text.split_once('=').ok_or("write it as ID=HOST:PORT")?;
     let id = id
@@ -95,7 +95,7 @@ pub fn parse_peer(text: &str) -> Result<(u64, String), String> {
 impl TryFrom<ServeArgs> for Config {
     type Error = String;
 
-    /// Flags over file over defaults.
+    /// Flags override the file, which overrides the defaults.
     fn try_from(args: ServeArgs) -> Result<Self, String> {
         let file = match &args.config {
             Some(path) => ConfigFile::read(path)?,

@@ -15,17 +15,17 @@ use crate::wal::Dir;
 
 const MAGIC: &[u8; 8] = b"RLBACK02";
 const HEAD: usize = 12;
-/// The file in a restored replica's directory.
+/// The name of the backup file in a restored replica's directory.
 const GENESIS: &str = "genesis.bin";
 
-/// The machines of all groups, that of the bucket map last.
+/// The state machines of all groups. The last is that of the bucket map.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Backup {
     groups: Vec<Vec<u8>>,
 }
 
 impl Backup {
-    /// Of these machines.
+    /// Creates a backup of these state machines.
     pub fn of(machines: &[Machine]) -> io::Result<Self> {
         let mut backup = Backup::default();
         machines
@@ -40,7 +40,7 @@ impl Backup {
         Ok(())
     }
 
-    /// As a file.
+    /// Encodes the backup as a file.
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&[0; 4]);
@@ -50,7 +50,7 @@ impl Backup {
         Ok(bytes)
     }
 
-    /// Reads a file; the second value is its checksum.
+    /// Decodes a backup file, and returns it with its checksum.
     pub fn from_bytes(bytes: &[u8]) -> io::Result<(Self, u32)> {
         let bad = || io::Error::other("it is no backup of this version, or damaged");
         let head = bytes.get(..HEAD).ok_or_else(bad)?;
@@ -62,12 +62,12 @@ impl Backup {
         Ok((backup, crc))
     }
 
-    /// How many groups of locks it has; the last machine is that of the bucket map's group.
+    /// The number of lock groups, which excludes the bucket map's group.
     pub fn groups(&self) -> usize {
         self.groups.len().saturating_sub(1)
     }
 
-    /// Refuses a node with another number of groups.
+    /// Fails if the node is configured with a different number of groups.
     pub(crate) fn check_groups(&self, groups: u32) -> io::Result<()> {
         let count = self.groups();
         if count == groups as usize {
@@ -78,15 +78,15 @@ impl Backup {
         )))
     }
 
-    /// The machine of a group.
+    /// Decodes the state machine of one group.
     pub fn machine(&self, group: u32) -> io::Result<Machine> {
         let bytes = self.groups.get(group as usize);
         let bytes = bytes.ok_or_else(|| io::Error::other(format!("it has no group {group}")))?;
         Machine::from_bytes(bytes)
     }
 
-    /// The same with tokens above all of the lost history: `restore_epoch` must be above that of
-    /// every earlier restore.
+    /// Returns a copy whose future tokens are above all tokens of the lost history. `restore_epoch`
+    /// must be above that of every earlier restore.
     pub fn restored(&self, restore_epoch: u16, keep_sessions: bool) -> io::Result<Self> {
         let mut restored = Backup::default();
         let map = self.machine(self.groups() as u32)?.map().cloned();
@@ -107,7 +107,7 @@ impl Backup {
     }
 }
 
-/// Writes a replica's beginning into its new directory.
+/// Writes a backup into a new replica's directory, as its initial state.
 pub fn begin_with(dir: &dyn Dir, backup: &Backup) -> io::Result<()> {
     let used = |name: &String| {
         name.starts_with("log-") || name.starts_with("snapshot-") || name == GENESIS
@@ -120,7 +120,7 @@ pub fn begin_with(dir: &dyn Dir, backup: &Backup) -> io::Result<()> {
     dir.replace(GENESIS, &backup.to_bytes()?)
 }
 
-/// A replica's beginning and its checksum, if it was restored.
+/// Reads a replica's initial state and its checksum, if it was restored from a backup.
 pub(crate) fn beginning(dir: &dyn Dir) -> io::Result<Option<(Backup, u32)>> {
     match dir.read(GENESIS) {
         Ok(bytes) => Backup::from_bytes(&bytes).map(Some),

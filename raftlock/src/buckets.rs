@@ -15,24 +15,25 @@ use serde::{Deserialize, Serialize};
 use crate::members::Members;
 use crate::wal::{Dir, read_json};
 
-/// Buckets of the name space. Fixed for good: a name's bucket never changes, only the bucket's
-/// group does.
+/// The number of buckets. It must never change: a lock's bucket is fixed, and only a bucket's group
+/// can change.
 pub const BUCKETS: usize = 4096;
 
 /// A bucket's number, below [`BUCKETS`].
 pub type Bucket = u16;
 
-/// Which group keeps each bucket.
+/// Assigns each bucket to a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketMap {
-    /// Rises with every change; clients cache the map by it.
+    /// The version, which increases with every change. Clients use it to validate their cached
+    /// copy.
     pub version: u64,
     /// Group of each of the [`BUCKETS`] buckets.
     pub groups: Vec<u32>,
 }
 
 impl BucketMap {
-    /// Buckets dealt out evenly over groups `0..count`.
+    /// Distributes the buckets evenly across the groups `0..count`.
     pub fn even(count: u32) -> Self {
         let count = count.max(1);
         BucketMap {
@@ -41,18 +42,18 @@ impl BucketMap {
         }
     }
 
-    /// Is there a group for every bucket?
+    /// Whether the map has a group for every bucket.
     pub(crate) fn is_whole(&self) -> bool {
         self.groups.len() == BUCKETS
     }
 
-    /// How many buckets a group keeps.
+    /// The number of buckets in a group.
     pub(crate) fn kept_by(&self, group: u32) -> usize {
         self.groups.iter().filter(|at| **at == group).count()
     }
 
-    /// A group of `over` for each of `buckets`, so that their shares differ by one at most and as
-    /// few as can be must move.
+    /// Assigns each of `buckets` to a group in `over`. The groups' shares differ by at most one,
+    /// and as few buckets as possible move.
     pub(crate) fn deal(
         &self,
         buckets: &BTreeSet<Bucket>,
@@ -63,7 +64,7 @@ impl BucketMap {
             (*group, buckets.iter().copied().filter(here).collect())
         };
         let mut groups: Vec<(u32, Vec<Bucket>)> = over.iter().map(kept).collect();
-        // The larger shares are for those that have most.
+        // Give the larger shares to the groups that already have the most.
         groups.sort_by_key(|(_, kept)| Reverse(kept.len()));
         let (mut dealt, mut places) = (BTreeMap::new(), Vec::new());
         for (rank, (group, kept)) in groups.into_iter().enumerate() {
@@ -77,30 +78,30 @@ impl BucketMap {
         dealt
     }
 
-    /// The group that keeps `name`.
+    /// The group that stores the lock `name`.
     pub fn group_of(&self, name: &str) -> u32 {
         self.groups.get(bucket_of(name)).copied().unwrap_or(0)
     }
 }
 
-/// The map as logs and snapshots keep it. A map that knows more is a further variant; what was
-/// written stays readable.
+/// The map as stored in logs and snapshots. To store more, add a variant, so that existing data
+/// stays readable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoredMap {
     /// A group for each bucket.
     V1(Arc<BucketMap>),
-    /// The same, and which replicas there are: from the first change of them on.
+    /// The map and the list of replicas. This is used from the first membership change on.
     V2(Arc<BucketMap>, Arc<Members>),
 }
 
 impl StoredMap {
-    /// The map.
+    /// The bucket map itself.
     pub fn map(&self) -> &Arc<BucketMap> {
         let (StoredMap::V1(map) | StoredMap::V2(map, _)) = self;
         map
     }
 
-    /// Which replicas there are, if that ever changed.
+    /// The list of replicas, if the membership has ever changed.
     pub fn members(&self) -> Option<&Arc<Members>> {
         match self {
             StoredMap::V1(_) => None,
@@ -108,7 +109,7 @@ impl StoredMap {
         }
     }
 
-    /// The next version: the same buckets with these members.
+    /// Returns the next version, with the same buckets and these members.
     pub(crate) fn with_members(&self, members: Option<Arc<Members>>) -> Self {
         let map = self.map();
         let next = BucketMap {
@@ -121,7 +122,7 @@ impl StoredMap {
         }
     }
 
-    /// The next version: the same members, with these buckets at that group.
+    /// Returns the next version, with these buckets assigned to the group `to`.
     pub(crate) fn with_buckets(mut self, buckets: &BTreeSet<Bucket>, to: u32) -> Self {
         let (StoredMap::V1(map) | StoredMap::V2(map, _)) = &mut self;
         let map = Arc::make_mut(map);
@@ -134,7 +135,8 @@ impl StoredMap {
         self
     }
 
-    /// May it come after `before`? Members that were changed are never forgotten.
+    /// Whether this map may replace `before`. Once a list of members is stored, it must never be
+    /// dropped.
     pub fn follows(&self, before: Option<&StoredMap>) -> bool {
         match (before.and_then(StoredMap::members), self.members()) {
             (Some(before), Some(members)) => members.follow(before),
@@ -146,8 +148,8 @@ impl StoredMap {
 
 const FILE: &str = "groups.json";
 
-/// Refuses another number of groups than the directory was made with: its groups would be taken for
-/// others.
+/// Fails if the directory was created with a different number of groups, because its groups would
+/// be confused with each other.
 pub(crate) fn check_groups(dir: &dyn Dir, groups: u32) -> io::Result<()> {
     match read_json::<u32>(dir, FILE)? {
         Some(made) if made != groups => Err(io::Error::other(format!(

@@ -12,7 +12,7 @@ thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// Makes this thread's numbers follow from `seed`.
+/// Seeds this thread's random numbers.
 #[cfg(test)]
 pub(crate) fn seed(seed: u64) {
     SEEDED.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));

@@ -2,48 +2,48 @@
 //! switch on to prove that their checks detect them. Outside tests, all are disabled at compile
 //! time.
 
-/// A bug that can be seeded.
+/// A deliberate bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(test), allow(dead_code))]
 pub(crate) enum Flaw {
-    /// The log answers before it is on disk.
+    /// The log acknowledges writes before they are on disk.
     SkipSync,
-    /// Votes are told before they are on disk.
+    /// Votes are sent before they are on disk.
     ForgetVote,
-    /// A deposed leader goes on answering keepalives: it asks no majority, neither for them nor to
-    /// stay the leader.
+    /// A deposed leader keeps acknowledging keepalives, because it checks for a majority neither
+    /// for them nor to stay the leader.
     KeepaliveWithoutQuorum,
-    /// A new epoch is forgotten: its leader does not extend sessions, it lets them expire at once.
+    /// A new leader does not extend the sessions, so they expire at once.
     NoExtension,
-    /// Tokens come from a counter that begins anew in every process.
+    /// Tokens come from a counter that restarts in every process.
     TokenFromMemory,
-    /// A release frees the lock whoever asks.
+    /// A release frees the lock even if the caller is not the holder.
     ReleaseByAnyone,
-    /// A waiter whose session died is granted all the same.
+    /// A waiter whose session has ended is still granted the lock.
     GrantToDead,
     /// Each replica looks at its own clock when it applies an expiry.
     ClockInApply,
-    /// Requests are applied anew when they are repeated.
+    /// A repeated request is applied again.
     NoDedup,
     /// Snapshots are restored without their sessions.
     SnapshotWithoutSessions,
-    /// A group that writes little keeps the oldest segment of the log, and so all.
+    /// A group that writes little pins the oldest log segment, and so all later ones.
     KeepOldSegments,
-    /// A replica that lost its directory is taken for who it was.
+    /// A replica that has lost its directory is accepted under its old identity.
     AdmitWiped,
-    /// Who is removed is no member at once, while groups still count on its vote.
+    /// A removed replica stops being a member at once, while groups still depend on its vote.
     LeaveAtOnce,
-    /// A group goes on serving buckets that it has packed.
+    /// A group keeps serving buckets that it has already exported.
     MoveWithoutFreeze,
-    /// The taker of a bucket does not raise its tokens above the giver's.
+    /// The group that receives a bucket does not raise its tokens above those of the sender.
     MoveWithoutTokens,
     /// A bucket arrives without its grants.
     MoveWithoutGrants,
-    /// Grants that were moved outlive their sessions.
+    /// Moved grants outlive their sessions.
     GuestsStay,
-    /// The format is raised as soon as one replica knows the next.
+    /// The format is raised as soon as one replica supports the next.
     UpgradeWithoutAll,
-    /// A restored cluster counts its tokens on from those of the backup.
+    /// A restored cluster continues its tokens from those in the backup.
     RestoreWithoutEpoch,
 }
 
@@ -52,19 +52,19 @@ thread_local! {
     static ACTIVE: std::cell::Cell<Option<Flaw>> = const { std::cell::Cell::new(None) };
 }
 
-/// Seeds a bug in this thread.
+/// Switches a bug on for this thread, or switches all off.
 #[cfg(test)]
 pub(crate) fn seed(flaw: Option<Flaw>) {
     ACTIVE.with(|active| active.set(flaw));
 }
 
-/// Is this bug seeded?
+/// Whether this bug is switched on.
 #[cfg(test)]
 pub(crate) fn active(flaw: Flaw) -> bool {
     ACTIVE.with(|active| active.get() == Some(flaw))
 }
 
-/// Never, outside of tests.
+/// Always false outside tests.
 #[cfg(not(test))]
 pub(crate) const fn active(_: Flaw) -> bool {
     false

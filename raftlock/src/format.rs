@@ -17,20 +17,20 @@ use tokio::sync::watch;
 
 use crate::wal::{Dir, read_json};
 
-/// The newest format of this release. Whoever adds an operation, a message or a field raises it,
-/// and writes the new thing only once it is in force.
+/// The newest format of this release. Raise it when adding an operation, a message or a field, and
+/// write the addition only once the new format is active.
 pub const FORMAT: u32 = 4;
-/// From this format on buckets move.
+/// The first format in which buckets can move.
 pub(crate) const MOVES: u32 = 4;
-/// The format of directories and machines that name none.
+/// The format of directories and state machines that do not state one.
 pub(crate) const UNNAMED: u32 = 3;
 /// The first released format. Never raise it: stored data must open in every later release.
 const FIRST: u32 = 3;
 
 const FILE: &str = "format.json";
 
-/// The newest format that this process knows: [`FORMAT`], unless `RAFTLOCK_TEST_FORMAT` makes it
-/// play another release.
+/// The newest format that this process supports. It is [`FORMAT`], unless `RAFTLOCK_TEST_FORMAT`
+/// makes it imitate another release.
 pub fn newest() -> u32 {
     static PLAYED: LazyLock<Option<u32>> = LazyLock::new(|| {
         let played = std::env::var("RAFTLOCK_TEST_FORMAT").ok()?.parse().ok();
@@ -49,7 +49,7 @@ fn oldest() -> u32 {
     newest().saturating_sub(1).max(FIRST)
 }
 
-/// Refuses what a later release wrote; `what` it is begins the sentence.
+/// Rejects data that a later release wrote. `what` is the subject of the error message.
 pub(crate) fn check_known(what: &str, format: u32) -> io::Result<()> {
     match newest() {
         newest if format > newest => Err(io::Error::other(format!(
@@ -59,12 +59,13 @@ pub(crate) fn check_known(what: &str, format: u32) -> io::Result<()> {
     }
 }
 
-/// The format of a directory. A new one is marked with the oldest, until its cluster says more. To
-/// be asked before the log is opened, which would take frames that it does not know for a torn
-/// tail.
+/// Returns the format of a directory. A new one is marked with the oldest format until its cluster
+/// raises it.
+///
+/// Call this before opening the log, which would mistake unknown frames for a torn tail.
 ///
 /// # Errors
-/// Where this release cannot go on with it, or the directory cannot be used.
+/// If this release does not support the format, or the directory cannot be used.
 pub(crate) fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
     let format = match marked(dir)? {
         Some(format) => format,
@@ -83,12 +84,12 @@ pub(crate) fn of_directory(dir: &dyn Dir) -> io::Result<u32> {
     Ok(format)
 }
 
-/// The format that a directory names.
+/// The format that is recorded in a directory, if any.
 pub(crate) fn marked(dir: &dyn Dir) -> io::Result<Option<u32>> {
     read_json(dir, FILE)
 }
 
-/// The format in force at a node, and which ones its peers know.
+/// A node's active format, and the formats that its peers support.
 pub struct Formats {
     dir: Arc<dyn Dir>,
     in_force: Mutex<u32>,
@@ -97,8 +98,8 @@ pub struct Formats {
 }
 
 impl Formats {
-    /// As the directory has it, see [`of_directory`]. `failed` is told if the cluster leaves this
-    /// node behind.
+    /// Reads the active format from the directory (see [`of_directory`]). `failed` is set if the
+    /// cluster later moves to a format that this node does not support.
     pub fn open(dir: &Arc<dyn Dir>, failed: &watch::Sender<Option<String>>) -> io::Result<Self> {
         Ok(Formats {
             in_force: Mutex::new(of_directory(&**dir)?),
@@ -108,12 +109,13 @@ impl Formats {
         })
     }
 
-    /// What this node writes and speaks.
+    /// The format that this node writes and sends.
     pub fn in_force(&self) -> u32 {
         *self.in_force.lock()
     }
 
-    /// A group's log has come to this format. The node stops if it does not know it.
+    /// Records that a group's log has reached this format. The node stops if it does not support
+    /// it.
     pub fn follow(&self, format: u32) {
         let mut in_force = self.in_force.lock();
         if format <= *in_force {
@@ -126,7 +128,8 @@ impl Formats {
         }
     }
 
-    /// Why there is no talking to a peer that speaks one format and knows those up to another.
+    /// Returns the reason to reject a peer that uses the format `speaks` and supports up to
+    /// `knows`, if any.
     pub(crate) fn objection(&self, speaks: u32, knows: u32) -> Option<&'static str> {
         if knows == 0 {
             return Some(
@@ -145,12 +148,12 @@ impl Formats {
         )
     }
 
-    /// A peer was admitted that knows formats up to this one.
+    /// Records that an admitted peer supports formats up to `knows`.
     pub fn met(&self, peer: u64, knows: u32) {
         self.peers.lock().insert(peer, knows);
     }
 
-    /// The newest format of a peer, if it was met since this node started.
+    /// The newest format of a peer, if it has connected since this node started.
     pub(crate) fn known_by(&self, peer: u64) -> Option<u32> {
         self.peers.lock().get(&peer).copied()
     }

@@ -12,11 +12,11 @@ pub enum LogFormat {
     Json,
 }
 
-/// Logs what `RUST_LOG` names (`info,raftlock::raft=debug`), and `default` where it names nothing.
-/// A value that cannot be read is told of, and passed over.
+/// Sets up logging with the filter in `RUST_LOG`, such as `info,raftlock::raft=debug`, or with
+/// `default` if it is unset. An invalid filter is reported and replaced by `default`.
 ///
 /// # Panics
-/// Where the process has a log already.
+/// Panics if the process already has a logger.
 pub fn log_to_stderr(default: &str, format: LogFormat) {
     let asked = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
     let filter: Targets = asked.parse().unwrap_or_else(|error| {

@@ -7,13 +7,13 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use raftlock::{LogFormat, ServeArgs, ServeError};
 
-/// One thread makes what another frees, for each operation: with glibc's allocator `raftlock bench`
-/// does a seventh less.
+/// Every operation allocates on one thread and frees on another. With glibc's allocator, `raftlock
+/// bench` has about 14% lower throughput.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Exit code of a node whose configuration is wrong (`EX_CONFIG` of sysexits.h): to start it again
-/// mends nothing.
+/// The exit code for an invalid configuration (`EX_CONFIG` in sysexits.h). Restarting the node will
+/// not help.
 const WRONG_CONFIG: u8 = 78;
 
 /// A lock service with sessions, FIFO waiters and fencing tokens
@@ -46,14 +46,14 @@ enum Command {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    // What the clients of a benchmark say at its end is no news.
+    // Hide the expected warnings that benchmark clients log when they shut down.
     let default = match cli.command {
         Command::Bench(_) => "error",
         _ => "info",
     };
     raftlock::log_to_stderr(default, cli.log_format);
     if !matches!(cli.command, Command::Serve(_) | Command::Lock(_)) {
-        // `raftlock status | head` ends with its reader.
+        // Exit quietly if the reader closes the pipe, as in `raftlock status | head`.
         // SAFETY: the default action touches no memory of this program.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     }
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             eprintln!("raftlock: {error:#}");
             return ExitCode::FAILURE;
         };
-        // It names its causes itself.
+        // The error's message already includes its causes.
         eprintln!("raftlock: {error}");
         match error {
             ServeError::Config(_) => ExitCode::from(WRONG_CONFIG),

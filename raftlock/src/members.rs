@@ -13,35 +13,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::flaw::{self, Flaw};
 
-/// Voters at most: each entry waits for a majority, and a greeting names all.
+/// The maximum number of voters. Each entry waits for a majority, and the handshake lists every
+/// replica.
 const MOST: usize = 9;
-/// Longest address or URL, bytes.
+/// The maximum length of an address or URL, in bytes.
 const TEXT: usize = 300;
 
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Where the others reach it, `host:port`.
+    /// The address at which other replicas reach it, as `host:port`.
     pub peer: String,
-    /// Base URL under which clients reach it; empty if it was not met yet.
+    /// The base URL at which clients reach it. It is empty until the replica has first connected.
     pub url: String,
-    /// Drawn when its directory was made; nothing if it was not met yet. Another directory is
-    /// another replica.
+    /// A random id of its data directory, or `None` until it has first connected. A different
+    /// directory counts as a different replica.
     pub incarnation: Option<u64>,
-    /// It is on its way out.
+    /// The replica is being removed.
     pub leaving: bool,
 }
 
-/// All replicas, and which numbers are spent.
+/// All replicas, and a record of which replica numbers have been used.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// By number. Who is leaving goes once no group counts on it.
+    /// The replicas by number. A leaving replica is removed once no group depends on it.
     pub list: BTreeMap<u64, Member>,
-    /// The highest number given so far.
+    /// The highest replica number assigned so far.
     pub highest: u64,
 }
 
-/// The members as of a version of the map.
+/// The member list at one version of the map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Agreed {
     /// Version of the map.
@@ -51,27 +52,28 @@ pub(crate) struct Agreed {
 }
 
 impl Members {
-    /// Those by which a cluster was formed.
+    /// Creates the initial member list of a new cluster.
     pub fn founding(list: BTreeMap<u64, Member>) -> Self {
         let highest = list.last_key_value().map_or(0, |(id, _)| *id);
         Members { list, highest }
     }
 
-    /// Who should vote in every group.
+    /// The replicas that should be voters in every group.
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
         let stays = self.list.iter().filter(|(_, member)| !member.leaving);
         stays.map(|(id, _)| *id).collect()
     }
 
-    /// Was this number given, and is it nobody's any more?
+    /// Returns true if this number has been used and no current member has it.
     pub(crate) fn is_spent(&self, id: u64) -> bool {
         id <= self.highest && !self.list.contains_key(&id)
     }
 
-    /// The same with other members.
+    /// Returns a copy with members added and removed.
     ///
     /// # Errors
-    /// A sentence, where a number or an address is taken, or the cluster would be worse off.
+    /// Returns a message if a number or address is taken, or if the resulting cluster size is not
+    /// allowed.
     pub fn change(
         &self,
         add: BTreeMap<u64, Member>,
@@ -102,10 +104,10 @@ impl Members {
         }
     }
 
-    /// May a new replica have this number?
+    /// Checks that a new replica may use this number.
     ///
     /// # Errors
-    /// A sentence, where it was given already.
+    /// Returns a message if the number has been used before.
     pub(crate) fn is_free(&self, id: u64) -> Result<(), String> {
         match id > self.highest {
             true => Ok(()),
@@ -131,14 +133,15 @@ impl Members {
         }
     }
 
-    /// The same without those who have left.
+    /// Returns a copy without the replicas in `gone`.
     pub fn without(&self, gone: &BTreeSet<u64>) -> Self {
         let mut next = self.clone();
         next.list.retain(|id, _| !gone.contains(id));
         next
     }
 
-    /// May these come after `before`? Every new number must never have been given.
+    /// Returns true if this list is a valid successor of `before`. New members must have numbers
+    /// that were never used.
     pub fn follow(&self, before: &Members) -> bool {
         let mut new = self.list.keys().filter(|id| !before.list.contains_key(id));
         self.highest >= before.highest

@@ -15,7 +15,7 @@ impl Default for Times {
 }
 
 impl Times {
-    /// Adds one.
+    /// Records one duration.
     pub fn add(&self, time: Duration) {
         self.0.observe(time.as_secs_f64());
     }

@@ -19,18 +19,19 @@ use crate::host;
 use crate::http::{App, group_of};
 use crate::machine::{Op, SessionId, Step};
 
-/// How often it is looked what is to do; a dead guest's locks are free so much later than its
-/// others.
+/// The polling interval when idle. After a session ends, its moved locks are freed up to this much
+/// later than its other locks.
 const IDLE: Duration = Duration::from_millis(50);
-/// The same while buckets move: clients wait for them.
+/// The polling interval while buckets move. It is short because clients are waiting for them.
 const MOVING: Duration = Duration::from_millis(5);
-/// Guests dismissed by one entry at most.
+/// The maximum number of guests that one log entry removes.
 const DISMISSED: usize = 1024;
 
-/// Does this node's part, for as long as it is polled.
+/// Runs this node's share of the work until the future is dropped.
 pub(crate) async fn run(app: Arc<App>) {
     let groups: Vec<&Group> = app.groups.iter().chain([&app.map_group]).collect();
-    // One step of a group is on its way at a time; one that cannot commit holds up no other.
+    // Each group has at most one step pending. A group that cannot commit does not block the
+    // others.
     let mut answers: Vec<_> = groups.iter().map(|_| oneshot::channel().1).collect();
     let mut next_look = host::now();
     loop {
@@ -46,7 +47,8 @@ pub(crate) async fn run(app: Arc<App>) {
                 continue;
             }
             let step = next_step(&app, group).or_else(|| look.then(|| dismissal(&app, group))?);
-            // Read after the step, so that it is no older than the format that the step needs.
+            // Read the format after choosing the step, so that it is at least the format that the
+            // step needs.
             let in_force = app.map_group.shared.machine().format();
             let op = if format < in_force {
                 Some(Op::Format(in_force))
@@ -67,7 +69,8 @@ pub(crate) async fn run(app: Arc<App>) {
     }
 }
 
-/// What the move under way needs of this group now. No two machines are locked at once.
+/// Returns the step that the current move needs from this group, if any. It never locks two state
+/// machines at once.
 fn next_step(app: &App, group: &Group) -> Option<Step> {
     let now = app.map_group.shared.machine().current_move()?.clone();
     let giver = app.groups.get(now.from as usize)?;
@@ -98,7 +101,7 @@ fn dismissal(app: &App, group: &Group) -> Option<Step> {
     (!ended.is_empty() && !flaw::active(Flaw::GuestsStay)).then_some(Step::Dismiss(ended))
 }
 
-/// A guest's client listens at its session's own group.
+/// Forwards notifications about guests to their home groups, which is where their clients listen.
 fn tell_guests(app: &App, group: &Group) {
     let unheard = group.shared.hub().unheard();
     for (session, notice) in unheard {

@@ -22,15 +22,15 @@ use crate::transport::{self, Live, MutualTls, Tcp, TlsListener, Transport};
 use crate::wal::{Dir, Flusher, RealDir, Record, Wal, WalError, WalOptions};
 use crate::{buckets, format, mover};
 
-/// Why a node did not start or stopped.
+/// Why a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The address is not to be had.
+    /// The address cannot be bound.
     #[error("cannot listen on {addr}: {source}; choose another --listen")]
     Listen {
         /// The address.
         addr: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The data directory is not usable.
@@ -38,7 +38,7 @@ pub enum ServeError {
     Data {
         /// The directory.
         path: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The log is not usable.
@@ -47,18 +47,18 @@ pub enum ServeError {
     /// The groups cannot run.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The configuration contradicts itself.
+    /// The configuration is invalid.
     #[error("configuration: {0}")]
     Config(String),
-    /// The node cannot go on.
+    /// The node cannot continue.
     #[error("this node cannot go on: {0}")]
     Failed(String),
 }
 
-/// How long clients may take to take their last answers when a node stops.
+/// How long clients get to read their last responses when a node stops.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// How often it is written down how far the peers are.
+/// How often the peers' flush counts are saved.
 const WRITE_DOWN: Duration = Duration::from_secs(10);
 
 /// A running node. Dropping it stops the node.
@@ -87,8 +87,8 @@ impl Handle {
         self.node.status()
     }
 
-    /// Waits until every group has a leader and the bucket map is known, at most so long; false if
-    /// not.
+    /// Waits up to `limit` until every group has a leader and the bucket map is known. Returns
+    /// false on a timeout.
     pub async fn wait_ready(&self, limit: Duration) -> bool {
         let ready = async {
             while !self.node.wait_ready(limit).await || self.app.map().is_err() {
@@ -98,8 +98,8 @@ impl Handle {
         timeout(limit, ready).await.is_ok()
     }
 
-    /// Takes tokens, namespaces, limits and certificates of a configuration from now on; what is
-    /// wrong with it changes nothing.
+    /// Applies the tokens, namespaces, limits and certificates of a new configuration. An invalid
+    /// configuration changes nothing.
     pub fn reload(&self, config: &Config) -> Result<(), ServeError> {
         let wrong = |error: std::io::Error| ServeError::Config(error.to_string());
         config.check().map_err(ServeError::Config)?;
@@ -125,12 +125,13 @@ impl Handle {
         Ok(())
     }
 
-    /// Stops in order: hands leaderships over, answers what waits, takes no new connections, ends
-    /// the tasks, then the log; nothing uses the data directory afterwards.
+    /// Shuts down gracefully. It transfers leadership, responds to pending requests, stops
+    /// accepting connections, and ends the tasks and then the log. Nothing uses the data directory
+    /// afterwards.
     pub async fn stop(self) {
         let freed = self.freed.clone();
         self.end_tasks().await;
-        // Tasks that were aborted, and the log's thread, let go of it a moment later.
+        // Aborted tasks and the log's thread release the directory a moment later.
         let waited = timeout(Duration::from_secs(5), freed.cancelled()).await;
         if waited.is_err() {
             tracing::warn!("the data directory is still in use");
@@ -147,7 +148,7 @@ impl Handle {
         let _ = timeout(2 * FAREWELL, self.app.tasks.wait()).await;
     }
 
-    /// Resolves when the node cannot go on (its disk failed).
+    /// Resolves when the node cannot continue, for example because its disk failed.
     pub async fn failed(&mut self) -> ServeError {
         let failure = self.failure.wait_for(Option::is_some).await;
         let why = failure
@@ -158,8 +159,8 @@ impl Handle {
     }
 }
 
-/// Starts a node: recovers its log, joins its peers, serves its API. Returns once it accepts
-/// connections; a lone node then also leads.
+/// Starts a node, which recovers its log, connects to its peers and serves its API. Returns once it
+/// accepts connections. A single-node cluster also has a leader by then.
 pub async fn serve(config: Config) -> Result<Handle, ServeError> {
     config.check().map_err(ServeError::Config)?;
     let (failing, failure) = watch::channel(None);
@@ -181,7 +182,7 @@ pub async fn serve(config: Config) -> Result<Handle, ServeError> {
     };
     let setup = NodeSetup {
         peers: config.peers.clone(),
-        // The last one keeps the bucket map.
+        // The extra group stores the bucket map.
         groups: config.groups + 1,
         heartbeat: config.heartbeat,
         snapshot_bytes: config.snapshot_bytes,
@@ -222,10 +223,10 @@ pub async fn serve(config: Config) -> Result<Handle, ServeError> {
     Ok(handle)
 }
 
-/// What is in the data directory, and the thread that writes to it.
+/// The contents of the data directory, and the thread that writes to it.
 struct Disk {
     dir: Arc<dyn Dir>,
-    /// What the node begins with if it was restored, and its checksum.
+    /// The backup that the node was restored from, if any, and its checksum.
     beginning: Option<(Backup, u32)>,
     records: Vec<Record>,
     flusher: Flusher,
@@ -274,7 +275,7 @@ fn data_error(config: &Config) -> impl Fn(std::io::Error) -> ServeError {
     }
 }
 
-/// What this node knows of its peers and tells them of itself.
+/// Opens this node's record of its peers, with the identity that it presents to them.
 fn book(
     config: &Config,
     addr: SocketAddr,
@@ -290,7 +291,7 @@ fn book(
         Some((_, crc)) => format!("{} from {crc:08x}", config.cluster),
         None => config.cluster.clone(),
     };
-    // Replicas with other groups would take one group for another.
+    // Replicas with different group counts would confuse one group with another.
     let cluster = format!("{cluster} of {} groups", config.groups);
     let identity = Identity {
         id: config.id,
@@ -308,7 +309,7 @@ fn book(
     .map_err(data_error(config))
 }
 
-/// Answers clients from now on.
+/// Starts serving clients.
 fn answer_all(
     listener: TcpListener,
     certificate: Option<Live<TlsAcceptor>>,
@@ -320,8 +321,8 @@ fn answer_all(
             let listener = TlsListener::new(listener, move || live.get())?;
             answering.spawn(http::serve_clients(listener, app))
         }
-        // Answers are small: held back for the acknowledgement of the one before, a hand-over would
-        // take 40 ms.
+        // Responses are small. With Nagle's algorithm, each would wait for the previous one's ACK,
+        // and a lock handoff would take 40 ms.
         None => {
             let listener = listener.tap_io(|socket| drop(socket.set_nodelay(true)));
             answering.spawn(http::serve_clients(listener, app))
@@ -346,7 +347,8 @@ fn note(written: std::io::Result<()>) {
     }
 }
 
-/// A directory that was used has a log; without it the node would begin anew, with old tokens.
+/// Checks that a previously used directory still has its log. Without it, the node would start from
+/// scratch and reissue old tokens.
 fn check_log(dir: &dyn Dir) -> std::io::Result<()> {
     let names = dir.list()?;
     let has = |fits: fn(&str) -> bool| names.iter().any(|name| fits(name));
@@ -358,9 +360,9 @@ fn check_log(dir: &dyn Dir) -> std::io::Result<()> {
     }
 }
 
-/// Serves until SIGINT or SIGTERM, or until the disk fails. SIGHUP reads the configuration anew.
+/// Serves until SIGINT or SIGTERM, or until the disk fails. SIGHUP reloads the configuration.
 ///
-/// It brings its own runtime, and must not be called within one.
+/// It creates its own runtime, so it must not be called from within one.
 pub fn run_until_signal(args: ServeArgs) -> Result<(), ServeError> {
     let ran = host::run(args.threads.map_or(1, usize::from), until_signal(args));
     ran.map_err(|error| ServeError::Failed(error.to_string()))?

@@ -45,12 +45,13 @@ struct Inner {
 }
 
 impl Api {
-    /// `endpoints` are `host:port` or `http://host:port`; `timeout` bounds each call (beyond its `wait_ms`).
+    /// Creates a pool for `endpoints`, each written `host:port` or `http://host:port`. `timeout`
+    /// limits each call, in addition to its `wait_ms`.
     pub fn new(endpoints: &[String], timeout: Duration) -> Result<Self, CallError> {
         Self::secured(endpoints, timeout, Security::default())
     }
 
-    /// The same with a bearer token, TLS, or both.
+    /// Like [`Api::new`], with a bearer token, TLS, or both.
     pub fn secured(
         endpoints: &[String],
         timeout: Duration,
@@ -74,7 +75,7 @@ impl Api {
         })
     }
 
-    /// Bound of a call beyond its wait.
+    /// The timeout for a call, in addition to its `wait_ms`.
     pub(crate) fn timeout(&self) -> Duration {
         self.inner.timeout
     }
@@ -83,12 +84,12 @@ impl Api {
         self.inner.routes.lock()
     }
 
-    /// What it shows and whom it trusts.
+    /// The bearer token and TLS settings.
     pub fn security(&self) -> &Security {
         &self.inner.security
     }
 
-    /// `GET /v1/map`, kept until a node tells of a newer version.
+    /// `GET /v1/map`: returns the bucket map, which is cached until a node reports a newer version.
     pub async fn map(&self) -> Outcome<BucketMap> {
         if let Some(map) = &self.routes().map {
             return Outcome::Ok(map.clone());
@@ -108,7 +109,8 @@ impl Api {
         read
     }
 
-    /// Looks who the nodes are where it is time, for all sessions together, in the background.
+    /// Refreshes the list of nodes in the background if that is due. All sessions share one
+    /// refresh.
     pub(crate) fn look_around(&self) {
         if self.routes().must_look() {
             let api = self.clone();
@@ -125,12 +127,14 @@ impl Api {
         self.routes().map.as_ref()?.group_of(name)
     }
 
-    /// Who answers for a session's lock: a grant may have moved away from the session's own group.
+    /// The group that serves a session's lock. A grant may have moved away from the session's own
+    /// group.
     fn group_for(&self, name: &str, session: &str) -> Option<u32> {
         self.group_of(name).or_else(|| group_of_session(session))
     }
 
-    /// `POST /v1/sessions`. `lock` names a lock that the session is for (it chooses the group).
+    /// `POST /v1/sessions`: opens a session. `lock` names a lock that it will be used for, which
+    /// selects the group.
     pub async fn create_session(
         &self,
         ttl_ms: u64,
@@ -141,8 +145,8 @@ impl Api {
         if let Some(lock) = lock {
             body["lock"] = json!(lock);
         }
-        // With the map the request goes to the group's leader; without, to whom the present node
-        // names.
+        // With the map, the request goes straight to the group's leader. Without it, the current
+        // node redirects it.
         let group = match lock {
             Some(lock) => self.map().await.ok().and_then(|map| map.group_of(lock)),
             None => Some(0),
@@ -169,7 +173,8 @@ impl Api {
         .await
     }
 
-    /// `DELETE /v1/sessions/{id}`: ends it and frees its locks; the value is how many.
+    /// `DELETE /v1/sessions/{id}`: ends the session, and returns the number of locks that this
+    /// freed.
     pub async fn close(&self, session: &str) -> Outcome<u64> {
         let done: Outcome<Value> = self
             .call(
@@ -196,8 +201,8 @@ impl Api {
             .await
     }
 
-    /// `POST /v1/locks/{name}:release`; the value is the re-entrant count that remains. A definite
-    /// `not_held` means that this session does not hold the token (any more).
+    /// `POST /v1/locks/{name}:release`: releases a grant, and returns the remaining re-entrant
+    /// count. A definite `not_held` means that this session does not hold the lock with this token.
     pub async fn release(
         &self,
         name: &str,
@@ -216,8 +221,8 @@ impl Api {
         done.map(|value| value["remaining"].as_u64().unwrap_or(0) as u32)
     }
 
-    /// `POST /v1/locks/{name}:withdraw`: undoes the acquire with this request id, whatever became
-    /// of it; sent again or on its way still, it is refused (`withdrawn`).
+    /// `POST /v1/locks/{name}:withdraw`: undoes the acquire with this request id, whether it is
+    /// queued or granted. If that acquire arrives later or is resent, it fails with `withdrawn`.
     pub async fn withdraw(&self, name: &str, session: &str, request_id: u64) -> Outcome<Undone> {
         let body = json!({ "session": session, "request_id": request_id });
         let group = self.group_for(name, session);
@@ -227,7 +232,7 @@ impl Api {
         done.map(|done| done.was)
     }
 
-    /// `POST /v1/locks/{name}:check`: is this token still the current one?
+    /// `POST /v1/locks/{name}:check`: returns whether this token is still current.
     pub async fn check(&self, name: &str, token: u64) -> Outcome<bool> {
         let body = Some(json!({ "token": token }));
         let group = self.group_of(name);
@@ -243,8 +248,9 @@ impl Api {
         self.on_lock(Method::GET, name, "", None, 0, group).await
     }
 
-    /// `POST /v1/admin/break`: takes a lock from its holders, or from the one with this token; the
-    /// value is from how many. `by` is told in the events. It takes an administrator's token.
+    /// `POST /v1/admin/break`: revokes a lock from all its holders, or from the one with this
+    /// token, and returns the number of grants revoked. `by` appears in the events. Requires an
+    /// administrator's token.
     pub async fn break_lock(&self, name: &str, token: Option<u64>, by: &str) -> Outcome<u64> {
         let mut body = json!({ "lock": name, "by": by });
         if let Some(token) = token {
@@ -253,7 +259,8 @@ impl Api {
         self.broken(body, self.group_of(name)).await
     }
 
-    /// The same of a session; the value is how many locks it held.
+    /// Like [`Api::break_lock`], but ends a whole session. Returns the number of locks that it
+    /// held.
     pub async fn break_session(&self, session: &str, by: &str) -> Outcome<u64> {
         let body = json!({ "session": session, "by": by });
         self.broken(body, group_of_session(session)).await
@@ -319,7 +326,7 @@ impl Api {
         }
     }
 
-    /// One request to one node. `Err`: it did nothing and named the leader.
+    /// Sends one request to one node. `Err` means that the node did nothing and named this leader.
     async fn once<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -378,8 +385,8 @@ impl Api {
     fn transport<T>(&self, error: &reqwest::Error, group: Option<u32>) -> Outcome<T> {
         self.routes().failed(group);
         let why = explain(error);
-        // No handshake, no request; what came back where there was none to be made may be
-        // anybody's.
+        // Only a failed connect proves that the request was not sent. A reply that looks like a TLS
+        // mismatch could have come from anything.
         let unsent = error.is_connect();
         if tls_hint(&why).is_some() {
             let error = CallError::local("tls", why, Retry::OtherNode);
@@ -394,12 +401,12 @@ impl Api {
         Outcome::Unknown(CallError::local("transport", why, Retry::SameRequest))
     }
 
-    /// Turns to the next node, for groups whose leader is not known.
+    /// Switches to the next node for groups whose leader is not known.
     pub fn next_node(&self) {
         self.routes().failed(None);
     }
 
-    /// The leader of a session's group is not known any more: the next request tries another node.
+    /// Forgets the leader of a session's group, so that the next request tries another node.
     pub(crate) fn forget_leader(&self, session: &str) {
         self.routes().failed(group_of_session(session));
     }
@@ -428,7 +435,8 @@ pub(crate) fn acquire_body(session: &str, options: &AcquireOptions) -> Value {
     body
 }
 
-/// A lock's path. With `.` or `..` as a part the URL would be that of another lock.
+/// The URL path for a lock. A `.` or `..` component is rejected, because the URL would then name
+/// another lock.
 fn path_of(name: &str, verb: &str) -> Result<String, CallError> {
     if name.split('/').any(|part| matches!(part, "." | "..")) {
         let why = "lock name: must not have . or .. as a part";
@@ -445,7 +453,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b'/');
 
-/// Percent-encodes a lock's name for a path or a query; `/` stays.
+/// Percent-encodes a lock's name for a path or a query, leaving `/` unchanged.
 pub fn percent_encode(name: &str) -> String {
     utf8_percent_encode(name, ESCAPED).to_string()
 }

@@ -17,9 +17,10 @@ use crate::session::LiveSession;
 use crate::sessions::Sessions;
 use crate::types::{AcquireOptions, Mode};
 
-/// Sessions opened for one lock before giving up.
+/// How many sessions one acquire may try before it gives up.
 const SESSIONS: u32 = 3;
-/// No clock reaches the end of a longer wait; a node refuses it.
+/// A cap on waits that keeps the clock arithmetic from overflowing. A node rejects such a wait
+/// anyway.
 const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// A client of one cluster. Cheap to clone.
@@ -53,16 +54,18 @@ impl Client {
         })
     }
 
-    /// Takes a lock, waiting at most `wait` (zero: try only; a node takes 5 minutes at most). If
-    /// this is dropped or fails before it is known what became of the request, it is withdrawn
-    /// in the background: it leaves the queue, or gives the lock back.
+    /// Acquires a lock, waiting at most `wait`. A zero wait only tries, and a node allows at most 5
+    /// minutes.
+    ///
+    /// If this future is dropped or fails while the outcome is unknown, the request is withdrawn in
+    /// the background. It then leaves the queue, or its grant is released.
     pub async fn lock(&self, name: &str, mode: Mode, wait: Duration) -> Result<Guard, CallError> {
         self.take(name, mode, None, wait).await
     }
 
-    /// [`Client::lock`], re-entrant: while this client holds the lock under this owner's name (128
-    /// bytes at most), the owner gets it again at once, in the same mode and with the same
-    /// fence. Others get it after as many releases.
+    /// A re-entrant [`Client::lock`]. While this client holds the lock as `owner` (at most 128
+    /// bytes), the same owner gets it again immediately, with the same mode and fencing token. The
+    /// lock is free after as many releases as acquires.
     pub async fn lock_as(
         &self,
         owner: &str,
@@ -83,7 +86,7 @@ impl Client {
         let until = clock::now().after(wait.min(FOREVER));
         let give_up = until.after(2 * self.inner.options.timeout);
         let (mut sessions, mut pause) = (0, Pause::default());
-        // An owner enters again by the session that it holds the lock with.
+        // A re-entrant acquire must use the session that already holds the lock.
         let mut guests =
             owner.map_or_else(Vec::new, |_| self.inner.sessions.guests(self.api(), name));
         loop {
@@ -118,7 +121,7 @@ impl Client {
                 Err(failed) => failed,
             };
             asked.decided = failed.decided;
-            // The lock has moved. The session is as good as it was for its other ones.
+            // The lock has moved to another group. The session is still valid for its other locks.
             if failed.error.code == "wrong_group" {
                 if give_up.left().is_zero() {
                     return Err(failed.error);
@@ -138,8 +141,8 @@ impl Client {
         self.inner.request.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The session for a lock. Where no node serves, all are asked once, and again until the time
-    /// is over.
+    /// Returns the session for a lock. If nodes fail, it tries each once, and keeps retrying until
+    /// `until`.
     async fn session_until(
         &self,
         name: &str,
@@ -159,7 +162,7 @@ impl Client {
                 Err(error) => error,
             };
             nodes = nodes.saturating_sub(1);
-            // That does not mend itself.
+            // A TLS error will not go away by retrying.
             let vain = error.code == "tls" || until.left().is_zero();
             let over = (nodes == 0 || !elsewhere(&error)) && vain;
             if !worth_waiting(&error) || over {
@@ -171,8 +174,8 @@ impl Client {
         }
     }
 
-    /// Closes all sessions, which frees their locks at once. Where no leader answers within the
-    /// timeout, they end with their TTL.
+    /// Closes all sessions, which frees their locks immediately. If no leader responds within the
+    /// timeout, the sessions expire with their TTL.
     pub async fn close(&self) {
         let limit = self.inner.options.timeout;
         let sessions = self.inner.sessions.drain();
@@ -182,21 +185,22 @@ impl Client {
         join_all(closing).await;
     }
 
-    /// The single calls underneath.
+    /// The underlying API, for single calls.
     pub fn api(&self) -> &Api {
         &self.inner.api
     }
 }
 
-/// A lock held. Dropping it releases in the background; [`Guard::release`] waits for the answer. A
-/// process that ends at once has no background: there the lock is free after the TTL.
+/// A held lock. Dropping the guard releases it in the background, while [`Guard::release`] waits
+/// for the response. If the process exits right after the drop, the lock stays held until its TTL
+/// expires.
 #[derive(Debug)]
 pub struct Guard {
     client: Client,
     session: Arc<LiveSession>,
     name: String,
     token: u64,
-    /// One release, however often it is sent.
+    /// The request id of the release, which makes retries idempotent.
     release_id: u64,
     done: bool,
 }
@@ -207,24 +211,25 @@ impl Guard {
         self.token
     }
 
-    /// May the holder still act? Ask before every write; false for good once the deadline has
-    /// passed.
+    /// Whether the holder may still act. Check this before every write. Once the deadline has
+    /// passed, it stays false.
     pub fn is_valid(&self) -> bool {
         self.session.is_valid() && !self.is_broken()
     }
 
-    /// Did an administrator take the lock? Told at once where the node can be reached.
+    /// Whether an administrator has revoked the lock. This is updated immediately if the node is
+    /// reachable.
     pub fn is_broken(&self) -> bool {
         self.session.grants.is_broken(self.token)
     }
 
-    /// The local deadline: last answered keepalive's send time + TTL − margin, as far as the
-    /// system's clock is right.
+    /// The local deadline: the send time of the last acknowledged keepalive, plus the TTL, minus a
+    /// margin. The result is only as accurate as the system's clock.
     pub fn deadline(&self) -> Instant {
         Instant::now() + self.session.deadline().left()
     }
 
-    /// Resolves when the lock must be taken for lost.
+    /// Resolves when the lock must be considered lost.
     pub async fn lost(&self) {
         tokio::select! {
             () = self.session.lost() => {}
@@ -232,8 +237,9 @@ impl Guard {
         }
     }
 
-    /// Gives the lock back, asking until it is answered or the session is lost. `Ok(false)`: it was
-    /// not held any more. If this is dropped before, it goes on in the background.
+    /// Releases the lock, retrying until there is a response or the session is lost. `Ok(false)`
+    /// means that it was no longer held. If this future is dropped, the release continues in the
+    /// background.
     pub async fn release(mut self) -> Result<bool, CallError> {
         let id = self.release_id;
         let released = release(&self.client, &self.name, &self.session, self.token, id).await;
@@ -242,9 +248,9 @@ impl Guard {
     }
 }
 
-/// One acquire: it is sent again under the same request id while nobody answers it. Until it is
-/// decided it may be in the queue, or granted to a session that lives on; dropped before, it is
-/// withdrawn in the background.
+/// One acquire, which is resent with the same request id until there is a response. Until it is
+/// decided, it may be queued or granted to a live session, so dropping it withdraws it in the
+/// background.
 struct Asked {
     client: Client,
     session: Arc<LiveSession>,
@@ -256,19 +262,20 @@ struct Asked {
     decided: bool,
 }
 
-/// Why it was not granted.
+/// Why an acquire was not granted.
 struct Failed {
     error: CallError,
-    /// Nor will it be.
+    /// Whether it is certain that the acquire will never be granted.
     decided: bool,
 }
 
 impl Asked {
-    /// Asks until the lock is had, `until` has passed or, where an answer was lost or the lock
-    /// moves, `give_up` has.
+    /// Retries until the lock is granted or `until` has passed. If a response was lost or the lock
+    /// is moving, it continues until `give_up`.
     async fn run(&self, give_up: Moment) -> Result<u64, Failed> {
         let mut pause = Pause::default();
-        // Nothing that a node refuses later says that the request of a lost answer did nothing.
+        // Once a response is lost, a later rejection does not prove that the earlier request had no
+        // effect.
         let mut unknown = false;
         let session = &self.session;
         loop {
@@ -284,7 +291,7 @@ impl Asked {
             let mut epochs = session.epochs();
             let answer = tokio::select! {
                 answer = api.acquire(&self.name, &session.info.session, &options) => answer,
-                // The leader that was asked may never answer; the wait goes on under the next one.
+                // The old leader may never respond, so resume the wait with the new one.
                 Ok(()) = epochs.changed() => {
                     unknown = true;
                     continue;
@@ -293,7 +300,8 @@ impl Asked {
             };
             let error = match answer {
                 Outcome::Ok(grant) if session.is_valid() => return Ok(grant.token),
-                // Whoever stood still until the lease was over does not have it.
+                // The grant is useless if the lease expired in the meantime, for example during a
+                // pause.
                 Outcome::Ok(_) => return Err(lost()),
                 Outcome::DefiniteFail(error) => error,
                 Outcome::Unknown(error) => {
@@ -328,7 +336,7 @@ impl Drop for Asked {
     }
 }
 
-/// Pauses between attempts: longer every time, not below what the node advises.
+/// Exponential backoff between attempts. A delay is never shorter than the node advises.
 struct Pause(Duration);
 
 impl Default for Pause {
@@ -338,7 +346,7 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Ends at `last` at the latest.
+    /// Sleeps before the next attempt, but not beyond `last`.
     async fn after(&mut self, error: &CallError, last: Option<Moment>) {
         let advised = Duration::from_millis(error.retry_after_ms.unwrap_or(0).into());
         let wake = clock::now().after(jitter(self.0).max(advised));
@@ -347,7 +355,7 @@ impl Pause {
     }
 }
 
-/// Was it no refusal of the request itself?
+/// Whether the error is about the node or the cluster, rather than a rejection of the request.
 fn elsewhere(error: &CallError) -> bool {
     matches!(error.retry, Retry::OtherNode | Retry::SameRequest)
         || matches!(
@@ -356,13 +364,13 @@ fn elsewhere(error: &CallError) -> bool {
         )
 }
 
-/// May the same be done a little later?
+/// Whether the same request may succeed a little later.
 fn worth_waiting(error: &CallError) -> bool {
     let full = ["queue_full", "rate_limited", "too_many_sessions"];
     elsewhere(error) || full.contains(&error.code.as_str())
 }
 
-/// Does it say what became of an acquire, whatever was sent of it before?
+/// Whether the error decides the acquire, even if the outcome of an earlier attempt is unknown.
 fn is_verdict(error: &CallError) -> bool {
     let of_the_lock = [
         "busy",
@@ -397,8 +405,8 @@ async fn release(
         let asked = api.release(name, &session.info.session, token, Some(request_id));
         let error = match asked.await {
             Outcome::Ok(_) => return Ok(true),
-            // Nobody else gives this grant back: the answer was lost, and is not remembered any
-            // more.
+            // Only we release this grant. So if an earlier response was lost, that attempt
+            // succeeded and the server has since forgotten it.
             Outcome::DefiniteFail(error) if matches!(&*error.code, "not_held" | "wrong_group") => {
                 return Ok(unknown);
             }
@@ -416,7 +424,7 @@ async fn release(
     }
 }
 
-/// Undoes an acquire, asking until it is answered or the session is lost.
+/// Withdraws an acquire, retrying until there is a response or the session is lost.
 async fn withdraw(client: &Client, name: &str, session: &LiveSession, request_id: u64) {
     let mut pause = Pause::default();
     while session.is_valid() {

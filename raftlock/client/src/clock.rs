@@ -11,26 +11,26 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// How often the clock is looked at. So much is lost when it is set back: less than the margin of
-/// leases from 1 s on.
+/// How often the clock is read. At most this much time is lost if it is set back, which is within
+/// the margin of a lease of 1 s or more.
 const LOOK: Duration = Duration::from_millis(50);
-/// The same while tokio's timers are of no use: they take every time that they have seen for past
-/// until the clock has caught up.
+/// How often the clock is read while tokio's timers are unusable. Until the clock catches up, they
+/// treat every time that it has already reached as past.
 const TICK: Duration = Duration::from_millis(5);
 
 static CLOCK: Mutex<Clock> = Mutex::new(Clock::new());
-/// Whoever sleeps looks at the clock again.
+/// Wakes all sleepers after a clock jump, so that they read the clock again.
 static LEAPT: Notify = Notify::const_new();
 static WATCHED: LazyLock<()> = LazyLock::new(watch);
 
 #[derive(Debug)]
 struct Clock {
     latest: Duration,
-    /// How far it is ahead of what the system's clock shows.
+    /// How far this clock is ahead of the system's.
     ahead: Duration,
-    /// The most that the system's clock has shown.
+    /// The highest reading of the system's clock so far.
     highest: Duration,
-    /// It has not caught up with that yet.
+    /// Whether the system's clock is currently below `highest`.
     behind: bool,
 }
 
@@ -44,14 +44,14 @@ impl Clock {
         }
     }
 
-    /// The time where the system's clock shows this. A leap forward is always believed: it may be
-    /// time that nobody looked at.
+    /// Converts a reading of the system's clock to this clock's time. A forward jump is always
+    /// accepted, because the time may really have passed between readings.
     fn read(&mut self, shown: Duration) -> Duration {
         let now = shown + self.ahead;
         self.ahead += self.latest.saturating_sub(now);
         self.latest = self.latest.max(now);
         self.highest = self.highest.max(shown);
-        // Timers count milliseconds.
+        // Allow for the timers' resolution of one millisecond.
         self.behind = shown + Duration::from_millis(1) < self.highest;
         self.latest
     }
@@ -78,19 +78,19 @@ impl Moment {
         Moment(self.0.saturating_add(duration))
     }
 
-    /// How long until then; zero once it is past.
+    /// The time remaining until this moment, or zero if it has passed.
     pub(crate) fn left(self) -> Duration {
         self.0.saturating_sub(now().0)
     }
 }
 
-/// Now.
+/// The current time.
 pub(crate) fn now() -> Moment {
     LazyLock::force(&WATCHED);
     look().0
 }
 
-/// The time, and whether tokio's timers are of no use.
+/// Returns the time, and whether tokio's timers are currently unusable.
 fn look() -> (Moment, bool) {
     let mut clock = CLOCK.lock();
     let now = clock.read(shown());
@@ -99,7 +99,7 @@ fn look() -> (Moment, bool) {
 
 pub(crate) async fn sleep_until(at: Moment) {
     loop {
-        // Made first: whatever happens to the clock after it was read wakes this.
+        // Subscribe before reading the clock, so that no jump after the reading is missed.
         let leapt = LEAPT.notified();
         let left = at.left();
         if left.is_zero() {
@@ -117,7 +117,7 @@ pub(crate) async fn sleep(duration: Duration) {
     sleep_until(now().after(duration)).await;
 }
 
-/// What comes of it within so long.
+/// Runs the future, and returns `None` if it takes longer than `limit`.
 pub(crate) async fn timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     tokio::select! {
         biased;
@@ -126,7 +126,7 @@ pub(crate) async fn timeout<F: Future>(limit: Duration, future: F) -> Option<F::
     }
 }
 
-/// Looks at the clock from now on.
+/// Starts the thread that watches for clock jumps.
 fn watch() {
     let thread = std::thread::Builder::new().name("raftlock-clock".to_owned());
     let started = thread.spawn(|| {
@@ -134,7 +134,8 @@ fn watch() {
         loop {
             std::thread::sleep(if behind { TICK } else { LOOK });
             let (now, still) = look();
-            // Its timers do not know of a leap either: they stand while the machine sleeps.
+            // tokio's timers also miss forward jumps, because they stop while the machine is
+            // suspended.
             if behind || still || now > last.after(2 * LOOK) {
                 LEAPT.notify_waiters();
             }
@@ -150,8 +151,8 @@ fn watch() {
 mod tests {
     use super::*;
 
-    /// What it says where the system's clock shows these, seconds, and when its timers are of no
-    /// use.
+    /// Feeds these system readings in seconds to a clock. Returns its times, and whether the timers
+    /// are unusable at each.
     fn seen<const N: usize>(shown: [u64; N]) -> [(u64, bool); N] {
         let mut clock = Clock::new();
         shown.map(|s| (clock.read(Duration::from_secs(s)).as_secs(), clock.behind))

@@ -13,11 +13,11 @@ use crate::error::{CallError, Retry};
 use crate::secure::Security;
 use crate::trouble::{explain, tls_hint};
 
-/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain
-/// buffer lies under it.
+/// The WebSocket library zeroes this buffer before every read, and large buffers on many streams
+/// would flush the CPU cache. There is an ordinary buffer underneath.
 const READ_BUFFER: usize = 512;
 
-/// Either kind of connection.
+/// A TCP or TLS connection.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 

@@ -3,20 +3,20 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-/// What the server advises.
+/// The server's advice on retrying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Retry {
-    /// Do not repeat it.
+    /// Do not retry.
     #[default]
     No,
-    /// The same again after a while.
+    /// Retry after a delay.
     Later,
-    /// The same at another node.
+    /// Retry at another node.
     OtherNode,
     /// Open a new session first.
     NewSession,
-    /// The same request id again.
+    /// Retry with the same request id.
     SameRequest,
 }
 
@@ -24,32 +24,32 @@ pub enum Retry {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct CallError {
-    /// The server's word (`busy`, `wait_timeout`, `session_unknown`, …), or `connect`, `timeout`,
-    /// `transport`, `protocol`, `tls` (this client and the node do not agree on TLS, or it
-    /// does not trust its certificate).
+    /// The server's error code, such as `busy`, `wait_timeout` or `session_unknown`, or one of the
+    /// client's own: `connect`, `timeout`, `transport`, `protocol` or `tls`. `tls` means that the
+    /// client and the node disagree about TLS, or that the certificate is not trusted.
     pub code: String,
-    /// A sentence.
+    /// A human-readable description.
     pub message: String,
     /// What to do next.
     pub retry: Retry,
-    /// Suggested pause, ms.
+    /// The suggested delay before a retry, in milliseconds.
     pub retry_after_ms: Option<u32>,
-    /// The current epoch, where the server named it.
+    /// The current epoch, if the server reported it.
     pub epoch: Option<u64>,
-    /// Base URL of the leader, where the server named it.
+    /// The leader's base URL, if the server reported it.
     pub leader: Option<Box<str>>,
-    /// Version of the bucket map, where it was refused by it.
+    /// The version of the bucket map, if the map caused the rejection.
     pub map: Option<u64>,
-    /// Who has the lock that was not had.
+    /// Who holds the lock, if that is why the acquire failed.
     pub taken: Option<Box<Taken>>,
 }
 
-/// A lock that was not had, when that was answered.
+/// The state of a lock at the time when an acquire of it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Taken {
     /// Its first holder, as in [`LockInfo::holders`](crate::LockInfo).
     pub holder: Option<Value>,
-    /// How many waited for it.
+    /// The number of waiters in its queue.
     pub ahead: u64,
 }
 
@@ -71,16 +71,16 @@ impl CallError {
 /// How a call ended.
 #[derive(Debug, Clone)]
 pub enum Outcome<T> {
-    /// Done.
+    /// The call succeeded.
     Ok(T),
-    /// Surely nothing happened, nor ever will.
+    /// The call had no effect, and never will.
     DefiniteFail(CallError),
-    /// It may have happened, or may still happen.
+    /// The call may have taken effect, or may still do so.
     Unknown(CallError),
 }
 
 impl<T> Outcome<T> {
-    /// The value, or the error whatever its kind.
+    /// Converts to a `Result`, merging definite and unknown failures.
     pub fn result(self) -> Result<T, CallError> {
         match self {
             Outcome::Ok(value) => Ok(value),
@@ -88,7 +88,7 @@ impl<T> Outcome<T> {
         }
     }
 
-    /// The value, if it was done.
+    /// The value, if the call succeeded.
     pub fn ok(self) -> Option<T> {
         self.result().ok()
     }
@@ -102,7 +102,7 @@ impl<T> Outcome<T> {
     }
 }
 
-/// An error as the server writes it.
+/// An error in the server's JSON format.
 #[derive(Debug, Deserialize)]
 pub(crate) struct WireError {
     pub(crate) code: String,
@@ -119,7 +119,8 @@ pub(crate) struct WireError {
 }
 
 impl WireError {
-    /// Definite only if the server says that nothing happened.
+    /// Converts to an outcome, which is definite only if the server says that the request had no
+    /// effect.
     pub(crate) fn outcome<T>(self) -> Outcome<T> {
         let definite = self.effect == "none";
         let holder = self.holder;

@@ -59,7 +59,7 @@ mod stream;
 mod trouble;
 mod types;
 
-/// A request of [`Security::http`]'s client.
+/// A request built with the client that [`Security::http`] returns.
 pub use reqwest::RequestBuilder;
 
 pub use self::api::{Api, percent_encode};

@@ -17,16 +17,17 @@ use crate::pause::jitter;
 use crate::routes::group_of_session;
 use crate::stream::{Event, Stream};
 
-/// Pause before the stream is opened again; longer every time.
+/// The initial delay before reconnecting the stream. It doubles after each failure.
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Token → lock, and how many guards have it.
+    /// For each token, the lock's name and the number of guards that hold it.
     held: HashMap<u64, (String, u32)>,
-    /// The same by lock.
+    /// The same grants, sorted by lock name.
     names: BTreeSet<(String, u64)>,
-    /// Taken by an administrator. The news may be faster than the grant's own answer.
+    /// The tokens that an administrator has revoked. The notice may arrive before the grant's
+    /// response.
     broken: HashSet<u64>,
 }
 
@@ -35,9 +36,10 @@ struct Known {
 pub(crate) struct Grants {
     known: Mutex<Known>,
     changed: watch::Sender<()>,
-    /// The present attachment of the stream, 0 while there is none.
+    /// The number of the stream's current attachment, or 0 while it is disconnected.
     attached: AtomicU64,
-    /// A break may have been missed: the node is asked which grants stand.
+    /// Signals that a revocation may have been missed, so the grants must be checked with the
+    /// node.
     look: Notify,
 }
 
@@ -55,13 +57,13 @@ impl Grants {
         self.known.lock()
     }
 
-    /// To be given to [`Grants::hold`] with what was asked for after it.
+    /// The current attachment. Read it before an acquire, and pass it to [`Grants::hold`].
     pub(crate) fn attachment(&self) -> u64 {
         self.attached.load(Ordering::SeqCst)
     }
 
-    /// A grant was had. Where the stream was not there all the time since `attachment`, it may be
-    /// broken already.
+    /// Records a grant. If the stream was not connected throughout since `attachment`, the grant
+    /// may already be revoked, so this triggers a check.
     pub(crate) fn hold(&self, token: u64, name: &str, attachment: u64) {
         let mut known = self.known();
         let (_, guards) = known
@@ -76,7 +78,7 @@ impl Grants {
         }
     }
 
-    /// One guard less has it.
+    /// Records that one guard of this grant is gone.
     pub(crate) fn forget(&self, token: u64) {
         let mut known = self.known();
         if let Some((name, guards)) = known.held.get_mut(&token) {
@@ -100,7 +102,7 @@ impl Grants {
         self.known().broken.contains(&token)
     }
 
-    /// Resolves when it is.
+    /// Resolves when this grant is revoked.
     pub(crate) async fn broken(&self, token: u64) {
         let mut changed = self.changed.subscribe();
         while !self.is_broken(token) {
@@ -115,7 +117,7 @@ impl Grants {
         self.changed.send_replace(());
     }
 
-    /// Asks which of them stand.
+    /// Checks with the node which grants are still current.
     async fn look(&self, api: &Api) {
         let held: Vec<(u64, String)> = {
             let known = self.known();
@@ -132,9 +134,9 @@ impl Grants {
     }
 }
 
-/// Listens to the leader of the session's group, whichever it is, until the session has ended or
-/// this is dropped. Keepalives do not go this way: without a stream a session lives on, and only
-/// hears later of what was broken.
+/// Listens to the current leader of the session's group, until the session ends or this future is
+/// dropped. Keepalives do not use the stream. Without it the session stays alive, and only learns
+/// of revocations later.
 pub(crate) async fn listen(
     api: Api,
     session: String,
@@ -184,7 +186,8 @@ async fn attach(api: &Api, session: &str) -> Option<Attached> {
     None
 }
 
-/// True once the session has ended, false where another node must be listened to.
+/// Handles the stream's events. Returns true if the session has ended, and false if it must
+/// reconnect to another node.
 async fn follow(
     events: &mut mpsc::UnboundedReceiver<Event>,
     api: &Api,
@@ -204,7 +207,7 @@ async fn follow(
                 Some(_) => {}
             },
             () = grants.look.notified() => {
-                // Beside the events: the next may be a break.
+                // Check in a separate task, so that a revocation event is not delayed.
                 let (grants, api) = (Arc::clone(grants), api.clone());
                 tokio::spawn(async move { grants.look(&api).await });
             }

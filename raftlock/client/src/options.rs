@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::secure::Security;
 
-/// How a client behaves.
+/// The settings of a client.
 #[derive(Debug, Clone)]
 pub struct ClientOptions {
-    /// TTL asked for.
+    /// The session TTL to request.
     pub ttl: Duration,
-    /// Bound of each call beyond its wait.
+    /// The timeout for each call, in addition to its wait for the lock.
     pub timeout: Duration,
-    /// How this client is called in the server's lists.
+    /// The client's name in the server's listings.
     pub label: String,
-    /// What it shows and whom it trusts.
+    /// The bearer token and TLS settings.
     pub security: Security,
 }
 

@@ -4,12 +4,12 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-/// Between half and the whole of `base`.
+/// A random duration between half of `base` and `base`.
 pub(crate) fn jitter(base: Duration) -> Duration {
     base.mul_f64(rand::random_range(0.5..1.0))
 }
 
-/// Goes behind the tasks that are ready. `yield_now` asks the system for news besides.
+/// Yields to the tasks that are ready. Unlike `yield_now`, it does not also poll for I/O.
 pub(crate) async fn let_others_run() {
     let mut went = false;
     poll_fn(|cx| {

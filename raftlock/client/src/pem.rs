@@ -30,7 +30,7 @@ fn unreadable(path: &Path, error: pem::Error) -> io::Error {
     }
 }
 
-/// The certificates of a file; at least one.
+/// Reads the certificates in a file, which must have at least one.
 pub fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let text = std::fs::read(path).map_err(|error| bad(path, error))?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
@@ -41,7 +41,7 @@ pub fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     }
 }
 
-/// The private key of a file.
+/// Reads the private key in a file.
 pub fn key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
         pem::Error::NoItemsFound => bad(path, "holds no private key in PEM"),
@@ -49,7 +49,7 @@ pub fn key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     })
 }
 
-/// The authorities of a file, and no others.
+/// Builds a trust store with only the certificate authorities in a file.
 pub fn authorities(path: &Path) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for cert in certificates(path)? {

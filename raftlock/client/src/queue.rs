@@ -11,9 +11,9 @@ use crate::stream::{Event, Stream};
 use crate::types::{AcquireOptions, Grant};
 
 impl Api {
-    /// As [`Api::acquire`], over a stream of its own, since only a stream tells that a request is
-    /// in the queue: `queued` is called then with the number of those ahead. Like every single
-    /// call it repeats nothing; a node that names the leader did nothing.
+    /// Like [`Api::acquire`], but calls `queued` with the number of waiters ahead if the request is
+    /// queued. It opens its own stream, because only a stream reports that. Like every single call,
+    /// it retries only if a node did nothing and named the leader.
     pub async fn acquire_queued(
         &self,
         name: &str,
@@ -73,7 +73,7 @@ impl Api {
         }
     }
 
-    /// The outcome, or nothing where the leader is to be asked instead.
+    /// Returns the outcome, or `None` if the request should be redirected to the leader.
     fn next_step(&self, outcome: Outcome<Grant>, group: Option<u32>) -> Option<Outcome<Grant>> {
         match &outcome {
             Outcome::DefiniteFail(error) => {

@@ -9,43 +9,44 @@ use serde::Deserialize;
 
 use crate::clock::{self, Moment};
 
-/// Buckets of the name space; a name's bucket is CRC-32 of its bytes modulo this.
+/// The number of buckets. A lock's bucket is the CRC-32 of its name modulo this.
 const BUCKETS: usize = 4096;
 
-/// `GET /v1/map`, cached until a node tells of a newer version.
+/// The response to `GET /v1/map`, which is cached until a node reports a newer version.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct BucketMap {
-    /// Rises with every change.
+    /// The version, which increases with every change.
     pub version: u64,
     /// Group of each bucket.
     pub groups: Vec<u32>,
-    /// Where the cluster's nodes serve clients, as far as the one that answered knows.
+    /// The client URLs of the cluster's nodes, as far as the responding node knows them.
     #[serde(default)]
     pub nodes: Vec<String>,
 }
 
 impl BucketMap {
-    /// The group that keeps `name`.
+    /// The group that stores the lock `name`.
     pub fn group_of(&self, name: &str) -> Option<u32> {
         let bucket = crc32fast::hash(name.as_bytes()) as usize % BUCKETS;
         self.groups.get(bucket).copied()
     }
 }
 
-/// The group in a session's id: its first byte.
+/// Extracts the group from a session id, whose first byte it is.
 pub(crate) fn group_of_session(session: &str) -> Option<u32> {
     u32::from_str_radix(session.get(..2)?, 16).ok()
 }
 
-/// How often a client with a session looks who the nodes are, and after each change of a leader:
-/// they may all be replaced while it lives.
+/// How often a client with a session refreshes its list of nodes. It also does so after a leader
+/// change, because all nodes may be replaced during its lifetime.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// Where requests go: to the known leader of their group, else to the present node.
+/// Routes a request to the known leader of its group, or else to the current node.
 #[derive(Debug)]
 pub(crate) struct Routes {
     nodes: Vec<String>,
-    /// So many of them, the first ones, were given: they stay.
+    /// The number of nodes at the start of the list that the user configured. They are never
+    /// removed.
     given: usize,
     next_look: Moment,
     current: usize,
@@ -66,7 +67,7 @@ impl Routes {
         }
     }
 
-    /// Is it time to look who the nodes are? True once for all who ask.
+    /// Whether a refresh of the node list is due. It returns true to only one caller.
     pub(crate) fn must_look(&mut self) -> bool {
         let due = self.next_look.left().is_zero();
         if due {
@@ -75,12 +76,12 @@ impl Routes {
         due
     }
 
-    /// It is time at the next occasion.
+    /// Makes a refresh of the node list due immediately.
     pub(crate) fn look_again(&mut self) {
         self.next_look = clock::now();
     }
 
-    /// These are the cluster's nodes now.
+    /// Replaces the discovered nodes with the cluster's current members.
     pub(crate) fn learn(&mut self, members: Vec<String>) {
         let before = std::mem::take(&mut self.nodes);
         self.nodes = before[..self.given].to_vec();
@@ -109,22 +110,22 @@ impl Routes {
         &self.nodes[leader.unwrap_or(self.current) % self.nodes.len()]
     }
 
-    /// The node did not serve a request of this group: its leader is not known any more, and the
-    /// next node is tried.
+    /// Records that a request for this group failed. Its leader is forgotten, and the next node is
+    /// tried.
     pub(crate) fn failed(&mut self, group: Option<u32>) {
         let at = group.and_then(|group| self.leaders.remove(&group));
         self.current = (at.unwrap_or(self.current) + 1) % self.nodes.len();
     }
 
-    /// A node told which version of the map it goes by: an older copy is read anew before the next
-    /// use.
+    /// Records the map version that a node uses. An older cached map is discarded, and fetched
+    /// again on next use.
     pub(crate) fn told_of_map(&mut self, version: u64) {
         if self.map.as_ref().is_some_and(|map| map.version < version) {
             self.map = None;
         }
     }
 
-    /// A node named the leader of this group.
+    /// Records the leader that a node named for this group.
     pub(crate) fn led_by(&mut self, group: Option<u32>, leader: String) {
         let at = self.nodes.iter().position(|node| *node == leader);
         let at = at.unwrap_or_else(|| {

@@ -11,13 +11,13 @@ use rustls::{ClientConfig, RootCertStore};
 use crate::error::{CallError, Retry};
 use crate::pem;
 
-/// How a client proves who it is and knows the nodes.
+/// How a client authenticates itself and verifies the nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Security {
     /// Bearer token of the namespace.
     pub token: Option<String>,
-    /// Authority that signed the nodes' certificates, PEM. With one, endpoints without a scheme
-    /// are `https`.
+    /// The PEM file of the authority that signed the nodes' certificates. If it is set, endpoints
+    /// without a scheme use `https`.
     pub ca: Option<PathBuf>,
 }
 
@@ -26,7 +26,7 @@ fn refused(what: impl ToString) -> CallError {
 }
 
 impl Security {
-    /// The TLS side: no authority is trusted but the given one.
+    /// Builds the TLS configuration, which trusts only the configured authority.
     pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, CallError> {
         let roots = self.ca.as_deref().map(pem::authorities).transpose();
         let roots = roots.map_err(refused)?.unwrap_or_else(RootCertStore::empty);
@@ -50,7 +50,7 @@ impl Security {
         Ok(Some(value))
     }
 
-    /// An HTTP client that shows the token, follows no redirect and repeats nothing.
+    /// Builds an HTTP client that sends the token, and neither follows redirects nor retries.
     pub fn http(&self, timeout: Option<Duration>) -> Result<reqwest::Client, CallError> {
         let mut headers = HeaderMap::new();
         if let Some(value) = self.header()? {
@@ -69,10 +69,10 @@ impl Security {
         builder.build().map_err(refused)
     }
 
-    /// An endpoint as a base URL.
+    /// Converts an endpoint to a base URL.
     ///
     /// # Errors
-    /// `config`, where it is none of `host:port`, `http://host:port` and `https://host:port`.
+    /// `config`, unless the endpoint is `host:port`, `http://host:port` or `https://host:port`.
     pub fn base_url(&self, endpoint: &str) -> Result<String, CallError> {
         let url = self.url_of(endpoint);
         match is_base(&url) {
@@ -83,7 +83,7 @@ impl Security {
         }
     }
 
-    /// The same of one that a node named, which may say what it likes.
+    /// Like `base_url` without validation, for an endpoint that a node reported.
     pub(crate) fn url_of(&self, endpoint: &str) -> String {
         let endpoint = endpoint.trim_end_matches('/');
         match (endpoint.contains("://"), &self.ca) {
@@ -94,7 +94,7 @@ impl Security {
     }
 }
 
-/// Whether it is scheme, host and port, and nothing else.
+/// Whether the URL has only a scheme, a host and a port.
 fn is_base(url: &str) -> bool {
     let whole = reqwest::Url::parse(url).is_ok_and(|url| {
         matches!(url.scheme(), "http" | "https")

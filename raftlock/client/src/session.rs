@@ -19,28 +19,29 @@ use crate::types::SessionInfo;
 
 const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Part of the TTL given away for clock drift and scheduling: 5 %, at least 10 ms.
+/// The part of the TTL that is given up to allow for clock drift and scheduling: 5%, but at least
+/// 10 ms.
 pub(crate) fn margin(ttl: Duration) -> Duration {
     (ttl / 20).max(Duration::from_millis(10)).min(ttl / 2)
 }
 
-/// A live session. Its deadline only moves when a keepalive was answered.
+/// A live session. Its deadline advances only when a keepalive is acknowledged.
 #[derive(Debug)]
 pub(crate) struct LiveSession {
     pub(crate) info: SessionInfo,
     deadline: watch::Receiver<Moment>,
-    /// The epoch that the last answer named.
+    /// The epoch in the latest response.
     epoch: watch::Receiver<u64>,
     ended: watch::Sender<bool>,
     upkeep: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) grants: Arc<Grants>,
-    /// Where it is kept alive, and where what is dropped is given back: guards are dropped
-    /// anywhere.
+    /// The runtime for keepalives and background releases. It is stored because guards may be
+    /// dropped on any thread.
     pub(crate) runtime: Handle,
 }
 
 impl LiveSession {
-    /// Opens a session and keeps it alive every third of its TTL.
+    /// Opens a session, and sends a keepalive every third of its TTL.
     pub(crate) async fn open(
         api: &Api,
         ttl: Duration,
@@ -83,7 +84,7 @@ impl LiveSession {
         !*self.ended.borrow() && clock::now() < *self.deadline.borrow()
     }
 
-    /// When it will be lost unless a keepalive is answered first.
+    /// When the session will be lost, unless a keepalive is acknowledged first.
     pub(crate) fn deadline(&self) -> Moment {
         *self.deadline.borrow()
     }
@@ -101,7 +102,8 @@ impl LiveSession {
                 () = sleep_until(until) => {}
                 _ = ended.changed() => {}
                 changed = deadline.changed() => if changed.is_err() {
-                    // The upkeep is over: what is left is the last deadline, unless it ended because the session had.
+                    // The keepalive task has ended. Wait for the last deadline, unless the session
+                    // has ended too.
                     tokio::select! {
                         () = sleep_until(until) => {}
                         _ = ended.changed() => {}
@@ -112,14 +114,14 @@ impl LiveSession {
         }
     }
 
-    /// A place from which to see that another leader serves it.
+    /// Returns a receiver that changes when another leader takes over the session.
     pub(crate) fn epochs(&self) -> watch::Receiver<u64> {
         let mut epochs = self.epoch.clone();
         epochs.mark_unchanged();
         epochs
     }
 
-    /// Stops the upkeep and closes the session; asks again where nobody answers, at most so long.
+    /// Stops the background tasks and closes the session, retrying for at most `limit`.
     pub(crate) async fn close(&self, api: &Api, limit: Duration) {
         self.stop();
         let closing = async {
@@ -170,11 +172,11 @@ async fn keep_alive(
             return;
         }
         let sent = clock::now();
-        // A hung call must not outlive the deadline: the next attempt goes elsewhere.
+        // A hung call must not use up the remaining lease. The next attempt goes to another node.
         let outcome = timeout(ttl / 3, api.keepalive(&session)).await;
         match outcome {
-            // Who asked after the deadline was told that it is lost, and must not hear otherwise
-            // later.
+            // After the deadline, callers may have been told that the session is lost, so it must
+            // stay lost.
             Some(Outcome::Ok(_)) if clock::now() >= *deadline.borrow() => {
                 let _ = ended.send_replace(true);
                 return;

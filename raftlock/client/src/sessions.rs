@@ -14,11 +14,11 @@ use crate::error::{CallError, Retry};
 use crate::options::ClientOptions;
 use crate::session::LiveSession;
 
-/// Namespace and group.
+/// A namespace and a group.
 type Key = (String, u32);
 type Opened = Result<Arc<LiveSession>, CallError>;
-/// One opens a session and all that need it wait for the outcome: a group that does not answer
-/// keeps nobody from the others.
+/// A session that is being opened, which all its users await together. A group that does not
+/// respond therefore does not block the other groups.
 type Opening = Shared<BoxFuture<'static, Opened>>;
 
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Sessions {
         self.known.lock()
     }
 
-    /// The session for a lock.
+    /// Returns the session for a lock, opening it if necessary.
     pub(crate) async fn of(&self, api: &Api, options: &ClientOptions, name: &str) -> Opened {
         let group = match api.group_of(name) {
             Some(group) => group,
@@ -71,7 +71,8 @@ impl Sessions {
         opened
     }
 
-    /// Those that hold a lock though they are not of its group: it has moved since.
+    /// The sessions of other groups that hold this lock, because it has moved since they acquired
+    /// it.
     pub(crate) fn guests(&self, api: &Api, name: &str) -> Vec<Arc<LiveSession>> {
         let (group, known) = (api.group_of(name), self.known());
         let others = known
@@ -89,7 +90,7 @@ impl Sessions {
         self.known().live.retain(|_, known| !same(known));
     }
 
-    /// All of them; none is known afterwards.
+    /// Removes and returns all sessions.
     pub(crate) fn drain(&self) -> Vec<Arc<LiveSession>> {
         let known = std::mem::take(&mut *self.known());
         let opened = known.opening.into_values();
@@ -98,8 +99,7 @@ impl Sessions {
     }
 }
 
-/// In a task of its own, so that a session that was opened is known though nobody waits for it any
-/// more.
+/// Opens the session in a separate task, so that it can still be found if every waiter gives up.
 fn open(api: &Api, options: &ClientOptions, name: &str) -> Opening {
     let (api, options, name) = (api.clone(), options.clone(), name.to_owned());
     let opening =
@@ -119,7 +119,7 @@ fn unmapped() -> CallError {
     CallError::local("protocol", why, Retry::No)
 }
 
-/// What stands before the first `/` of a lock's name; a session is of one namespace.
+/// The part of a lock's name before the first `/`. Each session belongs to one namespace.
 fn namespace_of(name: &str) -> &str {
     name.split_once('/').map_or("default", |(first, _)| first)
 }

@@ -26,19 +26,19 @@ use crate::secure::Security;
 use crate::types::{AcquireOptions, Alive, Grant, Mode, SessionInfo, Undone};
 use crate::{clock, dial};
 
-/// What a stream says without being asked.
+/// A notification that a node pushes on a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The acquire with this number (see [`Stream::acquire_numbered`]) is in the queue.
     Queued { call: u64, ahead: u64 },
-    /// A session ended with these grants; where the reason is `lock_broken`, it lost these and
-    /// lives on.
+    /// A session ended, and lost these grants. If the reason is `lock_broken`, it lost the grants
+    /// but is still alive.
     Lost {
         session: String,
         reason: String,
         locks: Vec<(String, u64)>,
     },
-    /// The node no longer leads; what was on the way is unknown.
+    /// The node is no longer the leader, and the outcome of open calls is unknown.
     Deposed,
 }
 
@@ -79,17 +79,17 @@ struct Line {
     deposed: bool,
 }
 
-/// A node ends a stream whose message is longer.
+/// The maximum message size. A node closes a stream that sends a longer one.
 const MESSAGE_LIMIT: usize = 256 << 10;
 
-/// Requests sent together at most.
+/// The most requests that are sent in one batch.
 const GATHER: usize = 256;
 
 type Pending = HashMap<u64, oneshot::Sender<Line>>;
 
 struct Inner {
     out: mpsc::UnboundedSender<String>,
-    /// None once the stream has ended.
+    /// The open calls, or `None` once the stream has ended.
     pending: Mutex<Option<Pending>>,
     next: AtomicU64,
     task: OnceLock<JoinHandle<()>>,
@@ -121,7 +121,7 @@ impl Stream {
         Self::connect_secured(base, &Security::default()).await
     }
 
-    /// The same with a bearer token, TLS, or both.
+    /// Like [`Stream::connect`], with a bearer token, TLS, or both.
     pub async fn connect_secured(
         base: &str,
         security: &Security,
@@ -162,7 +162,7 @@ impl Stream {
         rx
     }
 
-    /// A number for [`Stream::acquire_numbered`].
+    /// Allocates a call number for [`Stream::acquire_numbered`].
     pub fn number(&self) -> u64 {
         self.inner.next.fetch_add(1, Ordering::Relaxed)
     }
@@ -172,7 +172,7 @@ impl Stream {
     }
 
     async fn numbered(&self, id: u64, fields: &str) -> Outcome<Line> {
-        // The id and what stands around it are shorter.
+        // 64 bytes are enough for the id and the surrounding JSON.
         if fields.len() + 64 > MESSAGE_LIMIT {
             let why = "the request is longer than a message may be, 256 KiB";
             return Outcome::DefiniteFail(CallError::local("too_large", why, Retry::No));
@@ -180,7 +180,7 @@ impl Stream {
         outcome(self.send(id, fields).await.ok())
     }
 
-    /// Opens a session in the group of `lock`; its end is told as [`Event::Lost`].
+    /// Opens a session in the group of `lock`. Its end is reported as [`Event::Lost`].
     pub async fn create_session(
         &self,
         ttl_ms: u64,
@@ -201,7 +201,7 @@ impl Stream {
         })
     }
 
-    /// Prolongs a session from the moment this was called.
+    /// Extends a session's lease from the moment of this call.
     pub async fn keepalive(&self, session: &str) -> Outcome<Alive> {
         let line = self
             .call(&format!(r#""op":"keepalive","session":"{session}""#))
@@ -212,7 +212,8 @@ impl Stream {
         })
     }
 
-    /// The same, and this stream is told of the session's end and of its broken grants.
+    /// Like a keepalive, but also subscribes this stream to the session's end and to its revoked
+    /// grants.
     pub async fn attach(&self, session: &str) -> Outcome<Alive> {
         let line = self
             .call(&format!(r#""op":"attach","session":"{session}""#))
@@ -223,7 +224,7 @@ impl Stream {
         })
     }
 
-    /// Takes a lock.
+    /// Acquires a lock.
     pub async fn acquire(
         &self,
         name: &str,
@@ -234,8 +235,8 @@ impl Stream {
             .await
     }
 
-    /// Takes a lock under a number from [`Stream::number`], by which [`Event::Queued`] can be told
-    /// apart.
+    /// Acquires a lock using a call number from [`Stream::number`], which identifies its
+    /// [`Event::Queued`].
     pub async fn acquire_numbered(
         &self,
         number: u64,
@@ -251,7 +252,7 @@ impl Stream {
         })
     }
 
-    /// Gives a lock back; the value is the re-entrant count that remains.
+    /// Releases a lock, and returns the remaining re-entrant count.
     pub async fn release(
         &self,
         name: &str,
@@ -279,7 +280,7 @@ impl Stream {
         line.map(|line| line.was.unwrap_or(Undone::Unknown))
     }
 
-    /// Closes a session; the value is how many locks it freed.
+    /// Closes a session, and returns the number of locks that this freed.
     pub async fn close(&self, session: &str) -> Outcome<u64> {
         let line = self
             .call(&format!(r#""op":"close","session":"{session}""#))
@@ -287,7 +288,7 @@ impl Stream {
         line.map(|line| line.released.as_u64().unwrap_or(0))
     }
 
-    /// Is the lock held, and how many wait? A linearizable read.
+    /// Returns whether the lock is held, and the number of waiters. This is a linearizable read.
     pub async fn show(&self, name: &str) -> Outcome<(bool, u64)> {
         let line = self
             .call(&format!(r#""op":"show","lock":{}"#, Value::from(name)))
@@ -295,7 +296,7 @@ impl Stream {
         line.map(|line| (line.held, line.waiters))
     }
 
-    /// Is this token still the current one?
+    /// Returns whether this token is still current.
     pub async fn check(&self, name: &str, token: u64) -> Outcome<bool> {
         let line = self
             .call(&format!(
@@ -307,8 +308,8 @@ impl Stream {
     }
 }
 
-/// Reads and writes in one task: whatever comes wakes both halves of a socket, and two tasks would
-/// wake two threads.
+/// Reads and writes in one task. Any socket event wakes both halves, so two tasks would wake two
+/// threads.
 async fn talk(
     socket: WebSocketStream<Box<dyn dial::Io>>,
     weak: Weak<Inner>,
@@ -335,12 +336,12 @@ async fn talk(
         drop(events);
     };
     let write = async {
-        // Closed with this, so that lines do not pile up.
+        // Move the receiver in, so that it is closed when writing ends and lines do not pile up.
         let mut lines = lines;
         let mut batch = Vec::new();
         while lines.recv_many(&mut batch, GATHER).await > 0 {
-            // Whoever else was woken by the same answers asks now, and goes along: one send for
-            // all.
+            // Let the other callers that the same responses woke add their requests, so that one
+            // send covers all.
             if batch.len() < heard.swap(0, Ordering::Relaxed) {
                 let_others_run().await;
                 let room = GATHER - batch.len();
@@ -356,7 +357,8 @@ async fn talk(
     tokio::join!(read, write);
 }
 
-/// The inside of an acquire's object; written by hand, since there are tens of thousands a second.
+/// Formats the fields of an acquire's JSON object. This is done by hand, because it runs tens of
+/// thousands of times per second.
 fn acquire_fields(name: &str, session: &str, options: &AcquireOptions) -> String {
     let mut fields = format!(
         r#""op":"acquire","lock":{},"session":"{session}""#,
@@ -384,7 +386,7 @@ fn acquire_fields(name: &str, session: &str, options: &AcquireOptions) -> String
     fields
 }
 
-/// As few messages as hold these lines, none longer than a node takes.
+/// Packs the lines into as few messages as the size limit allows.
 fn messages(lines: impl Iterator<Item = String>) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for line in lines {
@@ -478,7 +480,7 @@ mod tests {
         let fields = acquire_fields("a", "00ff", &AcquireOptions::default());
         let asked: Value = serde_json::from_str(&format!("{{{fields}}}")).unwrap();
         let body = acquire_body("00ff", &AcquireOptions::default());
-        // Left out: 0 is what the server takes for it.
+        // The stream omits `wait_ms`, which the server defaults to 0.
         assert_eq!(
             (asked.get("wait_ms"), &body["wait_ms"]),
             (None, &Value::from(0))

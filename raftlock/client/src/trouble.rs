@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-/// An error with its causes, each once: by itself it does not say why nobody was reached.
+/// Formats an error with its distinct causes. The outer error alone does not say why a connection
+/// failed.
 pub fn explain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -21,17 +22,17 @@ pub fn explain(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// What may be wrong, if an error's text is about TLS.
+/// Suggests a cause if an error's text is about TLS.
 pub(crate) fn tls_hint(text: &str) -> Option<&'static str> {
     const WHOSE: &str = "is --ca the authority that signed the node's certificate?";
     const HINTS: [(&str, &str); 7] = [
-        // A node with a certificate, asked without TLS: the bytes of its alert are no HTTP.
+        // A plain request to a TLS node gets a TLS alert, which is not valid HTTP.
         (
             "invalid HTTP version",
             "it is not HTTP: does the node want TLS? then name the authority of its certificate, --ca",
         ),
         ("UnknownIssuer", WHOSE),
-        // Another authority of the same name.
+        // The certificate was signed by a different authority with the same name.
         ("BadSignature", WHOSE),
         (
             "NotValidForName",

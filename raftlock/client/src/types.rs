@@ -6,25 +6,25 @@ use serde_json::Value;
 /// How many may hold a lock together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Mode {
-    /// One.
+    /// One holder.
     #[default]
     Exclusive,
-    /// Readers.
+    /// Any number of readers.
     Shared,
-    /// So many.
+    /// Up to this many holders.
     Semaphore(u32),
 }
 
-/// A session as opened.
+/// A newly opened session.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct SessionInfo {
-    /// Its id.
+    /// The session's id.
     pub session: String,
-    /// Granted TTL, ms.
+    /// The granted TTL, in milliseconds.
     pub ttl_ms: u64,
     /// Epoch of the leader that answered.
     pub epoch: u64,
-    /// The group that keeps it; locks of other groups need another session.
+    /// The group that stores the session. Locks in other groups need another session.
     #[serde(default)]
     pub group: u32,
     /// Version of the bucket map by which the node chose the group.
@@ -32,21 +32,22 @@ pub struct SessionInfo {
     pub map: u64,
 }
 
-/// A keepalive's answer.
+/// The response to a keepalive.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Alive {
-    /// TTL from the moment the keepalive was *sent* (at the latest), ms.
+    /// The TTL in milliseconds. The session lasts at least this long from when the keepalive was
+    /// *sent*.
     pub ttl_ms: u64,
     /// Epoch of the leader that answered.
     pub epoch: u64,
 }
 
-/// A lock held.
+/// A granted lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct Grant {
     /// The fencing token, to be sent with every write.
     pub token: u64,
-    /// Re-entrant count.
+    /// The re-entrant count, which is how often the owner holds the lock.
     #[serde(default)]
     pub count: u32,
 }
@@ -54,81 +55,83 @@ pub struct Grant {
 /// What an acquire asks for.
 #[derive(Debug, Clone, Default)]
 pub struct AcquireOptions {
-    /// The mode.
+    /// Whether the lock is exclusive, shared or a semaphore.
     pub mode: Mode,
-    /// 0: try only.
+    /// How long to wait, in milliseconds. With 0, the acquire only tries.
     pub wait_ms: u64,
-    /// Opt-in re-entrancy.
+    /// The owner's name. Setting it makes the lock re-entrant.
     pub owner: Option<String>,
-    /// Unique within the session (below 2^63); the same id again gets the same answer.
+    /// An id below 2^63 that is unique within the session. A repeated id gets the same response.
     pub request_id: Option<u64>,
-    /// Refuse if the leader changed since.
+    /// If set, the acquire is rejected if the leader has changed since this epoch.
     pub epoch: Option<u64>,
 }
 
-/// What a withdrawal found.
+/// The state in which a withdrawal found its acquire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Undone {
     /// The acquire was in the queue.
     Waiting,
-    /// It was granted; the grant is given back.
+    /// The acquire had been granted, and the grant is now released.
     Held,
-    /// Nothing of it was there.
+    /// The server had no trace of the acquire.
     Unknown,
 }
 
 /// A lock as `GET /v1/locks/{name}` shows it.
 #[derive(Debug, Clone, Deserialize, serde::Serialize)]
 pub struct LockInfo {
-    /// Its name.
+    /// The lock's name.
     pub name: String,
-    /// The group that keeps it.
+    /// The group that stores the lock.
     pub group: u32,
-    /// Is it held?
+    /// Whether the lock is held.
     pub held: bool,
-    /// Grants: `client`, `owner`, `session`, `token`, `mode`, `count`, `held_for_ms`; not more
-    /// than the node shows.
+    /// The grants, each with `client`, `owner`, `session`, `token`, `mode`, `count` and
+    /// `held_for_ms`. The node may truncate the list.
     pub holders: Vec<Value>,
-    /// How many there are.
+    /// The total number of holders.
     pub holder_count: u64,
-    /// Clients in the queue.
+    /// The number of clients in the queue.
     pub waiters: u64,
-    /// Kept back after a failed holder.
+    /// Whether the lock is in its lock-delay after a holder failed.
     pub delayed: bool,
 }
 
 /// The replicas of a cluster as `GET /v1/members` shows them.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, serde::Serialize)]
 pub struct Members {
-    /// Each of them.
+    /// All replicas.
     pub members: Vec<Member>,
-    /// Has every group exactly these?
+    /// Whether every group has exactly these members.
     pub settled: bool,
-    /// The lowest number that a new replica may have.
+    /// The lowest id that a new replica may have.
     pub next: u64,
 }
 
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, serde::Serialize)]
 pub struct Member {
-    /// Its number.
+    /// The replica's id.
     pub node: u64,
-    /// Where the others reach it, `host:port`.
+    /// The address at which other replicas reach it, as `host:port`.
     pub peer: String,
-    /// Where clients reach it; empty if the node that answered has not met it.
+    /// The URL at which clients reach it. Empty if the responding node has not been in contact
+    /// with it.
     pub url: String,
-    /// `voter`, `joining` (it gets the log, or votes in some groups) or `leaving`.
+    /// `voter`, `leaving` or `joining`. A joining replica receives the log, and may vote in some
+    /// groups.
     pub state: String,
 }
 
-/// How the buckets are dealt out, as `GET /v1/buckets` shows it.
+/// The distribution of buckets, as `GET /v1/buckets` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, serde::Serialize)]
 pub struct Buckets {
     /// Version of the bucket map.
     pub version: u64,
-    /// How many each group keeps, by its number.
+    /// The number of buckets in each group, by group number.
     pub kept: Vec<u32>,
-    /// How many are on their way or wait for it.
+    /// The number of buckets that are moving or waiting to move.
     pub moving: u32,
 }

@@ -74,7 +74,7 @@ pub async fn snapshot(args: SnapshotArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whole or not at all, and for its owner's eyes: it names sessions and locks.
+/// Writes the file atomically and readable only by its owner, because it names sessions and locks.
 fn keep(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path
         .parent()
@@ -87,7 +87,7 @@ fn keep(path: &Path, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the directory.
+/// Creates a replica's data directory from a backup.
 pub fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let (file, data) = (args.file.display(), args.data.display());
     let bytes = std::fs::read(&args.file).with_context(|| format!("cannot read {file}"))?;

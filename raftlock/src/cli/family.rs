@@ -5,18 +5,18 @@ use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long processes may take to die: one in the kernel's hands does not hear.
+/// How long processes may take to die. One in uninterruptible sleep does not react to signals.
 const DYING: Duration = Duration::from_secs(5);
 
-/// From now on descendants whose parent has ended are this process's children, so that none gets
-/// lost.
+/// Makes this process a subreaper, so that orphaned descendants become its children and can be
+/// found.
 pub fn adopt_orphans() {
     let on: libc::c_ulong = 1;
-    // SAFETY: it takes a flag and touches no memory.
+    // SAFETY: the call takes a flag and touches no memory.
     unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, on) };
 }
 
-/// To be called in a child before it becomes another program: it dies with its parent.
+/// Makes a child die with its parent. Call this between fork and exec.
 pub fn die_with(parent: u32) -> io::Result<()> {
     let signal = libc::SIGKILL as libc::c_ulong;
     // SAFETY: both touch no memory, and may be called between fork and exec.
@@ -30,17 +30,16 @@ pub fn die_with(parent: u32) -> io::Result<()> {
     }
 }
 
-/// Sends a signal to a process; one that has ended does not mind.
+/// Sends a signal to a process. It is not an error if the process has exited.
 pub fn signal(pid: u32, signal: i32) {
     // SAFETY: it touches no memory.
     unsafe { libc::kill(pid.cast_signed(), signal) };
 }
 
-/// Buries the children that were adopted; the one that is awaited is left to who awaits it.
+/// Reaps the adopted children that have exited, except `awaited`, which its own waiter reaps.
 pub fn bury_orphans(awaited: u32) {
     loop {
-        // SAFETY: `info` is a valid place for what the call says; with WNOWAIT nothing is taken
-        // from anybody.
+        // SAFETY: `info` is valid for the call to write. With WNOWAIT, no child is reaped.
         let found = unsafe {
             let mut info: libc::siginfo_t = std::mem::zeroed();
             let how = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
@@ -52,12 +51,12 @@ pub fn bury_orphans(awaited: u32) {
         if found <= 0 || found.cast_unsigned() == awaited {
             return;
         }
-        // SAFETY: the status is not asked for.
+        // SAFETY: a null status pointer is allowed.
         unsafe { libc::waitpid(found, std::ptr::null_mut(), libc::WNOHANG) };
     }
 }
 
-/// Kills all descendants, those too that are born meanwhile.
+/// Kills all descendants, including those that are forked in the meantime.
 pub fn kill_all() {
     let until = Instant::now() + DYING;
     while Instant::now() < until {
@@ -72,7 +71,7 @@ pub fn kill_all() {
     }
 }
 
-/// Descendants that live.
+/// The pids of all living descendants.
 fn descendants() -> Vec<u32> {
     let mut children: HashMap<u32, Vec<u32>> = HashMap::new();
     let processes = procfs::process::all_processes().into_iter().flatten();

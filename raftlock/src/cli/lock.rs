@@ -48,17 +48,17 @@ The exit code is the command's, or 128 plus the signal that killed it, except:
   126  the command could not be executed
   127  the command was not found";
 
-/// Exit code where the lock was not had: another had it, or it may be had later.
+/// The exit code if the lock was not acquired, but may be later.
 const NOT_HELD: u8 = 75;
-/// Exit code where it was refused for what was asked.
+/// The exit code if the request itself was rejected.
 const REFUSED: u8 = 78;
-/// Exit code where it was lost and the command was killed.
+/// The exit code if the lock was lost and the command was killed.
 const LOST: u8 = 76;
-/// Exit codes of shells for a command that cannot be run, and for one that there is not.
+/// The shell's exit codes for a command that cannot be executed, and for one that is not found.
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
-/// Runs it; see [`EXIT_CODES`].
+/// Runs the command under the lock. See [`EXIT_CODES`] for the result.
 pub async fn run(args: LockArgs) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let options = ClientOptions {
@@ -130,14 +130,14 @@ fn start(args: &LockArgs, fence: u64) -> std::io::Result<Child> {
         .env("RAFTLOCK_NAME", &args.name)
         .kill_on_drop(true);
     let parent = std::process::id();
-    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a
-    // thread could hold.
+    // SAFETY: between fork and exec, this makes two system calls and touches no memory that another
+    // thread could have locked.
     unsafe { command.pre_exec(move || family::die_with(parent)) };
     command.spawn()
 }
 
-/// Waits for the command's end; nothing if the lock was lost before, and then nothing of it runs
-/// any more.
+/// Waits for the command to exit. If the lock is lost first, kills all its processes and returns
+/// `None`.
 async fn watch(
     mut child: Child,
     guard: &Guard,
@@ -152,7 +152,8 @@ async fn watch(
         tokio::select! {
             status = child.wait() => return status.map(Some),
             () = guard.lost() => {
-                // At the local deadline the lock may be another's at once: no time for a friendly signal.
+                // At the local deadline another client may get the lock at once, so there is no
+                // time for SIGTERM.
                 family::kill_all();
                 let _ = child.wait().await;
                 return Ok(None);
@@ -172,7 +173,7 @@ fn code_of(status: ExitStatus) -> u8 {
     status.code().or_else(signalled).unwrap_or(1) as u8
 }
 
-/// The signals that would end this program, and leave the lock behind until its TTL.
+/// The signals that would otherwise end this program and leave the lock held until its TTL expires.
 struct Signals([(i32, Signal); 6]);
 
 impl Signals {

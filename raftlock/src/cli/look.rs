@@ -87,7 +87,8 @@ pub async fn status(args: StatusArgs) -> anyhow::Result<ExitCode> {
     .await
 }
 
-/// Asks all nodes. One that does not answer is named, and makes the exit code [`NODE_DOWN`].
+/// Queries all nodes. A node that does not respond is reported, and sets the exit code to
+/// [`NODE_DOWN`].
 async fn all_nodes(
     at: &Endpoints,
     path: &str,
@@ -115,7 +116,7 @@ async fn all_nodes(
     Ok(code)
 }
 
-/// `1 voter, 2 leaving, 3 voter, 4 joining; a change is under way`
+/// Formats the members like `1 voter, 2 leaving, 3 voter, 4 joining; a change is under way`.
 fn in_a_line(members: &Members) -> String {
     let each = members.members.iter();
     let each: Vec<String> = each
@@ -157,7 +158,7 @@ fn print_status(endpoint: &str, status: &Value) {
     }
 }
 
-/// Prints locks as JSON, one a line.
+/// Prints locks as JSON, one per line.
 pub async fn locks(args: LocksArgs) -> anyhow::Result<ExitCode> {
     for name in &args.names {
         let lock = args.at.read(async |api| api.show(name).await).await?;
@@ -179,7 +180,7 @@ pub async fn locks(args: LocksArgs) -> anyhow::Result<ExitCode> {
     .await
 }
 
-/// Breaks a lock or a session.
+/// Revokes a lock or ends a session.
 pub async fn break_it(args: BreakArgs) -> anyhow::Result<ExitCode> {
     let what = args.session.as_ref().or(args.name.as_ref());
     let what = what.context("say a lock's name or --session")?;
@@ -207,7 +208,7 @@ pub async fn break_it(args: BreakArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// `POST` to an administrator's path of one node.
+/// Sends a `POST` to an admin endpoint of one node.
 pub async fn admin(args: NodeArgs, verb: &str) -> anyhow::Result<()> {
     let security = args.secure.security();
     let url = format!("{}/v1/admin/{verb}", security.base_url(&args.node)?);
@@ -223,7 +224,7 @@ pub async fn admin(args: NodeArgs, verb: &str) -> anyhow::Result<()> {
     }
 }
 
-/// What a node answers; its refusals are errors.
+/// Sends a request, and returns the response's JSON. An error response becomes an error.
 async fn answer(request: RequestBuilder) -> anyhow::Result<Value> {
     let why = |error| anyhow::anyhow!(explain(&error));
     let value: Value = match request.send().await {

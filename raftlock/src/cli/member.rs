@@ -96,7 +96,7 @@ pub async fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
         Ok(agreed) => agreed,
         Err(error) => return told(Err(error), print),
     };
-    // Those that were named may be among those that go.
+    // Prefer the members that stay, because the given endpoints may be among those that leave.
     let stay = agreed
         .members
         .into_iter()

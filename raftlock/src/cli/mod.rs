@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use raftlock_client::{Api, CallError, Outcome, Security};
 
-/// Exit code where a node did not answer.
+/// The exit code if a node did not respond.
 pub const NODE_DOWN: u8 = 69;
 
-/// Was nobody reached who could have done it? Then another node may.
+/// Whether no node that could serve the request was reached, so that another node may succeed.
 fn nobody(error: &CallError) -> bool {
     const WORDS: [&str; 7] = [
         "connect",
@@ -34,7 +34,7 @@ fn nobody(error: &CallError) -> bool {
     WORDS.contains(&error.code.as_str())
 }
 
-/// Shows an answer, or why there is none.
+/// Prints a response or its error, and returns the exit code.
 fn told<T>(said: Result<T, CallError>, show: impl FnOnce(&T)) -> anyhow::Result<ExitCode> {
     match said {
         Ok(value) => {
@@ -49,7 +49,7 @@ fn told<T>(said: Result<T, CallError>, show: impl FnOnce(&T)) -> anyhow::Result<
     }
 }
 
-/// How often it is looked how far the groups are.
+/// How often the progress of a change is polled.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// How long a command waits for a new leader.
@@ -97,13 +97,13 @@ impl Endpoints {
         Api::secured(&self.endpoints, Duration::from_secs(5), security)
     }
 
-    /// Asks every node, and goes on through an election: until it is over, the living name a leader
-    /// that is dead. What may have been done is not repeated.
+    /// Tries every node, and keeps retrying during an election, in which the live nodes still name
+    /// the dead leader. A request that may have taken effect is not repeated.
     async fn ask<T>(&self, call: impl AsyncFn(&Api) -> Outcome<T>) -> Result<T, CallError> {
         let (api, began) = (self.api()?, Instant::now());
         let mut untried = self.endpoints.len();
         loop {
-            // The call that did not reach its node turned to the next one.
+            // A call that fails to reach its node has already switched to the next one.
             let error = match call(&api).await {
                 Outcome::DefiniteFail(error) if nobody(&error) => error,
                 done => return done.result(),
@@ -118,7 +118,7 @@ impl Endpoints {
         }
     }
 
-    /// The same for what changes nothing, and so may be asked again where no answer came.
+    /// Like `ask` for a read-only call, which can also be repeated if its outcome is unknown.
     async fn read<T>(&self, call: impl AsyncFn(&Api) -> Outcome<T>) -> Result<T, CallError> {
         self.ask(async |api| match call(api).await {
             Outcome::Unknown(error) => Outcome::DefiniteFail(error),

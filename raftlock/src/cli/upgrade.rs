@@ -14,7 +14,7 @@ pub struct UpgradeArgs {
     at: Endpoints,
 }
 
-/// Raises the format, and prints it.
+/// Activates the newest format, and prints it.
 pub async fn run(args: UpgradeArgs) -> anyhow::Result<ExitCode> {
     let raised = args.at.ask(async |api| api.upgrade().await).await;
     told(raised, |format| println!("format {format} is in force"))

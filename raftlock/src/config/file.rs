@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::Namespace;
 
-/// Files of the certificate that clients see.
+/// The certificate files for client connections.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientTls {
@@ -21,11 +21,11 @@ pub struct ClientTls {
     pub key: PathBuf,
 }
 
-/// Files of the certificates by which replicas know each other.
+/// The certificate files with which replicas authenticate each other.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerTls {
-    /// This replica's certificate chain, PEM; it names the host of its peer address.
+    /// This replica's certificate chain in PEM format. It must name the host of its peer address.
     pub cert: PathBuf,
     /// Its private key, PEM.
     pub key: PathBuf,
@@ -33,7 +33,7 @@ pub struct PeerTls {
     pub ca: PathBuf,
 }
 
-/// The file. Every key is as the flag of that name.
+/// The contents of the configuration file. Each key means the same as the flag with that name.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConfigFile {
@@ -65,7 +65,7 @@ pub struct ConfigFile {
     pub(crate) namespaces: BTreeMap<String, Namespace>,
 }
 
-/// An address to listen on: a host's name is as good as its address.
+/// Resolves an address to listen on, which may use a host name or an IP address.
 pub fn resolve(text: &str) -> Result<SocketAddr, String> {
     if let Ok(addr) = text.parse() {
         return Ok(addr);
@@ -92,7 +92,7 @@ fn resolved<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SocketAddr>, D:
 }
 
 impl ConfigFile {
-    /// Reads it.
+    /// Reads the configuration file and the token files that it names.
     pub fn read(path: &Path) -> Result<Self, String> {
         let place = path.display();
         let text = read_text(path).map_err(|error| format!("{place}: {error}"))?;
@@ -124,7 +124,7 @@ fn read_text(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8 text"))
 }
 
-/// Where in a file, and what is wrong there.
+/// Formats a TOML error as its line, column and message.
 fn in_one_line(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start));
     let at = before.map_or_else(String::new, |before| {

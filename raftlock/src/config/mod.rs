@@ -11,74 +11,75 @@ use std::time::Duration;
 pub use self::file::{ClientTls, ConfigFile, PeerTls, resolve};
 pub use self::namespace::{Limits, Namespace, Safety};
 
-/// Shortest bearer token taken: a guessable one is no secret.
+/// The minimum length of a bearer token, so that it cannot be guessed.
 const TOKEN_MIN: usize = 16;
-/// An election waits for several; with a longer one a dead leader would be missed for minutes.
+/// The maximum heartbeat interval. An election waits for several, so a dead leader could otherwise
+/// go unnoticed for minutes.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
 
 /// A node's configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// This node's number, unique in the cluster, from 1.
+    /// This node's id, which is at least 1 and unique in the cluster.
     pub id: u64,
     /// Where clients connect.
     pub listen: SocketAddr,
     /// Directory of this node's state; created if missing.
     pub data: PathBuf,
-    /// Peer address of every replica, this one too; empty for a lone node. Once the members were
-    /// changed, only this node's own counts, and those of others where they have moved.
+    /// The peer address of every replica, including this one. Empty for a single node. After a
+    /// membership change, only this node's own address and those of replicas that have moved are
+    /// used.
     pub peers: BTreeMap<u64, String>,
-    /// With a new directory this node waits to be added to a cluster, and forms none.
+    /// If true, a node with a new directory waits to be added to a cluster instead of forming one.
     pub join: bool,
-    /// Name of the cluster; replicas of another name are refused.
+    /// The cluster's name. Replicas with a different name are rejected.
     pub cluster: String,
-    /// Base URL under which clients reach this node; made from `listen` if empty.
+    /// The base URL at which clients reach this node. If empty, it is derived from `listen`.
     pub client_url: String,
-    /// Heartbeat interval between replicas. An election begins 8 to 10 of them after the last one
-    /// heard.
+    /// The heartbeat interval between replicas. An election starts after 8 to 10 missed
+    /// heartbeats.
     pub heartbeat: Duration,
     /// Bytes of log after which a group takes a snapshot.
     pub snapshot_bytes: usize,
-    /// Groups that share the name space.
+    /// The number of Raft groups that share the locks.
     pub groups: u32,
     /// Shortest TTL granted.
     pub min_ttl: Duration,
     /// Longest TTL granted.
     pub max_ttl: Duration,
-    /// TTL of a session that names none.
+    /// The TTL of a session that requests none.
     pub default_ttl: Duration,
-    /// Lock-delay after a failed holder.
+    /// How long a lock is withheld from other clients after its holder has failed.
     pub lock_delay: Duration,
-    /// Waiters for one lock before more are refused.
+    /// The maximum number of waiters for one lock.
     pub max_waiters: u32,
-    /// Sessions of a namespace in one group before more are refused.
+    /// The maximum number of sessions per namespace in one group.
     pub max_sessions: u32,
-    /// A stream whose client has not read for so long is dropped.
+    /// A stream is closed if its client has not read for this long.
     pub slow_reader: Duration,
-    /// Connections of clients before more are refused; never more than the system's limit of open
-    /// files leaves room for.
+    /// The maximum number of client connections. The limit on open files may lower it.
     pub max_connections: u32,
-    /// A request whose first byte has come is all there so much later, or its connection is
+    /// The time from a request's first byte within which it must be complete, or its connection is
     /// closed.
     pub request_timeout: Duration,
     /// Longest wait for a lock.
     pub max_wait: Duration,
-    /// False loses acknowledged grants at a power cut.
+    /// Whether to sync the log. If false, a power cut can lose acknowledged grants.
     pub sync: bool,
-    /// The namespaces there are; if none is named, any may be used.
+    /// The configured namespaces. If there are none, any namespace may be used.
     pub namespaces: BTreeMap<String, Namespace>,
     /// Bearer tokens that may do everything.
     pub admin_tokens: Vec<String>,
-    /// Certificate that clients see.
+    /// The certificate for client connections.
     pub tls: Option<ClientTls>,
-    /// Certificates by which replicas know each other.
+    /// The certificates with which replicas authenticate each other.
     pub peer_tls: Option<PeerTls>,
-    /// Serve whoever reaches the ports, also beyond loopback.
+    /// Whether to serve anyone who can reach the ports, even on addresses other than loopback.
     pub trust_network: bool,
 }
 
 impl Config {
-    /// A lone node with defaults.
+    /// The default configuration for a single node.
     pub fn single(listen: SocketAddr, data: PathBuf) -> Self {
         Config {
             id: 1,
@@ -110,7 +111,7 @@ impl Config {
         }
     }
 
-    /// Does it make sense, and is nothing open to strangers by accident?
+    /// Validates the configuration, and checks that it does not expose the node by accident.
     pub fn check(&self) -> Result<(), String> {
         let count = self.peers.len();
         if self.id == 0 {
@@ -175,7 +176,7 @@ impl Config {
         self.check_exposure()
     }
 
-    /// May a running node take over what this other configuration says? Names what would need a
+    /// Checks that a running node can switch to `other`. The error names the settings that need a
     /// restart.
     pub(crate) fn check_reload(&self, other: &Config) -> Result<(), String> {
         let differs = [
@@ -216,7 +217,7 @@ impl Config {
         }
     }
 
-    /// Every replica needs a number and an address of its own.
+    /// Checks that every replica has a valid id and a distinct address.
     fn check_peers(&self) -> Result<(), String> {
         if self.peers.contains_key(&0) {
             return Err("peers: a replica's number must be 1 or above".to_owned());
@@ -257,7 +258,7 @@ impl Config {
         self.admin_tokens.iter().chain(named)
     }
 
-    /// Must clients show a bearer token?
+    /// Whether clients must send a bearer token.
     pub(crate) fn has_tokens(&self) -> bool {
         self.tokens().next().is_some()
     }
@@ -274,7 +275,8 @@ impl Config {
         }
     }
 
-    /// The limits of a namespace; `None` if namespaces are named and this is none of them.
+    /// The limits of a namespace. Returns `None` if namespaces are configured and this is not one
+    /// of them.
     pub fn limits(&self, namespace: &str) -> Option<Limits> {
         let own = self.own_limits();
         if self.namespaces.is_empty() {

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// What a wrong holder would cost.
+/// What it would cost if two clients held a lock at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Safety {
-    /// Work done twice: no fence is needed.
+    /// Only duplicated work, so no fencing is needed.
     #[default]
     Efficiency,
-    /// Wrong data: the resource must check the fencing token.
+    /// Corrupted data, so the resource must check the fencing token.
     Correctness,
 }
 
-/// A namespace as the configuration has it; what it leaves out is the node's own.
+/// A namespace's configuration. Omitted settings default to the node's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "snake_case")]
 pub struct Namespace {
@@ -26,21 +26,21 @@ pub struct Namespace {
     pub min_ttl_ms: Option<u64>,
     /// Longest session TTL granted, ms.
     pub max_ttl_ms: Option<u64>,
-    /// TTL of a session that names none, ms.
+    /// The TTL in milliseconds of a session that requests none.
     pub default_ttl_ms: Option<u64>,
-    /// How long a lock is kept back after its holder failed, ms.
+    /// How long a lock is withheld after its holder has failed, in milliseconds.
     pub lock_delay_ms: Option<u64>,
-    /// Waiters for one lock before more are refused.
+    /// The maximum number of waiters for one lock.
     pub max_waiters: Option<u32>,
-    /// Sessions in one group before more are refused.
+    /// The maximum number of sessions in one group.
     pub max_sessions: Option<u32>,
-    /// Operations a second that one node takes for it.
+    /// The maximum operations per second that each node accepts for this namespace.
     pub ops_per_s: Option<u32>,
     /// Its safety class.
     pub safety: Safety,
-    /// What its locks protect; a correctness namespace must say.
+    /// The resource that its locks protect. Required for a correctness namespace.
     pub fenced_resource: Option<String>,
-    /// How that resource checks the fencing token; a correctness namespace must say.
+    /// How that resource checks the fencing token. Required for a correctness namespace.
     pub check: Option<String>,
     /// Bearer tokens that may use it.
     pub tokens: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Is it complete?
+    /// Validates the namespace's name and required settings.
     pub(super) fn check(&self, name: &str) -> Result<(), String> {
         if name.is_empty() || name.contains('/') || name.len() > 128 {
             return Err(format!("namespace {name:?}: 1 to 128 bytes without /"));
@@ -69,30 +69,30 @@ impl Namespace {
     }
 }
 
-/// Longest TTL and lock-delay that make sense, ms: a day.
+/// The upper limit for a TTL or lock-delay in milliseconds, which is one day.
 const LONGEST: u64 = 24 * 3600 * 1000;
 
-/// A namespace's limits, complete.
+/// A namespace's limits, with the defaults filled in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Shortest TTL granted.
     pub min_ttl: Duration,
     /// Longest TTL granted.
     pub max_ttl: Duration,
-    /// TTL of a session that names none.
+    /// The TTL of a session that requests none.
     pub default_ttl: Duration,
-    /// Lock-delay after a failed holder.
+    /// How long a lock is withheld after its holder has failed.
     pub lock_delay: Duration,
-    /// Waiters for one lock.
+    /// The maximum number of waiters for one lock.
     pub max_waiters: u32,
-    /// Sessions in one group.
+    /// The maximum number of sessions in one group.
     pub max_sessions: u32,
-    /// Operations a second.
+    /// The maximum operations per second.
     pub ops_per_s: Option<u32>,
 }
 
 impl Limits {
-    /// Do they agree with each other?
+    /// Checks that the limits are consistent.
     pub(super) fn check(&self) -> Result<(), String> {
         let longest = Duration::from_millis(LONGEST);
         if self.min_ttl.is_zero() {
@@ -124,7 +124,7 @@ impl Limits {
         Ok(())
     }
 
-    /// The TTL granted to one who asks for `ttl_ms`, ms.
+    /// The TTL to grant for a request of `ttl_ms`, in milliseconds.
     pub(crate) fn grant_ttl(&self, ttl_ms: Option<u64>) -> u32 {
         let asked = ttl_ms.map_or(self.default_ttl, Duration::from_millis);
         let granted = asked.clamp(self.min_ttl, self.max_ttl.max(self.min_ttl));

@@ -7,14 +7,14 @@ use super::log::Log;
 use super::state::{AGAIN, Raft, SOON};
 use super::types::{Body, LogId, length};
 
-/// Heartbeats for which a leader that was heard is stood by. Less than any follower waits, so that
-/// the first to ask finds the others willing.
+/// For this many heartbeats after hearing from a leader, a replica rejects pre-votes. It is shorter
+/// than any election timeout, so that the first replica to time out gets their pre-votes.
 const LOYAL: u32 = 6;
 
 impl Raft {
-    /// A replica hung up, as the system does for a process that ends. If it led, its silence is not
-    /// waited for. A mistake does no harm: a majority must think the same, and the leader's
-    /// next word ends it.
+    /// Handles a peer's closed connection, which usually means that its process has exited. If it
+    /// was the leader, the election starts early. A false alarm is harmless, because a majority
+    /// must agree and the leader's next message cancels it.
     pub(crate) fn hung_up(&mut self, peer: u64) {
         if self.followed.is_some_and(|(leader, _)| leader == peer) {
             self.stand_down(SOON);
@@ -24,13 +24,14 @@ impl Raft {
     pub(super) fn time_out(&mut self) {
         self.followed = None;
         self.wait(AGAIN);
-        // Who lost its vote by an entry that is not committed may be the only one whose log can win
+        // A replica that an uncommitted entry removed may be the only one whose log can win
         // (section 4.2.2).
         let changed = length(self.log.configuration().at);
         let before = self.log.configuration_of(changed.saturating_sub(1));
         let may_lead = self.members().votes(self.id)
             || (changed > self.commit && before.members.votes(self.id));
-        // With a slow disk, each election would be overtaken by the next.
+        // Wait until all writes are durable. On a slow disk, each election would otherwise be
+        // overtaken by the next.
         if may_lead && self.durable == self.written {
             self.pre_votes = Some(BTreeSet::new());
             self.ask_voters(&Body::PreVote(self.log.last()));
@@ -56,11 +57,12 @@ impl Raft {
     }
 
     pub(super) fn on_pre_vote(&mut self, from: u64, last: Option<LogId>) {
-        // A leader that asks has stood down.
+        // A leader that requests a pre-vote has stepped down.
         self.hung_up(from);
         let is_led = |(_, heard)| self.now < heard + LOYAL * self.heartbeat;
         if self.leading.is_none() && !self.followed.is_some_and(is_led) && last >= self.log.last() {
-            // Behind a vote that is still being written, which may make it needless.
+            // Wait for any vote that is still being written, which may make this pre-vote
+            // unnecessary.
             self.promise(from, Body::PreVoted);
         }
     }
@@ -71,7 +73,8 @@ impl Raft {
         }
     }
 
-    /// Whether either is a voter is not asked: this log may not have the entry that says so.
+    /// Handles a vote request. It does not check that either replica is a voter, because this log
+    /// may lack the entry that says so.
     pub(super) fn on_vote(&mut self, from: u64, last: Option<LogId>) {
         if self.vote.voted_for.is_none_or(|other| other == from) && last >= self.log.last() {
             self.cast(self.vote.term, Some(from));
@@ -86,7 +89,8 @@ impl Raft {
     }
 }
 
-/// Counts one more, if it still asks; true with a majority of the members in force.
+/// Counts a vote if this round is still open. Returns true if a majority of the active members has
+/// voted.
 fn wins(granted: &mut Option<BTreeSet<u64>>, from: u64, log: &Log) -> bool {
     let Some(granted) = granted else { return false };
     granted.insert(from);

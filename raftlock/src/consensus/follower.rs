@@ -19,7 +19,7 @@ impl Raft {
         self.follow(from);
         let mut agreed = length(prev);
         if !self.log.has(prev) {
-            // A whole term is skipped at once.
+            // The hint skips a whole term at once.
             let hint = match self.log.end_of(agreed) {
                 Some(other) => self.log.start_of(other.term).max(self.commit),
                 None => self.log.length(),
@@ -61,19 +61,21 @@ impl Raft {
         self.send(from, Body::Heard(round));
     }
 
-    /// The leader of `term` has sent a snapshot. True if it is to be saved; see [`Raft::may_save`].
+    /// Handles a snapshot from the leader of `term`. Returns true if it should be saved (see
+    /// [`Raft::may_save`]).
     pub(crate) fn offer(&mut self, from: u64, term: u64, meta: &SnapshotMeta) -> bool {
         if !self.is_current(term) {
             return false;
         }
         self.follow(from);
-        // What contradicts it goes first, or after a crash it would seem to follow it. Entries
-        // before its last must stay until it is saved: a majority may count on them.
+        // Truncate the conflicting entries first, or after a crash they would appear to follow the
+        // snapshot. Earlier entries must stay until it is saved, because a majority may depend on
+        // them.
         let lacking = meta.last_log_id.filter(|last| !self.log.has(Some(*last)));
         lacking.is_some_and(|last| self.truncate(last.index))
     }
 
-    /// False where committed entries would go.
+    /// Truncates the log at `from`. Returns false if that would remove committed entries.
     fn truncate(&mut self, from: u64) -> bool {
         if from < self.commit {
             self.broken = Some(format!(

@@ -9,28 +9,29 @@ use super::state::{AGAIN, Flow, Leading, Progress, Raft};
 use super::types::{Blob, Body, Entry, LogId, Membership, Message, Payload, length};
 use crate::flaw::{self, Flaw};
 
-/// Appends on the way to one follower at once.
+/// The most appends in flight to one follower.
 const WINDOW: usize = 16;
-/// Heartbeats after which a member that has not answered counts as away; without a majority the
-/// leader stands down.
+/// A member that has not responded for this many heartbeats counts as away. A leader without a
+/// majority steps down.
 const AWAY: u32 = 12;
-/// Heartbeats after which a transfer is given up.
+/// The number of heartbeats after which a leadership transfer is abandoned.
 const TRANSFER: u32 = 5;
-/// How long a commit waits for entries to take it along. A hand-over is then one message to each
-/// follower, not two.
+/// How long a new commit index waits to be piggybacked on entries. A lock handoff then needs one
+/// message to each follower instead of two.
 const LINGER: Duration = Duration::from_millis(5);
-/// A follower that the last commit did without gets entries only so often, many for one message and
-/// one sync.
+/// A spare follower, which the last commit did not need, gets entries only at this interval. That
+/// batches many entries into one message and one sync.
 pub(super) const GATHER: Duration = Duration::from_millis(10);
-/// But at once where a commit has been awaited for so long. If a quicker follower stalls, one
-/// commit is that much later, and the two have changed places.
+/// If a commit takes this long, the spare follower gets its entries at once. When the faster
+/// follower stalls, one commit is delayed by this much, and the two then swap roles.
 pub(super) const PATIENCE: Duration = Duration::from_millis(2);
 
 impl Raft {
-    /// Appends a command.
+    /// Appends a command to the log.
     ///
     /// # Errors
-    /// Who leads or is about to, if it is known; nothing was done.
+    /// If this replica is not the leader or is transferring leadership. The error is the current or
+    /// next leader, if known, and nothing was appended.
     pub(crate) fn propose(&mut self, command: Blob) -> Result<LogId, Option<u64>> {
         match self.leading.as_ref().map(|leading| leading.transfer) {
             None => Err(self.leader()),
@@ -39,9 +40,11 @@ impl Raft {
         }
     }
 
-    /// Changes the members: other voters come by joint consensus. Who votes until now goes on to
-    /// get the log, and so does the leader. False, and nothing is done, unless it leads, has
-    /// committed in its term, and no change or transfer is under way.
+    /// Starts a membership change, using joint consensus if the voters change. The current voters
+    /// and the leader keep receiving the log.
+    ///
+    /// Returns false and does nothing unless this replica leads, has committed in its term, and has
+    /// no change or transfer in progress.
     pub(crate) fn change(&mut self, voters: BTreeSet<u64>, mut nodes: BTreeSet<u64>) -> bool {
         let mut configs = self.members().configs.clone();
         if !self.may_change() || configs.len() != 1 || voters.is_empty() {
@@ -61,8 +64,8 @@ impl Raft {
             && length(self.log.configuration().at) <= self.commit
     }
 
-    /// Takes no more proposals, and has this other voter elected once it has the whole log. False
-    /// where that cannot be.
+    /// Starts a leadership transfer. The leader stops accepting proposals, and has `heir` elected
+    /// once it has the whole log. Returns false if that is impossible.
     pub(crate) fn transfer(&mut self, heir: u64) -> bool {
         let fits = heir != self.id && self.members().votes(heir);
         let Some(leading) = self.leading.as_mut().filter(|_| fits) else {
@@ -75,9 +78,9 @@ impl Raft {
         true
     }
 
-    /// Begins a round of heartbeats and gives its number; nothing unless it leads. Once it is
-    /// [`Raft::confirmed`] in this term, the commit has all that was committed anywhere before
-    /// this call.
+    /// Starts a heartbeat round for a linearizable read, and returns its number, or `None` if this
+    /// replica is not the leader. Once the round is [`Raft::confirmed`] in this term, the commit
+    /// index covers everything that was committed anywhere before this call.
     pub(crate) fn read(&mut self) -> Option<u64> {
         let leading = self.leading.as_mut()?;
         leading.round += 1;
@@ -87,7 +90,8 @@ impl Raft {
         Some(round)
     }
 
-    /// The last round that a majority has answered; 0 before an entry of this term is committed.
+    /// The last round that a majority has acknowledged. It is 0 until an entry of this term is
+    /// committed.
     pub(crate) fn confirmed(&self) -> u64 {
         match &self.leading {
             Some(leading) if self.commit > leading.first => self.reached(|peer| peer.round),
@@ -95,7 +99,8 @@ impl Raft {
         }
     }
 
-    /// At the leader, how many entries each other member lacks that is not away.
+    /// On the leader, the number of entries that each other member lacks. Members that are away are
+    /// omitted.
     pub(crate) fn behind(&self) -> BTreeMap<u64, u64> {
         let is_recent = |heard| self.now < heard + AWAY * self.heartbeat;
         self.peers()
@@ -104,13 +109,13 @@ impl Raft {
             .collect()
     }
 
-    /// Is the snapshot on its way to anybody?
+    /// Whether a snapshot is being sent to any member.
     pub(crate) fn sends_snapshot(&self) -> bool {
         self.peers().any(|(_, peer)| peer.flow == Flow::Snapshot)
     }
 
-    /// The snapshot that was asked for in `term` has arrived, and covers this length; or it has
-    /// not.
+    /// Records the result of sending the snapshot that was requested in `term`. `covered` is the
+    /// log length that it covers, or `None` if it did not arrive.
     pub(crate) fn snapshot_sent(&mut self, to: u64, term: u64, covered: Option<u64>) {
         let is_current = term == self.vote.term;
         let Some(peer) = self
@@ -170,7 +175,7 @@ impl Raft {
         self.leading.as_mut()?.peers.get_mut(&id)
     }
 
-    /// A member that has just answered.
+    /// Records that a member has just responded, and returns its progress.
     fn hear(&mut self, id: u64) -> Option<&mut Progress> {
         let now = self.now;
         let peer = self.peer(id)?;
@@ -183,7 +188,8 @@ impl Raft {
         self.members().reached(|id| peer(id).map_or(0, of))
     }
 
-    /// Once a heartbeat: check-quorum, and whatever may have been lost is asked for.
+    /// Runs once per heartbeat. It checks the quorum, and probes the followers whose messages may
+    /// have been lost.
     pub(super) fn beat(&mut self) {
         let (now, there) = (self.now, self.behind());
         let is_followed = self
@@ -229,8 +235,8 @@ impl Raft {
         }
     }
 
-    /// Asks whether a follower has all before its next entry; if that is purged, it gets the
-    /// snapshot.
+    /// Asks whether a follower has everything before its next entry. If that entry is purged, sends
+    /// the snapshot instead.
     fn probe(&mut self, to: u64) {
         let (first, commit) = (self.log.first(), self.commit);
         let Some(peer) = self.peer(to) else { return };
@@ -251,7 +257,7 @@ impl Raft {
         );
     }
 
-    /// Sends what followers lack, whether or not it is on disk here.
+    /// Sends followers the entries that they lack, even if those are not yet durable here.
     pub(super) fn replicate(&mut self) {
         let Some(leading) = &mut self.leading else {
             return;
@@ -351,7 +357,8 @@ impl Raft {
         }
     }
 
-    /// Not before all is committed: those who proposed it get their answers.
+    /// Completes a transfer once the whole log is committed, so that all proposers get their
+    /// responses.
     fn hand_over(&mut self) {
         let whole = self.log.length();
         if let Some((heir, _)) = self.leading.as_ref().and_then(|leading| leading.transfer)

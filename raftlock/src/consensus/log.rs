@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use super::types::{Configuration, Entry, LogId, Payload, SnapshotMeta, Vote, Write, length};
 
-/// Entries without a gap, and the memberships among them.
+/// A contiguous range of log entries, and the memberships in it.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     purged: Option<LogId>,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// What the snapshot on disk covers: all that is purged, and maybe more.
+    /// What the snapshot on disk covers, which includes at least all purged entries.
     snapshot: SnapshotMeta,
-    /// Those after the snapshot's.
+    /// The memberships after the snapshot's.
     configurations: Vec<Configuration>,
 }
 
 impl Log {
-    /// Rebuilds log and vote from what was written, in its order, and the snapshot on disk.
+    /// Rebuilds the log and the vote from the writes, in order, and the snapshot on disk.
     ///
     /// # Errors
-    /// A sentence, where entries are missing that the snapshot does not cover.
+    /// If entries are missing that the snapshot does not cover.
     pub(crate) fn recover(
         writes: Vec<Write>,
         snapshot: SnapshotMeta,
@@ -33,8 +33,8 @@ impl Log {
                 Write::Vote(cast) => vote = cast,
                 Write::Entry(entry) => drop(found.insert(entry.id.index, entry)),
                 Write::Truncate(from) => drop(found.split_off(&from)),
-                // A segment begins with the purge that is in force, also before entries that the
-                // purge covers.
+                // Each segment starts with the current purge, which may precede entries that it
+                // covers.
                 Write::Purge(upto) => purged = purged.max(Some(upto)),
             }
         }
@@ -45,9 +45,9 @@ impl Log {
                 "the log begins at entry {first}, and the snapshot covers {covered}"
             ));
         }
-        // A snapshot was received, and the process ended before the log was purged to it. Entries
-        // after it may be there already, and a later snapshot of this replica's own: then
-        // the log has a gap below that.
+        // The process may have received a snapshot and exited before purging the log to it. Later
+        // entries, and a later local snapshot, may exist too. The log then has a gap below that
+        // snapshot.
         let mut below = found.range(first..covered);
         if below.clone().count() as u64 != covered - first
             || below.next_back().map(|(_, entry)| entry.id) != last
@@ -73,39 +73,40 @@ impl Log {
         length(self.purged)
     }
 
-    /// Entries, with those that are purged.
+    /// The number of entries, including purged ones.
     pub(crate) fn length(&self) -> u64 {
         self.first() + self.entries.len() as u64
     }
 
-    /// Its last entry.
+    /// The id of the last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.end_of(self.length())
     }
 
-    /// About how many bytes the entries take that are not purged.
+    /// The approximate size in bytes of the entries that are not purged.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The length that the snapshot on disk covers.
+    /// The log length that the snapshot on disk covers.
     pub(crate) fn covered(&self) -> u64 {
         length(self.snapshot.last_log_id)
     }
 
-    /// The membership in force.
+    /// The active membership.
     pub(crate) fn configuration(&self) -> &Configuration {
         self.configuration_of(u64::MAX)
     }
 
-    /// The last membership within this length, which is at least the snapshot's.
+    /// The last membership in the first `within` entries, or else the snapshot's.
     pub(super) fn configuration_of(&self, within: u64) -> &Configuration {
         let mut all = self.configurations.iter();
         let found = all.rfind(|known| length(known.at) <= within);
         found.unwrap_or(&self.snapshot.configuration)
     }
 
-    /// The last entry of this length; nothing for 0, and where it is not known here.
+    /// The id of the last entry in a log of this length. Returns `None` for 0, or if the entry is
+    /// not known.
     pub(super) fn end_of(&self, length: u64) -> Option<LogId> {
         match length.checked_sub(self.first())? {
             0 => self.purged,
@@ -113,17 +114,19 @@ impl Log {
         }
     }
 
-    /// Does it agree with a leader's log up to `last`? What is purged was committed, and does.
+    /// Whether this log matches a leader's up to `last`. Purged entries were committed, so they
+    /// match.
     pub(super) fn has(&self, last: Option<LogId>) -> bool {
         length(last) < self.first() || self.end_of(length(last)) == last
     }
 
-    /// Index of the first entry here of this term or a later one.
+    /// The index of the first retained entry of this term or a later one.
     pub(super) fn start_of(&self, term: u64) -> u64 {
         self.first() + self.entries.partition_point(|entry| entry.id.term < term) as u64
     }
 
-    /// Entries `from..to`, none of which is purged, until they are `bytes` large.
+    /// Returns the entries `from..to`, stopping once they total `bytes`. None of them may be
+    /// purged.
     pub(super) fn read(&self, from: u64, to: u64, bytes: usize) -> Vec<Entry> {
         let mut taken = 0;
         let wanted = self.entries.iter().skip((from - self.first()) as usize);
@@ -170,8 +173,8 @@ impl Log {
         self.purged = Some(upto);
     }
 
-    /// Writes that make void all earlier ones of the log, and say it again. They must reach the
-    /// disk all or none.
+    /// Returns writes that supersede all earlier writes of the log and restate it. They must reach
+    /// the disk atomically.
     pub(crate) fn rewritten(&self) -> Vec<Write> {
         let purge = self.purged.map(Write::Purge).into_iter();
         let entries = self.entries.iter().cloned().map(Write::Entry);

@@ -15,75 +15,75 @@ use super::types::{
     length,
 };
 
-/// Times until a pre-vote, from and to, in heartbeats. After the leader was last heard:
+/// The range of the delay before a pre-vote, in heartbeats, after the leader was last heard.
 pub(super) const SILENCE: (f64, f64) = (8.0, 10.0);
-/// After a start, a vote, or a pre-vote that brought no leader:
+/// The same range after a start, a vote, or a pre-vote that produced no leader.
 pub(super) const AGAIN: (f64, f64) = (2.0, 4.0);
-/// Where there is known to be no leader:
+/// The same range when it is known that there is no leader.
 pub(super) const SOON: (f64, f64) = (0.25, 1.25);
 
-/// What is to be done for a replica.
+/// The I/O that a replica needs its caller to perform.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    /// To be sent now, with their receivers.
+    /// Messages to send now, each with its receiver.
     pub messages: Vec<(u64, Message)>,
-    /// To be made durable; [`Raft::synced`] is told of it.
+    /// Writes to make durable. Report their completion with [`Raft::synced`].
     pub writes: Vec<Write>,
-    /// Replicas that need the snapshot; [`Raft::snapshot_sent`] is told what came of it.
+    /// Replicas that need the snapshot. Report the result with [`Raft::snapshot_sent`].
     pub snapshots: Vec<u64>,
 }
 
-/// How a leader brings a follower's log to its own.
+/// How a leader replicates its log to a follower.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flow {
-    /// Entries go as they come.
+    /// Entries are sent as they are appended.
     #[default]
     Replicate,
-    /// It asks how far the logs agree.
+    /// The leader is finding out how far the logs match.
     Probe,
-    /// The snapshot is on its way.
+    /// A snapshot is being sent.
     Snapshot,
 }
 
-/// What a leader knows of a member, itself too.
+/// What a leader knows about a member, including itself.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub flow: Flow,
-    /// The length that it has on disk.
+    /// The log length that the member has on disk.
     pub matched: u64,
     /// Index of the next entry to be sent.
     pub next: u64,
-    /// Where the appends end that are on their way.
+    /// The end index of each append in flight.
     pub in_flight: VecDeque<u64>,
-    /// `matched` at the last heartbeat, if it lacked anything then.
+    /// The value of `matched` at the last heartbeat, if the member was behind then.
     pub stood_at: Option<u64>,
-    /// The commit that it was told.
+    /// The commit index that the member was last sent.
     pub told: u64,
-    /// The last round that it answered.
+    /// The last heartbeat round that it acknowledged.
     pub round: u64,
     pub heard: Option<Duration>,
-    /// The last commit did without it.
+    /// Whether the last commit was reached without this member.
     pub is_spare: bool,
     /// When it was last sent entries.
     pub sent_at: Duration,
 }
 
-/// What only a leader has.
+/// The state that only a leader has.
 #[derive(Debug, Default)]
 pub(super) struct Leading {
     pub peers: BTreeMap<u64, Progress>,
     pub since: Duration,
     /// Index of this term's first entry.
     pub first: u64,
-    /// Of heartbeats; a read begins a new one.
+    /// The current heartbeat round. Each read starts a new one.
     pub round: u64,
-    /// When followers are told of a commit that no entries took along.
+    /// When to send a commit index that could not be piggybacked on entries.
     pub tell_at: Option<Duration>,
-    /// Since when the commit has stood still, where there are entries beyond it.
+    /// Since when the commit index has not advanced, if there are uncommitted entries.
     pub awaited_since: Duration,
     /// When a spare follower gets the entries that were gathered for it.
     pub send_at: Option<Duration>,
-    /// Who is to lead instead, and when that is given up.
+    /// The target of a leadership transfer, and the time at which the transfer is abandoned.
     pub transfer: Option<(u64, Duration)>,
 }
 
@@ -92,36 +92,38 @@ pub(super) struct Leading {
 pub(crate) struct Raft {
     pub(super) id: u64,
     pub(super) heartbeat: Duration,
-    /// Bytes of entries after which an append takes no more.
+    /// The size in bytes at which an append takes no more entries.
     pub(super) append_bytes: usize,
     pub(super) vote: Vote,
     pub(super) log: Log,
     pub(super) commit: u64,
     applied: u64,
-    /// Another that leads in this term, and when it was last heard.
+    /// The leader of this term, if it is another replica, and when it was last heard.
     pub(super) followed: Option<(u64, Duration)>,
-    /// Granted so far, while it asks. A candidate asks again while its votes may still come.
+    /// The pre-votes granted so far, during a pre-vote. A candidate may start a new pre-vote while
+    /// its votes are still arriving.
     pub(super) pre_votes: Option<BTreeSet<u64>>,
     pub(super) votes: Option<BTreeSet<u64>>,
     pub(super) leading: Option<Leading>,
     /// Time for which this replica has run.
     pub(super) now: Duration,
-    /// Of the next heartbeat or pre-vote.
+    /// The time of the next heartbeat or pre-vote.
     pub(super) deadline: Duration,
     rng: SmallRng,
-    /// Counts of writes.
+    /// The number of writes issued. `durable` counts those that are on disk.
     pub(super) written: u64,
     pub(super) durable: u64,
-    /// The count at the last vote or truncation.
+    /// The value of `written` at the last vote or truncation.
     revised: u64,
-    /// Messages and their receivers, each after the count of writes that it waits for.
+    /// Delayed messages, each with the number of writes that must be durable first and its
+    /// receiver.
     held: VecDeque<(u64, u64, Message)>,
     pub(super) output: Output,
     pub(super) broken: Option<String>,
 }
 
 impl Raft {
-    /// A follower with what it has on disk; the machine is that of the log's snapshot.
+    /// Creates a follower from its state on disk. The state machine must be at the log's snapshot.
     pub(crate) fn new(id: u64, log: Log, vote: Vote, heartbeat: Duration, seed: u64) -> Self {
         let mut raft = Raft {
             id,
@@ -149,8 +151,8 @@ impl Raft {
         raft
     }
 
-    /// Writes the first membership, which all who form a group must do alike. False where it has a
-    /// log or a term already.
+    /// Writes the initial membership, which must be identical on all founding replicas. Returns
+    /// false if this replica already has a log or a term.
     pub(crate) fn found(&mut self, voters: BTreeSet<u64>) -> bool {
         let is_new = self.log.length() == 0 && self.vote.term == 0;
         if is_new {
@@ -170,13 +172,14 @@ impl Raft {
         }
     }
 
-    /// Time has passed. Of a long while only two heartbeats count: this replica stood still, and
-    /// says nothing about others.
+    /// Advances the replica's time by at most two heartbeats. A longer gap means that this replica
+    /// was paused, which says nothing about the others.
     pub(crate) fn advance(&mut self, elapsed: Duration) {
         self.now += elapsed.min(2 * self.heartbeat);
     }
 
-    /// How long until [`Raft::output`] is wanted again if nothing happens; a heartbeat at most.
+    /// How long until [`Raft::output`] must be called again if nothing happens. At most one
+    /// heartbeat.
     pub(crate) fn idle_for(&self) -> Duration {
         let due = self
             .leading
@@ -186,10 +189,10 @@ impl Raft {
         next.saturating_sub(self.now).min(self.heartbeat)
     }
 
-    /// Does what is due, and gives what is to be done.
+    /// Runs the timers that are due, and returns the I/O to perform.
     ///
     /// # Errors
-    /// A sentence, for good, where this replica's log is not what it or others promised.
+    /// If this replica's log contradicts what it or others have promised. The error is permanent.
     pub(crate) fn output(&mut self) -> Result<Output, String> {
         if self.now >= self.deadline {
             match self.leading {
@@ -204,7 +207,7 @@ impl Raft {
         }
     }
 
-    /// Takes a message.
+    /// Handles a message from another replica.
     pub(crate) fn step(&mut self, from: u64, Message { term, body }: Message) {
         if !self.is_current(term) {
             if !body.is_answer() {
@@ -231,7 +234,7 @@ impl Raft {
         }
     }
 
-    /// The next `count` writes are durable.
+    /// Records that the next `count` writes are durable.
     pub(crate) fn synced(&mut self, count: usize) {
         self.durable += count as u64;
         let durable = self.durable;
@@ -240,20 +243,20 @@ impl Raft {
         }
     }
 
-    /// The next committed entries, until they are `bytes` large. They count as applied.
+    /// Returns the next committed entries, up to about `bytes`, and marks them as applied.
     pub(crate) fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
         let entries = self.log.read(self.applied, self.commit, bytes);
         self.applied += entries.len() as u64;
         entries
     }
 
-    /// May a snapshot be saved now? Otherwise once all writes so far are durable: after a crash, no
-    /// term and no entry on disk may contradict it.
+    /// Whether a snapshot may be saved now. If not, it may once all current writes are durable.
+    /// After a crash, no term or entry on disk may contradict it.
     pub(crate) fn may_save(&self) -> bool {
         self.durable >= self.revised
     }
 
-    /// What a snapshot of the machine would cover now.
+    /// What a snapshot of the state machine would cover now.
     pub(crate) fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.log.end_of(self.applied),
@@ -261,9 +264,9 @@ impl Raft {
         }
     }
 
-    /// A snapshot is on disk, made here or [offered](Raft::offer): the log is purged, but for
-    /// `keep` entries. True where it goes further than the machine, which must then be replaced
-    /// by it.
+    /// Records that a local or [offered](Raft::offer) snapshot is on disk, and purges the log
+    /// except for `keep` entries. Returns true if the snapshot is ahead of the state machine, which
+    /// must then be replaced by it.
     pub(crate) fn snapshot_saved(&mut self, meta: SnapshotMeta, keep: u64) -> bool {
         let (last, covered) = (meta.last_log_id, length(meta.last_log_id));
         if covered <= self.log.covered() {
@@ -284,7 +287,7 @@ impl Raft {
         is_ahead
     }
 
-    /// This replica.
+    /// This replica's id.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
@@ -294,22 +297,21 @@ impl Raft {
         self.vote.term
     }
 
-    /// The log.
     pub(crate) fn log(&self) -> &Log {
         &self.log
     }
 
-    /// The length that is known here to be committed.
+    /// The log length that this replica knows to be committed.
     pub(crate) fn commit(&self) -> u64 {
         self.commit
     }
 
-    /// The length that was given to the machine.
+    /// The log length that has been passed to the state machine.
     pub(crate) fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// Who leads, unless it has gone silent, or hears no majority.
+    /// The current leader, or `None` if it has gone silent or has lost its majority.
     pub(crate) fn leader(&self) -> Option<u64> {
         let itself = self.leading.as_ref().map(|_| self.id);
         itself.or(self.followed.map(|(leader, _)| leader))
@@ -325,7 +327,7 @@ impl Raft {
         }
     }
 
-    /// The membership in force.
+    /// The active membership.
     pub(crate) fn members(&self) -> &Arc<Membership> {
         &self.log.configuration().members
     }
@@ -335,7 +337,7 @@ impl Raft {
         self.log.configuration_of(self.commit)
     }
 
-    /// Goes on to a later term; false for an earlier one.
+    /// Advances to `term` if it is later. Returns false if it is earlier than the current term.
     pub(super) fn is_current(&mut self, term: u64) -> bool {
         if term > self.vote.term {
             self.cast(term, None);
@@ -344,7 +346,7 @@ impl Raft {
         term == self.vote.term
     }
 
-    /// It is a follower of nobody.
+    /// Becomes a follower with no known leader.
     pub(super) fn stand_down(&mut self, wait: (f64, f64)) {
         (self.leading, self.followed) = (None, None);
         (self.pre_votes, self.votes) = (None, None);
@@ -374,13 +376,13 @@ impl Raft {
         self.output.writes.push(write);
     }
 
-    /// Sends at once.
+    /// Sends a message immediately.
     pub(super) fn send(&mut self, to: u64, body: Body) {
         let term = self.vote.term;
         self.deliver(to, Message { term, body });
     }
 
-    /// Sends once all writes so far are durable.
+    /// Sends a message once all current writes are durable.
     pub(super) fn promise(&mut self, to: u64, body: Body) {
         let term = self.vote.term;
         match self.durable == self.written {

@@ -7,7 +7,7 @@ use super::leader::{GATHER, PATIENCE};
 use super::tests_random::{BEAT, Cluster};
 use super::*;
 
-/// Three at rest: the leader, then its followers.
+/// Starts an idle cluster of three, and returns it with the leader's and the followers' ids.
 fn led() -> (Cluster, [u64; 3]) {
     let mut cluster = Cluster::new(1);
     cluster.run(10);
@@ -130,7 +130,7 @@ fn a_spare_follower_gets_entries_together_and_takes_the_place_of_one_that_stalls
     let (mut cluster, [leader, quick, spare]) = led();
     let raft = cluster.raft(leader);
     raft.deadline = raft.now + BEAT;
-    // To whom how many entries go.
+    // Returns the receiver and the number of entries of each append.
     let sent = |raft: &mut Raft| -> Vec<(u64, usize)> {
         let output = raft.output().unwrap();
         raft.synced(output.writes.len());
@@ -183,7 +183,7 @@ fn who_lacks_what_it_acknowledged_stops() {
     assert!(wiped.output().unwrap_err().contains("acknowledged"));
 }
 
-/// One of three in term 1, with entries 1 to 3 of that term, none known to be committed.
+/// One of three replicas in term 1, with entries 1 to 3 of that term, none known to be committed.
 fn with_a_tail() -> Raft {
     let mut raft = Raft::new(0, Log::default(), Vote::default(), BEAT, 0);
     raft.found([0, 1, 2].into());
@@ -201,7 +201,7 @@ fn sync(raft: &mut Raft) -> Vec<Write> {
     writes
 }
 
-/// Figure 3.7 of the dissertation, which random runs hardly come upon.
+/// Figure 3.7 of the dissertation, which random runs rarely reach.
 #[test]
 fn entries_of_an_earlier_term_are_committed_only_by_one_of_this() {
     let mut raft = with_a_tail();
@@ -248,7 +248,7 @@ fn entry(index: u64) -> Write {
     Write::Entry(Entry { id, payload })
 }
 
-/// The indices that the log has.
+/// Recovers a log, and returns its range of indexes.
 fn recovered(writes: &[Write], snapshot: u64) -> Result<std::ops::Range<u64>, String> {
     let meta = SnapshotMeta {
         last_log_id: Some(at(snapshot)),
@@ -261,7 +261,7 @@ fn recovered(writes: &[Write], snapshot: u64) -> Result<std::ops::Range<u64>, St
 fn a_log_begins_after_the_snapshot_where_it_does_not_reach_up_to_it() {
     assert_eq!(recovered(&[0, 1, 2].map(entry), 2), Ok(0..3));
     assert_eq!(recovered(&[0, 1].map(entry), 3), Ok(4..4));
-    // 3 was in a snapshot that was received; the one on disk was made later.
+    // Entry 3 was in a received snapshot. The snapshot on disk was taken later.
     let gap = [0, 1, 2, 4, 5, 6].map(entry);
     assert_eq!(recovered(&gap, 5), Ok(6..7));
     assert_eq!(recovered(&gap, 3), Ok(4..7));

@@ -37,14 +37,14 @@ pub(super) struct Cluster {
     pub rafts: Vec<Raft>,
     disks: Vec<Disk>,
     net: VecDeque<(u64, u64, Sent)>,
-    /// From whom to whom nothing goes.
+    /// The (from, to) links on which all messages are lost.
     pub cut: BTreeSet<(u64, u64)>,
-    /// Whose disk does nothing.
+    /// The replicas whose disks are stalled.
     pub stalled: BTreeSet<u64>,
     leaders: BTreeMap<u64, u64>,
-    /// Each with the term of the first replica that applied it.
+    /// The committed entries, each with the term of the first replica that applied it.
     committed: Vec<(Entry, u64)>,
-    /// By term and round, how much was committed when it began.
+    /// For each read, by term and round, the committed length when it began.
     reads: BTreeMap<(u64, u64), u64>,
     seen: BTreeMap<&'static str, u64>,
 }
@@ -84,7 +84,7 @@ impl Cluster {
         &mut self.rafts[id as usize]
     }
 
-    /// That of the highest term.
+    /// The leader with the highest term.
     pub(crate) fn leader(&self) -> Option<u64> {
         let leaders = self.rafts.iter().filter(|raft| raft.leading.is_some());
         leaders.max_by_key(|raft| raft.term()).map(Raft::id)
@@ -162,7 +162,7 @@ impl Cluster {
         );
     }
 
-    /// One more write is durable; false if there is none.
+    /// Makes one more write durable. Returns false if none is pending.
     fn sync(&mut self, id: u64) -> bool {
         let (raft, disk) = (&mut self.rafts[id as usize], &mut self.disks[id as usize]);
         match disk.pending.pop_front_if(|_| !self.stalled.contains(&id)) {
@@ -186,7 +186,7 @@ impl Cluster {
         true
     }
 
-    /// So many heartbeats pass, in which messages and syncs take a tenth of one at most.
+    /// Runs for this many heartbeats. Messages and syncs take at most a tenth of a heartbeat.
     pub(crate) fn run(&mut self, beats: u32) {
         for id in (0..10 * beats).flat_map(|_| 0..NODES) {
             self.raft(id).advance(BEAT / 10);
@@ -220,7 +220,7 @@ impl Cluster {
                     .collect();
             }
             4 => self.stalled = [id].into(),
-            // Safety does not rest on the pre-vote.
+            // Safety must not depend on the pre-vote.
             5 if self.raft(id).members().votes(id) => self.raft(id).campaign(),
             6 => self.raft(id).hung_up(other),
             7 => drop(self.raft(id).transfer(other)),
@@ -249,8 +249,8 @@ impl Cluster {
         self.turn(id);
     }
 
-    /// Faults, of which each seed leaves some kinds out; then none, and all members must come to
-    /// have one more entry.
+    /// Injects random faults, omitting some kinds depending on the seed. After healing, all members
+    /// must apply one more entry.
     fn suffer(&mut self) {
         let spared: Vec<u32> = (0..12).filter(|_| self.rng.random_ratio(1, 3)).collect();
         let calm = self.rng.random_range(1..6);

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A position in a log. Of two logs, that with the greater last one is more up to date.
+/// A position in a log. Of two logs, the one with the greater last position is more up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LogId {
-    /// In which the entry was made.
+    /// The term in which the entry was created.
     pub term: u64,
-    /// From 0.
+    /// The zero-based index.
     pub index: u64,
 }
 
@@ -20,26 +20,25 @@ pub(crate) fn length(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index.saturating_add(1))
 }
 
-/// The current term, and who has this replica's vote in it.
+/// The current term, and this replica's vote in it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Vote {
-    /// The term.
     pub term: u64,
-    /// The candidate.
+    /// The candidate that this replica voted for.
     pub voted_for: Option<u64>,
 }
 
 /// Who votes, and who gets the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Membership {
-    /// The voters; two sets while they change, the new ones last.
+    /// The voters. During a joint-consensus change there are two sets, with the new one last.
     pub configs: Vec<BTreeSet<u64>>,
     /// Voters and learners.
     pub nodes: BTreeSet<u64>,
 }
 
 impl Membership {
-    /// Is it a voter of any set?
+    /// Whether the replica is a voter in any set.
     pub(crate) fn votes(&self, id: u64) -> bool {
         self.configs.iter().any(|voters| voters.contains(&id))
     }
@@ -54,31 +53,30 @@ impl Membership {
         self.configs.iter().map(of_set).min().unwrap_or(0)
     }
 
-    /// Does it hold for a majority of every set?
+    /// Whether `holds` is true for a majority of every set.
     pub(super) fn is_quorum(&self, holds: impl Fn(u64) -> bool) -> bool {
         self.reached(|id| u64::from(holds(id))) > 0
     }
 }
 
-/// A membership, and the entry that says it.
+/// A membership, and the entry that established it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Configuration {
-    /// Nothing before the first.
+    /// The entry's id, or `None` before the first membership.
     pub at: Option<LogId>,
-    /// The membership.
     pub members: Arc<Membership>,
 }
 
 /// What a snapshot covers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotMeta {
-    /// Its last entry.
+    /// The last entry in the snapshot.
     pub last_log_id: Option<LogId>,
-    /// In force there.
+    /// The membership that is active at that entry.
     pub configuration: Configuration,
 }
 
-/// Bytes that are shared, and encoded at once rather than one by one.
+/// Shared bytes, which are encoded as one block rather than byte by byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Blob(pub Arc<[u8]>);
 
@@ -97,25 +95,24 @@ impl<'de> Deserialize<'de> for Blob {
 /// What an entry holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Payload {
-    /// The first of a term, by which those of earlier terms are committed.
+    /// The first entry of a term. Committing it also commits the entries of earlier terms.
     Blank,
-    /// For the machine.
+    /// A command for the state machine.
     Command(Blob),
-    /// In force as soon as it is in a log.
+    /// A membership, which is active as soon as it is in a log.
     Membership(Arc<Membership>),
 }
 
 /// A log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// Where it stands.
+    /// The entry's term and index.
     pub id: LogId,
-    /// What it holds.
     pub payload: Payload,
 }
 
 impl Entry {
-    /// About how many bytes it takes.
+    /// The approximate size in bytes.
     pub(super) fn bytes(&self) -> usize {
         match &self.payload {
             Payload::Command(command) => 8 + command.0.len(),
@@ -124,61 +121,60 @@ impl Entry {
     }
 }
 
-/// For the disk, which must keep their order.
+/// A change to the log on disk. Writes must become durable in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Write {
-    /// Term and vote.
+    /// Stores the term and the vote.
     Vote(Vote),
-    /// One more entry.
+    /// Appends an entry.
     Entry(Entry),
-    /// Entries from this index on are void.
+    /// Discards the entries from this index on.
     Truncate(u64),
     /// Entries up to this one are in a snapshot on disk.
     Purge(LogId),
 }
 
-/// From one replica to another. It may be lost, late, repeated or overtaken.
+/// A message between replicas. It may be lost, delayed, duplicated or reordered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Message {
-    /// The sender's.
+    /// The sender's term.
     pub term: u64,
-    /// What it says.
     pub body: Body,
 }
 
-/// What a message says.
+/// The content of a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
-    /// Would a log that ends so get the vote in the next term?
+    /// Asks whether a candidate with this last entry would get the vote in the next term.
     PreVote(Option<LogId>),
-    /// It would.
+    /// Grants a pre-vote.
     PreVoted,
-    /// RequestVote, for a log that ends so.
+    /// RequestVote, from a candidate with this last entry.
     Vote(Option<LogId>),
-    /// Granted.
+    /// Grants a vote.
     Voted,
-    /// AppendEntries; without entries it asks whether the log has `prev`.
+    /// AppendEntries. Without entries, it only asks whether the log has `prev`.
     Append {
         prev: Option<LogId>,
         entries: Vec<Entry>,
         commit: u64,
     },
-    /// So much of the leader's log is on disk here.
+    /// The sender has this length of the leader's log on disk.
     Appended(u64),
-    /// The logs differ within the length `asked`; `hint` is the one to try next.
+    /// The logs differ within the length `asked`. `hint` is the length to try next.
     Rejected { asked: u64, hint: u64 },
     /// `commit` is the last committed entry that the receiver has acknowledged.
     Heartbeat { round: u64, commit: Option<LogId> },
-    /// To the heartbeat of this round. It waits for no disk.
+    /// Acknowledges the heartbeat of this round. It does not wait for the disk.
     Heard(u64),
-    /// The leader wants the receiver to lead.
+    /// The leader asks the receiver to start an election immediately.
     TimeoutNow,
-    /// The request was of an earlier term.
+    /// Rejects a request from an earlier term.
     Stale,
 }
 
 impl Body {
-    /// Is it said in return for another?
+    /// Whether this is a response to another message.
     pub(crate) fn is_answer(&self) -> bool {
         !matches!(
             self,

@@ -12,7 +12,7 @@ use super::shared::Shared;
 use crate::host;
 use crate::machine::{Effect, Op, Reply};
 
-/// What the driver hears from the applier, in log order.
+/// A notification from the applier to the driver, in log order.
 pub(crate) enum Applied {
     /// Effects of one entry.
     Effects(Vec<Effect>),
@@ -31,7 +31,7 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    /// `boot` is the number this run of the node writes into its batches.
+    /// `boot` is the number that identifies this run of the node in its batches.
     pub(crate) fn new(
         shared: Arc<Shared>,
         node: u64,
@@ -61,8 +61,8 @@ impl Applier {
         let mut effects = Vec::new();
         let (who, replies) = {
             let mut machine = self.shared.machine();
-            // Whoever asks from within this entry was known before it: the ids in it were drawn by
-            // this node, and told.
+            // Look up the callers before applying. Their sessions predate this entry, because this
+            // node drew the ids and returned them earlier.
             let who = (own && self.shared.watch.is_watched())
                 .then(|| batch.ops.iter().map(|op| machine.who(op)).collect());
             let replies = machine.apply(position, batch.at_ms, &batch.ops, &mut effects);

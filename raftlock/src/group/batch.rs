@@ -12,14 +12,14 @@ use crate::machine::Op;
 pub(crate) struct Batch {
     /// The node that proposed it.
     pub origin: u64,
-    /// Drawn when that node started, so that a batch from before a restart is not taken for a new
-    /// one.
+    /// A random number drawn when that node started, so that a batch from before a restart is not
+    /// mistaken for a new one.
     pub boot: u64,
-    /// The proposer's number of the batch.
+    /// The proposer's sequence number for the batch.
     pub sequence: u64,
-    /// The proposer's wall clock, ms since the Unix epoch; for display.
+    /// The proposer's wall clock in milliseconds since the Unix epoch. It is used only for
+    /// display.
     pub at_ms: u64,
-    /// The operations.
     pub ops: Vec<Op>,
 }
 

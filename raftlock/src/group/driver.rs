@@ -23,42 +23,42 @@ use super::{Answer, Batch, Cmd, ReplyTo, Shared};
 use crate::host;
 use crate::machine::{Op, SessionId};
 
-/// Operations in one log entry at most.
+/// The most operations in one log entry.
 const BATCH: usize = 1024;
-/// Entries proposed and not yet answered at most.
+/// The most entries that are proposed but not yet applied.
 const IN_FLIGHT: usize = 4;
-/// A timer this late means that the process stood still.
+/// A timer that fires this late means that the process was stalled.
 const STALL: Duration = Duration::from_millis(60);
 const TICK: Duration = Duration::from_millis(20);
-/// How long requests that will only join a queue may wait for one that brings something about: a
-/// hand-over is then one entry, not two.
+/// How long requests that only join a queue may wait to be batched with one that has an effect. A
+/// handoff then takes one entry instead of two.
 const LINGER: Duration = Duration::from_millis(1);
-/// How long keepalives wait for others, so that thousands a second share a round. A lease counts
-/// from the receipt all the same.
+/// How long keepalives wait for others, so that thousands per second share a heartbeat round. A
+/// lease still counts from the keepalive's receipt.
 const GATHER: Duration = Duration::from_millis(20);
 
 /// Why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProposeError {
-    /// It was not taken; nothing happens.
+    /// The proposal was rejected and has no effect.
     NotLeader(Option<u64>),
-    /// It may still be committed.
+    /// The proposal may still be committed.
     Unknown(&'static str),
 }
 
 type Job<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-/// A batch's number, how many operations it has, and what became of it.
+/// A batch's sequence number, its number of operations, and its result.
 type Proposed = (u64, usize, Result<(), ProposeError>);
 
-/// What puts batches into a log and tells who leads.
+/// The replication layer, which appends batches to the log and reports who leads.
 pub(crate) trait Backend: Send + Sync + 'static {
-    /// Proposes; resolves once the batch is applied here.
+    /// Proposes a batch, and resolves once it is applied on this node.
     fn propose(&self, batch: Batch) -> Job<Result<(), ProposeError>>;
-    /// Confirms the leadership by a round begun now.
+    /// Confirms this node's leadership with a heartbeat round that starts now.
     fn confirm(&self) -> Job<Result<(), ProposeError>>;
-    /// The term in which this node leads, as it changes.
+    /// Watches the term in which this node leads, which is `None` while it does not.
     fn leading(&self) -> watch::Receiver<Option<u64>>;
-    /// Another node that leads now.
+    /// The current leader, if it is another node.
     fn leader(&self) -> Option<u64>;
 }
 
@@ -81,28 +81,28 @@ pub(crate) struct Driver<B> {
     announced: Option<u64>,
     /// Requests that came after this node began to lead and before its `Lead` entry was applied.
     early: Vec<Cmd>,
-    /// What time demanded and is on its way to the log, by batch. A leader that hears no majority
-    /// refuses for a while and goes on to lead: what it refused is proposed again.
+    /// The timer operations in flight, by batch. A leader without a majority rejects proposals for
+    /// a while but may remain the leader, so rejected ones move to `again` to be proposed again.
     demanded: BTreeMap<u64, Vec<Op>>,
     again: Vec<Op>,
     queue: Vec<(Op, ReplyTo)>,
-    /// Until then all of the queue can wait.
+    /// The time until which everything in the queue may wait.
     linger: Option<Instant>,
     proposals: FuturesUnordered<Job<Proposed>>,
-    /// Operations in them.
+    /// The number of operations in `proposals`.
     on_the_way: usize,
-    /// The last entry had more operations than a hand-over's two. Otherwise, to look for more
-    /// costs time and finds none.
+    /// Whether the last entry had more than the two operations of a handoff. If not, yielding to
+    /// collect more only costs time.
     is_crowded: bool,
     asked: Vec<Asked>,
-    /// When the round for them begins, unless somebody asks who cannot wait.
+    /// When the round for `asked` starts, unless a request arrives that cannot wait.
     gathering: Option<Instant>,
     round: Option<Job<Result<(), ProposeError>>>,
     in_round: Vec<Asked>,
 }
 
 impl<B: Backend> Driver<B> {
-    /// A driver that has not started.
+    /// Creates a driver, which does nothing until it is run.
     pub(crate) fn new(
         backend: Arc<B>,
         shared: Arc<Shared>,
@@ -149,8 +149,7 @@ impl<B: Backend> Driver<B> {
         let mut alarm = pin!(host::sleep_until(set_to));
         loop {
             let wake = self.next_wake(tick);
-            // An alarm that is too early is left as it is: to set one costs more than a turn for
-            // nothing.
+            // Keep an alarm that is too early. Resetting it costs more than a spurious wake-up.
             if std::mem::take(&mut rang) || wake < set_to {
                 set_to = wake;
                 alarm.set(host::sleep_until(wake));
@@ -180,7 +179,7 @@ impl<B: Backend> Driver<B> {
                 }
                 count = inbox.recv_many(&mut commands, BATCH), if has_room => {
                     if count == 0 { return; }
-                    // What other sockets have by now goes into the same entry.
+                    // Under load, yield so that requests from other sockets join the same entry.
                     if self.is_crowded { tokio::task::yield_now().await; }
                     while commands.len() < BATCH && let Ok(cmd) = inbox.try_recv() {
                         commands.push(cmd);
@@ -193,7 +192,7 @@ impl<B: Backend> Driver<B> {
         }
     }
 
-    /// When something is due next, at `tick` at the latest.
+    /// The time at which something is next due, but no later than `tick`.
     fn next_wake(&self, tick: Instant) -> Instant {
         let timers = self.timers.as_ref();
         let due = timers.and_then(|(_, timers)| timers.next());
@@ -276,8 +275,8 @@ impl<B: Backend> Driver<B> {
                 self.asked.push(Asked::Read(to));
             }
             Cmd::Keepalive { session, to } => {
-                // Also "no such session" is told only after the round: a deposed leader does not
-                // know.
+                // Even "no such session" must wait for the round, because a deposed leader's state
+                // may be stale.
                 let now = host::now();
                 timers.prolong(session, now);
                 if self.asked.is_empty() {
@@ -350,8 +349,8 @@ impl<B: Backend> Driver<B> {
         }
     }
 
-    /// Beside entries that are on the way goes only one that is not much smaller: the few wait, and
-    /// more join them.
+    /// Whether the queue is large enough to propose while other entries are in flight. A small
+    /// queue waits and grows.
     fn worth_an_entry(&self) -> bool {
         self.queue.len() * 2 >= self.on_the_way
     }
@@ -364,15 +363,15 @@ impl<B: Backend> Driver<B> {
                 ProposeError::Unknown(why) => Answer::Unknown(why),
             });
         }
-        // A Lead entry that was lost must be proposed again, or this leader would never serve; the
-        // next tick does it, since a replica that is stopping refuses at once and for ever.
+        // A lost Lead entry must be proposed again, or this leader would never serve. Leave that to
+        // the next tick, because a stopping replica rejects every proposal immediately.
         if self.timers.is_none() && self.announced == self.leading {
             self.announced = None;
         }
     }
 
-    /// One round at a time: those who ask during a round wait for the next, which begins after
-    /// their request.
+    /// Starts a heartbeat round if none is running. Requests that arrive during a round wait for
+    /// the next, which starts after them.
     fn begin_round(&mut self) {
         let gathers = self.gathering.is_some_and(|until| host::now() < until);
         if self.round.is_none() && !self.asked.is_empty() && !gathers {

@@ -14,7 +14,7 @@ use super::applier::Applied;
 use super::*;
 use crate::machine::{Acquire, Effect, Machine, Mode, Op, Release};
 
-/// Entries as they were proposed; each stays on the way until its sender is used.
+/// The proposed entries. Each stays in flight until its sender is used.
 type Log = Arc<Mutex<Vec<(Batch, oneshot::Sender<()>)>>>;
 
 struct Paper {
@@ -58,7 +58,7 @@ struct Led {
     _applied: mpsc::UnboundedSender<Applied>,
 }
 
-/// A leader of a group in which session 1 holds the lock `a`.
+/// Starts the leader of a group in which session 1 holds the lock `a`.
 async fn led() -> Led {
     let mut machine = Machine::new();
     let open = |session| Op::Open {
@@ -108,7 +108,7 @@ impl Led {
         std::mem::replace(done, unused).send(()).unwrap();
     }
 
-    /// Operations in each entry after the one that announced the leader.
+    /// The number of operations in each entry after the `Lead` entry.
     fn entries(&self) -> Vec<usize> {
         let log = self.log.lock();
         log[1..].iter().map(|(batch, _)| batch.ops.len()).collect()

@@ -11,7 +11,7 @@ use super::reply::{Answer, ReplyTo};
 use crate::host;
 use crate::machine::{Effect, Ended, Lost, Name, Op, Refusal, Reply, RequestId, SessionId, Token};
 
-/// What a session's stream is told without asking.
+/// A notification that is pushed to a session's stream.
 #[derive(Debug, Clone)]
 pub(crate) enum Notice {
     /// The session ended with these grants.
@@ -20,17 +20,17 @@ pub(crate) enum Notice {
         why: Ended,
         lost: Vec<Lost>,
     },
-    /// An administrator took this grant; the session lives on.
+    /// An administrator revoked this grant. The session stays alive.
     Broken {
         session: SessionId,
         name: Name,
         token: Token,
     },
-    /// This node no longer leads: what the stream waited for is unknown.
+    /// This node is no longer the leader, so the outcome of the stream's open requests is unknown.
     Deposed,
 }
 
-/// Those who wait for something on this node.
+/// The callers on this node that are waiting for a result.
 #[derive(Default)]
 pub(crate) struct Hub {
     pending: BTreeMap<u64, (Instant, Vec<ReplyTo>)>,
@@ -40,8 +40,8 @@ pub(crate) struct Hub {
 }
 
 impl Hub {
-    /// A batch is about to be proposed: its replies go to these, and so do the wake-ups of its
-    /// waits.
+    /// Registers the callers of a batch that is about to be proposed. They receive its replies, and
+    /// the results of any waits that it starts.
     pub(crate) fn proposed(&mut self, sequence: u64, ops: &[Op], to: Vec<ReplyTo>) {
         for (op, to) in ops.iter().zip(&to) {
             if let Op::Acquire(ask) = op
@@ -53,19 +53,19 @@ impl Hub {
         self.pending.insert(sequence, (host::now(), to));
     }
 
-    /// Takes the callers of a batch.
+    /// Removes and returns the callers of a batch.
     pub(crate) fn take(&mut self, sequence: u64) -> Vec<ReplyTo> {
         self.take_timed(sequence).1
     }
 
-    /// The same, with the time of the proposal.
+    /// Like `take`, but also returns the time of the proposal.
     pub(super) fn take_timed(&mut self, sequence: u64) -> (Option<Instant>, Vec<ReplyTo>) {
         let taken = self.pending.remove(&sequence);
         taken.map_or((None, Vec::new()), |(since, to)| (Some(since), to))
     }
 
-    /// The acquire did not queue: its caller is not woken. Others may wait under that id: what was
-    /// refused may have been a reuse of it.
+    /// Unregisters a caller whose acquire was not queued. Other callers stay registered, because
+    /// the rejected request may have reused their id.
     pub(super) fn forget(&mut self, session: SessionId, request: RequestId, to: &ReplyTo) {
         let ReplyTo::Many(tx, id) = to else { return };
         if let Some(waiting) = self.wakes.get_mut(&(session, request)) {
@@ -78,7 +78,7 @@ impl Hub {
         }
     }
 
-    /// The answer of this wait, which may go on already, is this caller's as well.
+    /// Registers another caller for the result of a wait, which may already be in progress.
     pub(super) fn wakes_also(&mut self, session: SessionId, request: RequestId, to: &ReplyTo) {
         if let ReplyTo::Many(tx, id) = to {
             let again = ReplyTo::Many(tx.clone(), *id);
@@ -87,7 +87,7 @@ impl Hub {
         }
     }
 
-    /// Tells `tx` when the session ends; false if it would have been told already.
+    /// Subscribes `tx` to the session's notices. Returns false if it was already subscribed.
     pub(crate) fn watch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) -> bool {
         let watchers = self.sessions.entry(session).or_default();
         watchers.retain(|other| !other.is_closed());
@@ -98,7 +98,7 @@ impl Hub {
         new
     }
 
-    /// Tells `tx` nothing of this session any more.
+    /// Unsubscribes `tx` from the session's notices.
     pub(crate) fn unwatch(&mut self, session: SessionId, tx: &mpsc::UnboundedSender<Notice>) {
         if let Some(watchers) = self.sessions.get_mut(&session) {
             watchers.retain(|other| !other.same_channel(tx));
@@ -108,19 +108,19 @@ impl Hub {
         }
     }
 
-    /// Tells those who watch a session.
+    /// Sends a notice to the session's subscribers.
     pub(crate) fn tell(&self, session: SessionId, notice: &Notice) {
         for tx in self.sessions.get(&session).into_iter().flatten() {
             let _ = tx.send(notice.clone());
         }
     }
 
-    /// Takes the notices of broken grants whose sessions nobody watches here.
+    /// Removes and returns the revocation notices whose sessions have no subscriber on this node.
     pub(crate) fn unheard(&mut self) -> Vec<(SessionId, Notice)> {
         std::mem::take(&mut self.unheard)
     }
 
-    /// The leadership is gone: all that wait learn that their outcome is unknown.
+    /// Handles the loss of leadership by telling all waiting callers that their outcome is unknown.
     pub(crate) fn deposed(&mut self) {
         let pending = std::mem::take(&mut self.pending).into_values();
         let pending = pending.map(|(_, to)| to);

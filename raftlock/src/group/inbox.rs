@@ -12,12 +12,12 @@ use crate::machine::{Op, SessionId};
 
 /// A request to the driver.
 pub(crate) enum Cmd {
-    /// Put an operation in the log and answer with the machine's reply.
+    /// Appends an operation to the log, and responds with the state machine's reply.
     Propose { op: Op, to: ReplyTo },
-    /// Prolong a session; answered after the leadership was confirmed.
+    /// Extends a session's lease, and responds once the leadership is confirmed.
     Keepalive { session: SessionId, to: ReplyTo },
-    /// Answer once the leadership is confirmed by a round begun after this request: a linearizable
-    /// read follows.
+    /// Responds once a round that started after this request has confirmed the leadership. The
+    /// caller can then read linearizably.
     Confirm { to: ReplyTo },
 }
 
@@ -29,27 +29,28 @@ impl Cmd {
     }
 }
 
-/// The way into a group.
+/// The handle for sending requests to one Raft group.
 #[derive(Clone)]
 pub(crate) struct Group {
-    /// Its number.
+    /// The group's number.
     pub id: u32,
     /// The shared state.
     pub shared: Arc<Shared>,
     tx: mpsc::Sender<Cmd>,
 }
 
-/// Requests that may wait for a driver before new ones are refused.
+/// The capacity of a driver's inbox. Further requests are rejected.
 const INBOX: usize = 65_536;
 
 impl Group {
-    /// A handle and the inbox for the driver.
+    /// Creates a handle, and the inbox for its driver.
     pub(crate) fn new(id: u32, shared: Arc<Shared>) -> (Self, mpsc::Receiver<Cmd>) {
         let (tx, rx) = mpsc::channel(INBOX);
         (Group { id, shared, tx }, rx)
     }
 
-    /// Hands a request to the driver. A full inbox or a stopped driver is answered at once.
+    /// Sends a request to the driver. If the inbox is full or the driver has stopped, the request
+    /// gets an error immediately.
     pub(crate) fn send(&self, cmd: Cmd) {
         if let Err(error) = self.tx.try_send(cmd) {
             let (cmd, answer) = match error {
@@ -60,7 +61,7 @@ impl Group {
         }
     }
 
-    /// Sends a request built around a one-shot reply and awaits the answer.
+    /// Sends the request that `build` makes from a one-shot reply channel, and awaits the response.
     pub(crate) async fn call(&self, build: impl FnOnce(ReplyTo) -> Cmd) -> Answer {
         let (tx, rx) = oneshot::channel();
         self.send(build(ReplyTo::One(tx)));

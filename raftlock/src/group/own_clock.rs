@@ -17,7 +17,7 @@ use crate::machine::{Op, SessionId};
 pub(crate) struct OwnClock(Mutex<BTreeMap<SessionId, (Instant, u32)>>);
 
 impl OwnClock {
-    /// The batch, without the expiries for which it is too early by this process's own clock.
+    /// Returns the batch without the expiries that are too early by this process's own clock.
     pub(crate) fn apply(&self, batch: &Batch) -> Batch {
         let mut batch = batch.clone();
         let mut opened = self.0.lock();

@@ -5,18 +5,19 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::machine::{Reply, Token};
 
-/// What a request got.
+/// The response to a request.
 #[derive(Debug, Clone)]
 pub(crate) enum Answer {
-    /// The machine's reply, committed.
+    /// The state machine's reply to a committed operation.
     Reply(Reply),
-    /// The session lives, prolonged from the receipt of the request.
+    /// The session is alive, and was extended from the time when the request was received.
     Alive { ttl_ms: u32, epoch: u64 },
     /// Leadership confirmed.
     Confirmed,
     /// A queued acquire was granted.
     Woken { token: Token },
-    /// A queued acquire left the queue: its session ended (`expired`) or its deadline passed.
+    /// A queued acquire left the queue, because its session ended (`expired`) or its deadline
+    /// passed.
     WaitEnded { expired: bool },
     /// The session is unknown or ending.
     NoSession,
@@ -30,18 +31,18 @@ pub(crate) enum Answer {
     Unknown(&'static str),
 }
 
-/// Where an answer goes.
+/// The destination of a response.
 pub(crate) enum ReplyTo {
     /// One caller.
     One(oneshot::Sender<Answer>),
     /// A stream, with the id that its client gave the request.
     Many(mpsc::UnboundedSender<(u64, Answer)>, u64),
-    /// Nobody.
+    /// The response is discarded.
     Nobody,
 }
 
 impl ReplyTo {
-    /// Delivers; a caller that went away is no error.
+    /// Sends the response. It is not an error if the caller has gone away.
     pub(crate) fn send(self, answer: Answer) {
         match self {
             ReplyTo::One(tx) => drop(tx.send(answer)),

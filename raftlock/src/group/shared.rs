@@ -13,12 +13,12 @@ use crate::machine::Machine;
 pub(crate) struct Shared {
     machine: Mutex<Machine>,
     hub: Mutex<Hub>,
-    /// What happens, for metrics and watchers.
+    /// The counters and the event feed, for metrics and watchers.
     pub watch: Watch,
 }
 
 impl Shared {
-    /// Shares a recovered machine.
+    /// Wraps a recovered state machine.
     pub(crate) fn new(machine: Machine) -> Arc<Self> {
         Arc::new(Shared {
             machine: Mutex::new(machine),
@@ -27,12 +27,12 @@ impl Shared {
         })
     }
 
-    /// The machine. Held briefly; never across an await.
+    /// Locks the state machine. Hold the guard briefly, and never across an await.
     pub(crate) fn machine(&self) -> MutexGuard<'_, Machine> {
         self.machine.lock()
     }
 
-    /// Those who wait for answers. Never locked together with the machine.
+    /// Locks the registry of waiting callers. Never hold it together with the state machine.
     pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
         self.hub.lock()
     }

@@ -21,7 +21,7 @@ enum Due {
 struct Lease {
     ttl: Duration,
     until: Instant,
-    /// By stalls, since the last keepalive.
+    /// How much the lease has been extended because of stalls since the last keepalive.
     lengthened: Duration,
 }
 
@@ -29,16 +29,16 @@ struct Lease {
 #[derive(Default)]
 pub(crate) struct Timers {
     all: BTreeSet<(Instant, Due)>,
-    /// Deadlines of the waits that go on. That of one which is over would cost a log entry for
-    /// nothing.
+    /// The deadlines of the current waits, so that a finished wait's timer can be removed.
+    /// Otherwise it would cost a useless log entry.
     waits: HashMap<(SessionId, RequestId), Instant>,
     leases: HashMap<SessionId, Lease>,
     expiring: HashSet<SessionId>,
 }
 
 impl Timers {
-    /// A new leader's timers: every session, wait and delay starts anew at its full length, since
-    /// how much of it the old leader saw pass is not known here.
+    /// Creates a new leader's timers. Every session, wait and delay restarts at its full length,
+    /// because the time that elapsed under the old leader is unknown.
     pub(crate) fn of(machine: &Machine, now: Instant) -> Self {
         let mut timers = Timers::default();
         for (id, session) in machine.sessions() {
@@ -60,7 +60,7 @@ impl Timers {
         timers
     }
 
-    /// Follows what was applied.
+    /// Updates the timers from the effects of an applied entry.
     pub(crate) fn effects(&mut self, effects: &[Effect], now: Instant) {
         for effect in effects {
             match effect {
@@ -122,7 +122,8 @@ impl Timers {
         }
     }
 
-    /// Prolongs a session from now; `None` if it is unknown or its expiry was already proposed.
+    /// Extends a session from now, and returns its TTL. Returns `None` if it is unknown or its
+    /// expiry has been proposed.
     pub(crate) fn prolong(&mut self, id: SessionId, now: Instant) -> Option<u32> {
         if self.expiring.contains(&id) {
             return None;
@@ -142,10 +143,12 @@ impl Timers {
         Some(u32::try_from(lease.ttl.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// This process stood still for `gap`: keepalives that arrived meanwhile are still unread, so
-    /// every lease is lengthened by as much. A leader may always grant more time, never less.
-    /// Past half a TTL that ends: a starved leader is always late, has read in between, and
-    /// would keep a dead holder's lock for many leases.
+    /// Extends every lease after this process was stalled for `gap`, because keepalives that
+    /// arrived meanwhile are still unread. Granting more time is always safe.
+    ///
+    /// A lease is not extended again after half a TTL of such extensions. A starved leader is
+    /// always late but still reads in between, and would otherwise keep a dead holder's lock for
+    /// many TTLs.
     pub(crate) fn lengthen(&mut self, gap: Duration) {
         for lease in self.leases.values_mut() {
             if lease.lengthened < lease.ttl / 2 {
@@ -207,7 +210,7 @@ mod tests {
             timers.prolong(alive, now);
         }
         assert!(timers.alive(silent).is_none());
-        // One stall counts in full.
+        // A single stall counts in full, however long it is.
         timers.lengthen(ms(60_000));
         timers.due(begun + ms(63_020), 1);
         assert!(timers.alive(alive).is_some());

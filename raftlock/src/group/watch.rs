@@ -14,16 +14,16 @@ use crate::machine::{
 };
 use crate::meter::Times;
 
-/// Events kept for a watcher that is slow; older ones are lost to it, and it is told how many.
+/// The number of events buffered for a slow watcher. It loses older ones, and is told how many.
 const BACKLOG: usize = 8192;
 
-/// What happened.
+/// The kind of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum What {
     /// A lock was granted.
     Granted,
-    /// A grant was given back.
+    /// A grant was released.
     Released,
     /// A grant ended because its session was closed.
     Closed,
@@ -33,28 +33,26 @@ pub(crate) enum What {
     Refused,
     /// A wait's deadline passed, or its session ended.
     WaitEnded,
-    /// An administrator took a grant from its holder, or ended a session.
+    /// An administrator revoked a grant or ended a session.
     Broken,
 }
 
 /// One event.
 #[derive(Debug, Clone)]
 pub(crate) struct Happened {
-    /// What.
     pub what: What,
     /// The leader's wall clock, ms since the Unix epoch.
     pub at_ms: u64,
-    /// The lock; a broken session may have held none.
+    /// The lock's name. It is absent if an administrator ended a session that held none.
     pub lock: Option<Name>,
-    /// The session.
     pub session: SessionId,
     /// The grant's token.
     pub token: Option<Token>,
-    /// Why it was refused.
+    /// The reason, for a refusal.
     pub refusal: Option<Refusal>,
-    /// Whose it is.
+    /// The client and owner concerned.
     pub who: Who,
-    /// What was broken, `lock` or `session`, and by whom.
+    /// What an administrator revoked (`lock` or `session`), and that administrator's name.
     pub broken: Option<(&'static str, Arc<str>)>,
 }
 
@@ -73,20 +71,20 @@ impl Happened {
     }
 }
 
-/// Counts of a group on this node.
+/// The counters and the event feed of one group on this node.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    /// Grants.
+    /// The number of grants.
     pub grants: Counter,
-    /// Releases.
+    /// The number of releases.
     pub releases: Counter,
     /// Sessions that expired.
     pub expiries: Counter,
     /// Grants that ended because their session expired.
     pub expired_held: Counter,
-    /// Grants that an administrator took from their holders.
+    /// Grants that an administrator revoked.
     pub broken: Counter,
-    /// From a proposal to its application.
+    /// The latency from proposing an entry to applying it.
     pub commits: Times,
     events: broadcast::Sender<Arc<Happened>>,
 }
@@ -106,18 +104,18 @@ impl Default for Watch {
 }
 
 impl Watch {
-    /// Events from now on.
+    /// Subscribes to future events.
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<Arc<Happened>> {
         self.events.subscribe()
     }
 
-    /// Does anybody?
+    /// Whether there is any subscriber.
     pub(super) fn is_watched(&self) -> bool {
         self.events.receiver_count() > 0
     }
 
-    /// Follows one entry that this node proposed. `who` asked for each of its operations, where
-    /// anybody watches.
+    /// Counts and publishes an applied entry that this node proposed. If there are subscribers,
+    /// `who` has the caller of each operation.
     pub(super) fn applied(
         &self,
         batch: &Batch,
@@ -186,12 +184,12 @@ impl Watch {
     }
 
     fn tell(&self, event: Happened) {
-        // Who watched may have gone meanwhile.
+        // The last subscriber may have left in the meantime.
         let _ = self.events.send(Arc::new(event));
     }
 }
 
-/// What watchers are told of an effect.
+/// Converts an effect into events for the subscribers.
 fn events_of(at_ms: u64, effect: &Effect, tell: impl Fn(Happened)) {
     match effect {
         Effect::Woken {

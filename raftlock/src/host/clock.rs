@@ -14,7 +14,8 @@ use super::steady::Steady;
 #[cfg(test)]
 use crate::sim::process;
 
-/// The system's clock may be set back to before this process began.
+/// An offset that keeps readings positive if the system's clock is set back to before the process
+/// started.
 pub(crate) const BEFORE: Duration = Duration::from_secs(86_400 * 365);
 
 static SET: Notify = Notify::const_new();
@@ -26,7 +27,7 @@ struct Clock {
 
 #[cfg(not(test))]
 static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::new);
-// A test may advance tokio's time, which is that of its own runtime.
+// One clock per thread, because a test may advance the time of its own tokio runtime.
 #[cfg(test)]
 thread_local!(static CLOCK: Clock = Clock::new());
 
@@ -44,7 +45,7 @@ impl Clock {
                 ahead_ms = self.steady.ahead().as_millis() as u64,
                 "the system's monotonic clock was set; time goes on from where it was"
             );
-            // Tests have clocks of their own, and their timers go by them.
+            // Each test has its own clock, which its timers follow.
             if cfg!(not(test)) {
                 SET.notify_waiters();
             }
@@ -57,7 +58,7 @@ impl Clock {
     }
 }
 
-/// Now.
+/// The current time.
 pub(crate) fn now() -> Instant {
     #[cfg(test)]
     return process::now().unwrap_or_else(|| CLOCK.with(Clock::now));
@@ -65,8 +66,8 @@ pub(crate) fn now() -> Instant {
     CLOCK.now()
 }
 
-/// What the system's clock, by which tokio goes, will show at `at`, unless it is set until then;
-/// see [`set`].
+/// Converts `at` to the system's clock, which tokio uses. The result is invalid if that clock is
+/// set in the meantime (see [`set`]).
 pub(crate) fn shown_at(at: Instant) -> Instant {
     #[cfg(test)]
     return process::true_time(at).unwrap_or_else(|| CLOCK.with(|clock| clock.shown_at(at)));
@@ -74,7 +75,7 @@ pub(crate) fn shown_at(at: Instant) -> Instant {
     CLOCK.shown_at(at)
 }
 
-/// Resolves when the system's clock was set after this call.
+/// Resolves when the system's clock is next set.
 pub(crate) fn set() -> Notified<'static> {
     SET.notified()
 }

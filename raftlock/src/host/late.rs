@@ -13,28 +13,27 @@ use tokio::time::Instant;
 
 use super::clock;
 
-/// How often the clock is looked at, so that one that was set is noticed where nothing else
-/// happens.
+/// How often the clock is read, so that a jump is noticed even on an idle node.
 const LOOK: Duration = Duration::from_millis(20);
-/// The same while somebody waits here.
+/// How often the clock is read while a task is waiting here.
 const TICK: Duration = Duration::from_millis(1);
 
 type Waiting = Mutex<BTreeMap<(Instant, u64), Waker>>;
 
 static WAITING: LazyLock<Option<&'static Waiting>> = LazyLock::new(start);
 
-/// Who waits here.
+/// Identifies a waiting task.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ticket(u64);
 
 impl Ticket {
-    /// A new one.
+    /// Creates a unique ticket.
     pub(crate) fn draw() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Ticket(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Wakes it at `at`, once. False if nobody looks at the clock.
+    /// Wakes the task once at `at`. Returns false if the background thread is not running.
     pub(crate) fn wake_at(self, at: Instant, waker: &Waker) -> bool {
         let Some(waiting) = *WAITING else {
             return false;
@@ -44,7 +43,7 @@ impl Ticket {
     }
 }
 
-/// Looks at the clock from now on.
+/// Starts the background thread, unless it is running.
 pub(crate) fn watch() {
     LazyLock::force(&WAITING);
 }
@@ -67,7 +66,7 @@ fn start() -> Option<&'static Waiting> {
     started.is_ok().then_some(waiting)
 }
 
-/// Takes those whose time has come.
+/// Removes and returns the waiters that are due.
 fn due(waiting: &Waiting, now: Instant) -> BTreeMap<(Instant, u64), Waker> {
     let mut waiting = waiting.lock();
     if waiting.is_empty() {

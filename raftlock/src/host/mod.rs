@@ -18,7 +18,7 @@ pub(crate) use self::{clock::BEFORE, steady::Steady};
 #[cfg(test)]
 use crate::sim::process;
 
-/// The wall clock, ms since the Unix epoch: for display, never compared.
+/// The wall clock in milliseconds since the Unix epoch. It is only displayed, and never compared.
 pub(crate) fn wall_ms() -> u64 {
     #[cfg(test)]
     if let Some(ms) = process::wall_ms() {
@@ -29,19 +29,19 @@ pub(crate) fn wall_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
-/// The future, as a part of this process: in a simulation it stands still or dies with it.
+/// Returns the future unchanged. In a simulation, this ties it to the simulated process.
 #[cfg(not(test))]
 pub(crate) fn scoped<F: Future>(future: F) -> F {
     future
 }
 
-/// The future, as a part of the simulated process that runs now.
+/// Ties the future to the current simulated process, so that it is paused or killed with it.
 #[cfg(test)]
 pub(crate) fn scoped<F: Future>(future: F) -> process::Scoped<F> {
     process::Scoped::new(future)
 }
 
-/// A task that nobody awaits was started: in a simulation it ends with the process.
+/// Registers a detached task, so that a simulation can end it with its process.
 #[cfg(test)]
 pub(crate) fn spawned<T>(task: &tokio::task::JoinHandle<T>) {
     process::spawned(task.abort_handle());

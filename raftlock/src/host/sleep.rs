@@ -16,7 +16,8 @@ use super::clock;
 use super::late::{self, Ticket};
 
 pin_project! {
-    /// Ends when this machine's monotonic clock says so, also where the system's is set meanwhile.
+    /// A sleep on the corrected monotonic clock. It keeps its length even if the system's clock is
+    /// set.
     #[must_use = "a sleep that nobody awaits ends nothing"]
     pub struct Sleep {
         at: Instant,
@@ -42,11 +43,12 @@ impl Future for Sleep {
             if clock::now() >= *this.at {
                 return Poll::Ready(());
             }
-            // The clock was set since; or tokio takes all times for past until it has caught up.
+            // The timer fired early. Either the clock was set, or tokio treats every time as past
+            // until it catches up.
             this.timer.as_mut().reset(clock::shown_at(*this.at));
         }
         let ticket = this.late.get_or_insert_with(Ticket::draw);
-        // A simulated clock may be a rounding away.
+        // In tests, finish now: a simulated clock may be off by a rounding error.
         match !cfg!(test) && ticket.wake_at(*this.at, cx.waker()) {
             true => Poll::Pending,
             false => Poll::Ready(()),
@@ -54,12 +56,12 @@ impl Future for Sleep {
     }
 }
 
-/// Sleeps until this machine's monotonic clock says `at`.
+/// Sleeps until the corrected monotonic clock reaches `at`.
 pub(crate) fn sleep_until(at: Instant) -> Sleep {
     if cfg!(not(test)) {
         late::watch();
     }
-    // In this order: whenever the clock is set after the first, it is noticed.
+    // Subscribe first, so that no change of the clock after the conversion is missed.
     let set = clock::set();
     let timer = tokio::time::sleep_until(clock::shown_at(at));
     Sleep {
@@ -70,12 +72,12 @@ pub(crate) fn sleep_until(at: Instant) -> Sleep {
     }
 }
 
-/// Sleeps so long by this machine's monotonic clock.
+/// Sleeps for this long on the corrected monotonic clock.
 pub(crate) fn sleep(duration: Duration) -> Sleep {
     sleep_until(after(duration))
 }
 
-/// The time is over.
+/// The error of a timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no end within its time")]
 pub struct Elapsed;
@@ -105,26 +107,26 @@ impl<F: Future> Future for Timeout<F> {
         if let Poll::Ready(output) = this.future.poll(cx) {
             return Poll::Ready(Ok(output));
         }
-        // What takes all of its task's turn each time must end too.
+        // The timeout must fire even if the future uses up the task's budget on every poll.
         let limit = pin!(unconstrained(this.limit));
         limit.poll(cx).map(|()| Err(Elapsed))
     }
 }
 
-/// The future, until this machine's monotonic clock says `at`.
+/// Limits a future to the deadline `at` on the corrected monotonic clock.
 pub(crate) fn timeout_at<F: Future>(at: Instant, future: F) -> Timeout<F> {
     let limit = sleep_until(at);
     Timeout { future, limit }
 }
 
-/// The future, for so long at most.
+/// Limits a future to this duration.
 pub(crate) fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     timeout_at(after(duration), future)
 }
 
 fn after(duration: Duration) -> Instant {
     let now = clock::now();
-    // As good as never, as tokio has it.
+    // On overflow, use a time in the far future, as tokio does.
     now.checked_add(duration)
         .unwrap_or_else(|| now + Duration::from_secs(86_400 * 365 * 30))
 }

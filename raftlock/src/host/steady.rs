@@ -5,34 +5,35 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Less than this is waited out: what processor cores differ by, and small corrections. It is more
-/// than what passes unseen between two readings, so that a larger leap forward is one.
+/// The smallest change that counts as a jump, in nanoseconds. Smaller steps back, such as
+/// differences between cores, are waited out. It exceeds the normal gap between two readings, so a
+/// larger step forward is a jump too.
 const STEP: u64 = 100_000_000;
 
-/// Time that goes on where the system's clock is set back. Nanoseconds.
+/// A clock that keeps advancing if the system's clock is set back. Its fields are in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Steady {
     latest: AtomicU64,
-    /// How far it is ahead of what the system's clock shows.
+    /// How far this clock is ahead of the system's.
     ahead: AtomicU64,
 }
 
 impl Steady {
-    /// The time now: never less than an earlier answer. `show` reads the system's clock; true is
-    /// said where that was set since it was last read.
+    /// Returns the current time, which never decreases, and whether the system's clock has been set
+    /// since the last reading. `show` reads the system's clock.
     pub(crate) fn read(&self, show: impl Fn() -> Duration) -> (Duration, bool) {
         let mut set = false;
         loop {
-            // Read before the clock is: then a clock that is right shows no less, however long this
-            // thread stands still here.
+            // Load these before reading the clock. A correct clock then cannot show less, however
+            // long this thread is stalled here.
             let earlier = self.latest.load(Ordering::SeqCst);
             let ahead = self.ahead.load(Ordering::SeqCst);
             let now = nanos(show()).saturating_add(ahead);
             let right = if now.saturating_add(STEP) < earlier {
                 ahead + (earlier - now)
             } else if ahead > 0 && now > earlier.saturating_add(STEP) {
-                // It is taken for given back. If it was not, but nobody read it, leases end that
-                // much later.
+                // Assume that the earlier step back was undone. If the time really passed
+                // unobserved, leases only end that much later.
                 ahead - ahead.min(now - earlier)
             } else {
                 let latest = match now > earlier {
@@ -49,7 +50,7 @@ impl Steady {
         }
     }
 
-    /// How far it is ahead of what the system's clock shows.
+    /// How far this clock is ahead of the system's.
     pub(crate) fn ahead(&self) -> Duration {
         Duration::from_nanos(self.ahead.load(Ordering::SeqCst))
     }
@@ -63,7 +64,7 @@ fn nanos(duration: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    /// What it says where the system's clock shows these, ms.
+    /// Feeds these system readings in milliseconds to a clock, and returns its times.
     fn seen<const N: usize>(shown: [u64; N]) -> [u64; N] {
         let clock = Steady::default();
         shown.map(|ms| clock.read(|| Duration::from_millis(ms)).0.as_millis() as u64)

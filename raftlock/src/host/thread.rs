@@ -17,21 +17,21 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 
-/// How often the stand-in looks; it steps in where it finds the same work twice.
+/// How often the standby thread checks. It takes over if it sees the same blocking call twice.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Blocks, and gives what is to be done within the runtime afterwards: to wake a task is cheaper
-/// there.
+/// A blocking job. It returns a follow-up that runs inside the runtime, where waking a task is
+/// cheaper.
 pub(crate) type Work = Box<dyn FnOnce() -> Box<dyn FnOnce()>>;
 
 thread_local! {
-    /// There while this thread would take work.
+    /// The waker of this thread's main loop. It is present while the thread can accept a job.
     static WILLING: RefCell<Option<Waker>> = const { RefCell::new(None) };
     static TAKEN: RefCell<Option<Work>> = const { RefCell::new(None) };
 }
 
-/// Has this thread do the work once the tasks have run that are ready. False, and it is dropped,
-/// unless this is the thread of [`run`] and has no other.
+/// Schedules a job on this thread, after the tasks that are ready. Returns false and drops it
+/// unless this is the thread of [`run`] and has no other job.
 pub(crate) fn between_tasks(work: Work) -> bool {
     let Some(waker) = WILLING.take() else {
         return false;
@@ -43,7 +43,8 @@ pub(crate) fn between_tasks(work: Work) -> bool {
 
 #[derive(Default)]
 struct Absence {
-    /// Rises when the thread leaves and when it is back: odd while it is away.
+    /// Incremented when the main thread leaves the runtime and when it returns, so it is odd while
+    /// the thread is away.
     count: AtomicU64,
     back: Notify,
     over: AtomicBool,
@@ -63,7 +64,7 @@ impl Absence {
     }
 }
 
-/// Ends the stand-in, also at a panic.
+/// Stops the standby thread when dropped, even during a panic.
 struct Over<'a>(&'a Absence);
 
 impl Drop for Over<'_> {
@@ -74,10 +75,10 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Runs a future and its tasks on so many threads.
+/// Runs a future and its tasks on this many threads.
 ///
 /// # Errors
-/// Where the system gives no thread, or the future panics.
+/// If a thread cannot be created, or the future panics.
 pub(crate) fn run<T: Send + 'static>(
     threads: usize,
     future: impl Future<Output = T> + Send + 'static,

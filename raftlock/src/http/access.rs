@@ -9,17 +9,17 @@ use ring::digest;
 use super::error::ApiError;
 use crate::Config;
 
-/// A caller, by the token that it showed.
+/// A caller's permissions, according to its bearer token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Caller {
-    /// May do everything: the node has no tokens, or this one is an administrator's.
+    /// May do everything, because it is an administrator or the node has no tokens.
     Any,
     /// May use these namespaces.
     Of(Arc<BTreeSet<String>>),
 }
 
 impl Caller {
-    /// May it use this namespace?
+    /// Checks that the caller may use this namespace.
     pub(super) fn may_use(&self, namespace: &str) -> Result<(), ApiError> {
         match self {
             Caller::Any => Ok(()),
@@ -30,7 +30,7 @@ impl Caller {
         }
     }
 
-    /// May it tend the node?
+    /// Checks that the caller may administer the node.
     pub(super) fn may_tend(&self) -> Result<(), ApiError> {
         match self {
             Caller::Any => Ok(()),
@@ -38,7 +38,7 @@ impl Caller {
         }
     }
 
-    /// May it see what happens to this lock?
+    /// Whether the caller may see this lock's events.
     pub(super) fn sees(&self, lock: &str) -> bool {
         self.may_use(crate::machine::namespace_of(lock)).is_ok()
     }
@@ -48,7 +48,7 @@ fn forbidden(message: String) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, "forbidden", message)
 }
 
-/// A token's SHA-256: what is compared tells nothing about how much of a guess was right.
+/// A token's SHA-256. Comparing hashes reveals nothing about how much of a guess was right.
 type Fingerprint = [u8; 32];
 
 fn fingerprint(token: &str) -> Fingerprint {
@@ -57,8 +57,7 @@ fn fingerprint(token: &str) -> Fingerprint {
     out
 }
 
-/// Who asked, for the audit: what they call themselves, and the beginning of the SHA-256 of the
-/// token that they showed, if any.
+/// Identifies a caller for the audit log, by its own name and the start of its token's SHA-256.
 pub(super) fn badge(name: &str, header: Option<&str>) -> String {
     let name = if name.is_empty() { "unnamed" } else { name };
     let token = header.and_then(|text| text.split_once(' '));
@@ -78,12 +77,12 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// May everybody do everything?
+    /// Whether the node has no tokens, so that anyone may do everything.
     pub(super) fn is_open(&self) -> bool {
         self.tokens.is_empty()
     }
 
-    /// The tokens of this configuration.
+    /// Collects the tokens of a configuration.
     pub(crate) fn of(config: &Config) -> Self {
         let mut named: HashMap<Fingerprint, BTreeSet<String>> = HashMap::new();
         for (name, namespace) in &config.namespaces {
@@ -102,7 +101,7 @@ impl Access {
         Access { tokens }
     }
 
-    /// Who shows this `Authorization` header?
+    /// Authenticates a caller by its `Authorization` header.
     pub(super) fn caller(&self, header: Option<&str>) -> Result<Caller, ApiError> {
         if self.tokens.is_empty() {
             return Ok(Caller::Any);

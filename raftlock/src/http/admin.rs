@@ -14,7 +14,7 @@ use super::{ApiError, App, Caller};
 use crate::backup::Backup;
 use crate::raft::transfer_all;
 
-/// Locks listed at most.
+/// The most locks in one listing.
 const LIST_LIMIT: usize = 1000;
 
 /// `POST /v1/admin/transfer-leader`: hands this node's leaderships to others.
@@ -26,7 +26,7 @@ pub(super) async fn transfer_leader(
     caller.may_tend()?;
     says_nothing(&body)?;
     transfer_all(&app.replicas).await;
-    // The last one keeps the bucket map; callers know of those that keep locks.
+    // Skip the last group, which stores the bucket map. Callers know only about lock groups.
     let locks = app.replicas.iter().take(app.groups.len());
     let still = locks.filter(|raft| raft.is_leader()).count();
     Ok(Json(json!({ "still_leading": still })))
@@ -48,7 +48,7 @@ pub(super) async fn snapshot(
     Ok(Json(json!({ "groups": app.groups.len() })))
 }
 
-/// `GET /v1/admin/backup`: all groups as this node has applied them, one after the other.
+/// `GET /v1/admin/backup`: a backup of all groups, as this node has applied them.
 pub(super) async fn backup(
     State(app): State<Arc<App>>,
     caller: Caller,

@@ -27,15 +27,15 @@ pub(crate) struct App {
     pub config: Config,
     /// The groups of locks by number.
     pub groups: Vec<Group>,
-    /// The group that keeps the bucket map.
+    /// The group that stores the bucket map.
     pub(crate) map_group: Group,
-    /// Their replication.
+    /// The Raft replica of each group.
     pub replicas: Arc<Vec<Replica>>,
-    /// Where the other nodes are.
+    /// The addresses of the other nodes.
     pub book: Arc<PeerBook>,
-    /// Who the members are, and whom the groups have.
+    /// Tracks the cluster's members, and the members of each group.
     pub tender: Arc<Tender>,
-    /// Streams, which outlive their requests.
+    /// The tasks of the streams, which outlive their requests.
     pub tasks: TaskTracker,
     /// Ends streams and watchers when the node stops.
     pub stopping: CancellationToken,
@@ -43,13 +43,13 @@ pub(crate) struct App {
     /// Counts the reloads of the policy.
     reloads: watch::Sender<u64>,
     pub(super) refusals: Arc<Tally>,
-    /// Keepalives refused.
+    /// The number of rejected keepalives.
     pub(super) renew_failures: Counter,
     /// Streams dropped because their clients did not read.
     pub(super) slow_readers: Counter,
 }
 
-/// Who may do what, and how much of it. It can be read anew while the node serves.
+/// The permissions and limits. They can be reloaded while the node is serving.
 pub(crate) struct Policy {
     pub(super) access: Access,
     pub(super) spaces: Spaces,
@@ -65,7 +65,7 @@ impl Policy {
 }
 
 impl App {
-    /// What the handlers of a node share. The last group keeps the bucket map, those before it keep
+    /// Creates the shared state. The node's last group stores the bucket map, and the others store
     /// locks.
     pub(crate) fn new(config: Config, node: &Node, book: Arc<PeerBook>) -> Arc<Self> {
         let mut groups = node.groups.clone();
@@ -89,35 +89,36 @@ impl App {
         })
     }
 
-    /// The policy now.
+    /// The current policy.
     pub(crate) fn policy(&self) -> Arc<Policy> {
         let policy = self.policy.read();
         Arc::clone(&policy)
     }
 
-    /// Would this configuration open a node that asks for tokens now, without saying so by name?
+    /// Whether this configuration would remove all tokens from a node that requires them, without
+    /// setting `trust_network`.
     pub(crate) fn would_open(&self, config: &Config) -> bool {
         !self.policy().access.is_open() && Access::of(config).is_open() && !config.trust_network
     }
 
-    /// Takes tokens, namespaces and limits of a configuration from now on. Streams whose token is
-    /// none any more are closed.
+    /// Switches to a configuration's tokens, namespaces and limits. Streams whose token is no
+    /// longer valid are closed.
     pub(crate) fn reload(&self, config: &Config) {
         *self.policy.write() = Policy::of(config);
         self.reloads.send_modify(|count| *count += 1);
     }
 
-    /// Changes with every reload.
+    /// Returns a receiver that changes with every reload.
     pub(super) fn reloaded(&self) -> watch::Receiver<u64> {
         self.reloads.subscribe()
     }
 
-    /// The group of a lock that this caller may use now.
+    /// Checks the caller's permission and rate limit for a lock, and returns the lock's group.
     pub(super) fn enter(&self, caller: &Caller, name: &str) -> Result<&Group, ApiError> {
         self.enter_by(caller, name, Spaces::count)
     }
 
-    /// The same, beyond the namespace's rate: giving a lock back is never refused for it.
+    /// Like `enter` without the rate limit, which must never reject a release.
     pub(super) fn enter_uncounted(&self, caller: &Caller, name: &str) -> Result<&Group, ApiError> {
         self.enter_by(caller, name, |_, _| Ok(()))
     }
@@ -138,8 +139,8 @@ impl App {
         Ok(group)
     }
 
-    /// The group of a session that this caller may use. One that this node does not know is for the
-    /// group to refuse.
+    /// Checks the caller's permission for a session, and returns its group. A session that this
+    /// node does not know is left for the group to reject.
     pub(super) fn enter_session(
         &self,
         caller: &Caller,
@@ -154,7 +155,7 @@ impl App {
         Ok(group)
     }
 
-    /// The group that keeps a lock's name.
+    /// The group that stores the lock with this name.
     pub(super) fn group_of_name(&self, name: &str) -> Result<&Group, ApiError> {
         let machine = self.map_group.shared.machine();
         let group = machine.map().ok_or_else(ApiError::no_map)?.group_of(name);
@@ -169,13 +170,13 @@ impl App {
         known.ok_or_else(ApiError::no_map)
     }
 
-    /// Copies of all machines, that of the map last.
+    /// Copies of all state machines, with that of the bucket map last.
     pub(crate) fn machines(&self) -> Vec<Machine> {
         let groups = self.groups.iter().chain([&self.map_group]);
         groups.map(|group| group.shared.machine().clone()).collect()
     }
 
-    /// The groups have stopped: who waits for them learns that the outcome is not known, and
+    /// Handles the groups' shutdown. Waiting callers learn that their outcome is unknown, and
     /// streams end.
     pub(crate) fn stopped(&self) {
         for group in self.groups.iter().chain([&self.map_group]) {
@@ -185,14 +186,14 @@ impl App {
         self.tasks.close();
     }
 
-    /// The group that keeps a session.
+    /// The group that stores a session.
     pub(super) fn group_of_session(&self, session: SessionId) -> Result<&Group, ApiError> {
         self.groups
             .get(group_of(session) as usize)
             .ok_or_else(ApiError::no_session)
     }
 
-    /// Does this node still lead the group? By a round that begins now.
+    /// Confirms that this node still leads the group, with a heartbeat round that starts now.
     pub(super) async fn confirm(&self, group: &Group) -> Result<(), ApiError> {
         match group.call(|to| Cmd::Confirm { to }).await {
             Answer::Confirmed => Ok(()),
@@ -200,7 +201,7 @@ impl App {
         }
     }
 
-    /// Has the map's group apply an operation that it only acknowledges.
+    /// Proposes an operation to the bucket map's group, and waits until it is applied.
     pub(super) async fn agree(&self, op: Op) -> Result<(), ApiError> {
         match self.map_group.call(|to| Cmd::Propose { op, to }).await {
             Answer::Reply(Reply::Done) => Ok(()),
@@ -216,18 +217,18 @@ impl App {
             .ok_or_else(|| ApiError::bad_request(format!("there are groups 0 to {last}")))
     }
 
-    /// Counts a keepalive that prolonged nothing; one that was only sent on to the leader is none.
+    /// Counts a failed keepalive, unless it was only redirected to the leader.
     pub(super) fn renewal_failed(&self, answer: &Answer) {
         if !matches!(answer, Answer::NotLeader { leader: Some(_) }) {
             self.renew_failures.inc();
         }
     }
 
-    /// A refusal, counted: what it is about is known here.
+    /// Counts a refusal under its namespace in the metrics, and returns it.
     pub(super) fn refused(&self, namespace: Option<&str>, mut error: ApiError) -> ApiError {
         if !error.counted {
             error.counted = true;
-            // What is no name makes no label.
+            // An invalid name must not become a metric label.
             let namespace = namespace.filter(|name| names::check_name(name).is_ok());
             let known = namespace.map(|name| self.policy().spaces.knows(name));
             let known = known.unwrap_or(tally::Known::No);
@@ -236,7 +237,7 @@ impl App {
         error
     }
 
-    /// The same, of a session that this node may know.
+    /// Like `refused`, using the session's namespace if this node knows it.
     pub(super) fn refused_session(&self, session: SessionId, error: ApiError) -> ApiError {
         let group = self.group_of_session(session).ok();
         let namespace = group.and_then(|group| {
@@ -254,10 +255,11 @@ impl App {
     }
 }
 
-/// Gives a new cluster its format and its first bucket map, at the node that leads the map's group.
+/// Sets a new cluster's format and first bucket map, on the node that leads the map's group.
 pub(crate) async fn keep_map(app: Arc<App>) {
     while app.map().is_err() {
-        // A node that has not read its log yet knows no map either, and must not raise the format.
+        // Confirm the leadership first. A node that has not replayed its log has no map either, and
+        // must not raise the format.
         let is_new = app.confirm(&app.map_group).await.is_ok() && app.map().is_err();
         if is_new && app.agree(Op::Format(format::newest())).await.is_ok() {
             let map = StoredMap::V1(Arc::new(BucketMap::even(app.config.groups)));

@@ -28,9 +28,9 @@ impl FromRequestParts<Arc<App>> for Caller {
 }
 
 impl ApiError {
-    /// [`ApiError::of`] what a session asked of a lock of `group`. Only the group's log can say
-    /// that the session has no business there: this node's map may be old, and a grant may have
-    /// come with its bucket.
+    /// Like [`ApiError::of`], for a session's request on a lock in `group`. Only the group's log
+    /// can decide that the session is in the wrong group, because this node's map may be stale and
+    /// a grant may have moved with its bucket.
     pub(super) fn of_lock(answer: &Answer, app: &App, group: u32, session: SessionId) -> Self {
         match answer {
             Answer::Reply(Reply::Refused(Refusal::SessionUnknown | Refusal::Guest))
@@ -44,7 +44,7 @@ impl ApiError {
         }
     }
 
-    /// An answer that is no success.
+    /// Converts an unsuccessful response into an error.
     pub(crate) fn of(answer: &Answer, app: &App) -> Self {
         match answer {
             Answer::Reply(Reply::Refused(refusal)) => Self::refused(*refusal),

@@ -21,16 +21,16 @@ use crate::machine::{Break, Name, Op, Reply};
 #[serde(deny_unknown_fields)]
 struct Body {
     lock: Option<String>,
-    /// That grant only.
+    /// If set, only the grant with this token is revoked.
     token: Option<u64>,
     session: Option<String>,
-    /// Who asks, as they call themselves.
+    /// The administrator's own name for themselves.
     #[serde(default)]
     by: String,
 }
 
-/// It is pushed to the holders' streams, and told in the events with who asked and which token they
-/// showed.
+/// Revokes a lock or ends a session. The holders' streams are notified, and the event records the
+/// administrator's name and token fingerprint.
 pub(super) async fn break_it(
     State(app): State<Arc<App>>,
     caller: Caller,

@@ -16,11 +16,11 @@ use crate::buckets::{BUCKETS, Bucket};
 use crate::format::MOVES;
 use crate::machine::{Op, Step};
 
-/// Buckets that are to be dealt out evenly over some groups.
+/// A request to distribute buckets evenly across some groups.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Spread {
-    /// All, if it is not said.
+    /// The buckets to distribute. The default is all of them.
     pub buckets: Option<BTreeSet<Bucket>>,
     pub to: BTreeSet<u32>,
 }
@@ -44,8 +44,8 @@ fn shown(app: &App) -> Result<Json<Value>, ApiError> {
     ))
 }
 
-/// `POST /v1/admin/buckets`: the cluster agrees where they are to be; the groups follow, which `GET
-/// /v1/buckets` shows.
+/// `POST /v1/admin/buckets`: commits a new assignment of buckets. The groups then move them, which
+/// `GET /v1/buckets` shows.
 pub(super) async fn ask_spread(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -56,7 +56,7 @@ pub(super) async fn ask_spread(
     shown(&app)
 }
 
-/// Agrees on it, at the node that leads the map.
+/// Commits the new assignment. This must run on the leader of the map's group.
 pub(crate) async fn spread(app: &App, ask: Spread) -> Result<(), ApiError> {
     let last = ask
         .to

@@ -8,22 +8,22 @@ use super::shown::ShownHolder;
 use crate::group::Group;
 use crate::machine::Refusal;
 
-/// Characters of a message that may quote the request.
+/// The maximum characters in a message, which may quote the request.
 const QUOTE_LIMIT: usize = 300;
 
 /// What a client may do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
-    /// Nothing: the request itself is wrong or was refused for good.
+    /// Do not retry, because the request is invalid or was permanently rejected.
     No,
-    /// The same again after a while.
+    /// Retry after a delay.
     Later,
-    /// The same at the node named in `leader`.
+    /// Retry at the node named in `leader`.
     OtherNode,
     /// Open a new session first; all locks of the old one are gone.
     NewSession,
-    /// The same request id again: the outcome is unknown, and the id makes the repetition safe.
+    /// Retry with the same request id. The outcome is unknown, and the id makes the retry safe.
     SameRequest,
 }
 
@@ -32,16 +32,17 @@ pub(crate) enum Retry {
 pub(crate) struct ApiError {
     #[serde(skip)]
     status: StatusCode,
-    /// It is in the metrics.
+    /// Whether the error has been counted in the metrics.
     #[serde(skip)]
     pub(super) counted: bool,
-    /// Stable word for programs.
+    /// A stable code for programs.
     pub code: &'static str,
-    /// Sentence for people.
+    /// A human-readable description.
     pub message: Box<str>,
-    /// `none`: surely nothing happened. `unknown`: it may have happened or may still happen.
+    /// `none` if the request provably had no effect, or `unknown` if it may have had one or still
+    /// may.
     pub effect: &'static str,
-    /// Advice.
+    /// Whether and how to retry.
     pub retry: Retry,
     /// Suggested pause before a retry.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,21 +53,21 @@ pub(crate) struct ApiError {
     /// The current epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
-    /// Version of the bucket map by which it was refused.
+    /// The version of the bucket map, if the map caused the rejection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub map: Option<u64>,
-    /// Who has the lock that was not had.
+    /// Who holds the lock, if that is why the acquire failed.
     #[serde(flatten)]
     pub taken: Option<Box<Taken>>,
 }
 
-/// What a lock that was not had looked like when that was answered, for people who look.
+/// The state of a lock when an acquire of it failed, for diagnosis.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Taken {
     /// Its first holder.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<ShownHolder>,
-    /// So many would be served before one who begins to wait.
+    /// The number of waiters that would be served before a new one.
     ahead: usize,
 }
 
@@ -79,8 +80,7 @@ fn cut(mut message: String) -> Box<str> {
 }
 
 impl ApiError {
-    /// An error that changed nothing and should not be repeated. What the message quotes of a
-    /// request is cut.
+    /// Creates an error that had no effect and should not be retried. A long message is truncated.
     pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         ApiError {
             status,
@@ -97,7 +97,8 @@ impl ApiError {
         }
     }
 
-    /// Says who has the lock, and how many wait for it, where an acquire was refused for that.
+    /// Adds the lock's holder and its number of waiters, if the acquire failed because the lock was
+    /// taken.
     pub(super) fn with_holder(mut self, group: &Group, name: &str) -> Self {
         if !matches!(
             self.code,
@@ -157,13 +158,13 @@ impl ApiError {
         .later(50)
     }
 
-    /// The session is of another group than the lock.
+    /// The session belongs to a different group than the lock.
     fn wrong_group() -> Self {
         let message = "this lock is kept by another group than the session; open one for this lock";
         Self::new(StatusCode::CONFLICT, "wrong_group", message).advise(Retry::NewSession)
     }
 
-    /// The lock's bucket is between two groups.
+    /// The lock's bucket is moving between two groups.
     pub(super) fn moving() -> Self {
         let message = "the lock is on its way to another group; ask again";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "moving", message).later(20)
@@ -184,13 +185,13 @@ impl ApiError {
         .advise(Retry::OtherNode)
     }
 
-    /// A request was not whole in time.
+    /// A request was not received completely in time.
     pub(super) fn late() -> Self {
         let message = "the request was not all there in time; nothing was done";
         Self::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message).later(0)
     }
 
-    /// The status of its answer.
+    /// The HTTP status of the response.
     pub(super) fn status(&self) -> StatusCode {
         self.status
     }
@@ -292,7 +293,7 @@ impl ApiError {
                 "broken",
                 "an administrator took the lock that this acquire had been granted; ask under another request_id",
             ),
-            // Only this node's own map is ever proposed.
+            // Clients should not see this, because a node only proposes changes to its own map.
             Refusal::StaleMap { current } => ApiError {
                 map: Some(current),
                 ..conflict("stale_map", "the bucket map has another version")
@@ -304,7 +305,7 @@ impl ApiError {
         }
     }
 
-    /// The error as the JSON of an answer's body.
+    /// The error as the JSON body of a response.
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::json!({ "error": self })
     }
@@ -314,7 +315,7 @@ impl ApiError {
 #[derive(Clone, Copy)]
 pub(super) struct Uncounted(pub &'static str);
 
-/// Base URL of the node that a client is sent to.
+/// The base URL of the node to which a client is redirected.
 #[derive(Clone)]
 pub(super) struct Leader(pub Box<str>);
 

@@ -23,11 +23,11 @@ impl Wake for Latch {
     }
 }
 
-/// For one thing, which keeps its waker from one poll to the next.
+/// A gate for one future, which must keep its waker from one poll to the next.
 pub(super) struct Gate {
     latch: Arc<Latch>,
     waker: Waker,
-    /// As the latch has it: at a gate that is shut nothing is written.
+    /// A copy of the latch's waker, so that polling a shut gate writes nothing.
     task: Waker,
 }
 
@@ -42,7 +42,7 @@ impl Gate {
         Gate { latch, waker, task }
     }
 
-    /// Asks, unless the thing was pending the last time and has not stirred since.
+    /// Polls with `ask`, unless the future was pending last time and has not been woken since.
     pub(crate) fn poll<T>(
         &mut self,
         cx: &Context<'_>,
@@ -64,7 +64,7 @@ impl Gate {
     }
 }
 
-/// The future, behind a gate of its own.
+/// Wraps a future in its own gate.
 pub(super) async fn gated<F: Future>(future: F) -> F::Output {
     let (mut gate, mut future) = (Gate::new(), pin!(future));
     poll_fn(|cx| gate.poll(cx, |cx| future.as_mut().poll(cx))).await

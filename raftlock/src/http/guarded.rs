@@ -18,8 +18,8 @@ use super::places::Place;
 use super::tally::{Known, Tally};
 use crate::host::{Sleep, sleep};
 
-/// How long, and how much of it, is read on of what was refused: who still sends would be reset
-/// before it has read why.
+/// Limits on draining a rejected request. Without draining, a client that is still sending would be
+/// reset before it could read the error.
 const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES: usize = 4 << 20;
 
@@ -28,18 +28,19 @@ const BODY: u8 = 1;
 const WHOLE: u8 = 2;
 const STREAM: u8 = 3;
 
-/// How much of a request is there.
+/// Tracks how much of the current request has been received.
 #[derive(Debug)]
 pub(super) struct Phase {
     now: AtomicU8,
-    /// Requests that were.
+    /// The number of completely received requests.
     whole: AtomicU64,
     late: AtomicBool,
     refusals: Arc<Tally>,
 }
 
 impl Phase {
-    /// Nothing yet. What is refused without a handler is counted in `refusals`.
+    /// Creates the initial state. Requests that are rejected before reaching a handler are counted
+    /// in `refusals`.
     pub(super) fn new(refusals: Arc<Tally>) -> Self {
         Phase {
             now: AtomicU8::new(HEAD),
@@ -49,18 +50,18 @@ impl Phase {
         }
     }
 
-    /// Its head was read.
+    /// Records that the request's head has been read.
     pub(super) fn head(&self) {
         self.now.store(BODY, Ordering::Relaxed);
     }
 
-    /// All of it was.
+    /// Records that the whole request has been read.
     pub(super) fn whole(&self) {
         self.now.store(WHOLE, Ordering::Relaxed);
         self.whole.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It is answered; the next may come.
+    /// Records that the response is sent, so the next request may come.
     pub(super) fn answered(&self) {
         let _ = self
             .now
@@ -69,22 +70,22 @@ impl Phase {
             });
     }
 
-    /// What comes now is no HTTP any more.
+    /// Records that the connection was upgraded and no longer carries HTTP.
     pub(super) fn stream(&self) {
         self.now.store(STREAM, Ordering::Relaxed);
     }
 
-    /// Was its body not there in time?
+    /// Whether the request timed out before it was complete.
     pub(super) fn is_late(&self) -> bool {
         self.late.load(Ordering::Relaxed)
     }
 }
 
-/// Last words instead of what the library would write.
+/// A final response that replaces the one that the library would write.
 struct Farewell {
     bytes: Vec<u8>,
     at: usize,
-    /// Bytes of the library that they stand for.
+    /// The number of the library's bytes that it replaces.
     stands_for: usize,
 }
 
@@ -117,18 +118,18 @@ impl Farewell {
     }
 }
 
-/// A connection with its place, which a stream takes along.
+/// A connection, with its place in the connection limit. An upgraded stream keeps that place.
 pub(super) struct Guarded<T> {
     io: T,
     _place: Place,
     phase: Arc<Phase>,
-    /// Longest from a request's first byte to its last.
+    /// The longest time from a request's first byte to its last.
     limit: Duration,
-    /// A request has begun, after so many whole ones.
+    /// If a request has begun, the number of complete requests before it.
     begun: Option<u64>,
     until: Option<Pin<Box<Sleep>>>,
     farewell: Option<Farewell>,
-    /// Nothing of what comes is of use any more.
+    /// Whether further input is ignored.
     over: bool,
     lingering: Option<(Pin<Box<Sleep>>, usize)>,
 }
@@ -148,7 +149,7 @@ impl<T> Guarded<T> {
         }
     }
 
-    /// Is the time over in which the request that has begun should have been whole? In what phase?
+    /// Resolves with the current phase if the request that has begun is not complete in time.
     fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<u8> {
         let now = self.phase.now.load(Ordering::Relaxed);
         if self.begun != Some(self.phase.whole.load(Ordering::Relaxed)) {
@@ -162,13 +163,13 @@ impl<T> Guarded<T> {
         until.as_mut().poll(cx).map(|()| now)
     }
 
-    /// Says this instead of so many bytes of the library.
+    /// Sends this error instead of `stands_for` bytes from the library.
     fn refuse(&mut self, error: &ApiError, stands_for: usize) {
         self.phase.refusals.count(None, Known::No, error.code);
         self.farewell = Some(Farewell::of(error, stands_for));
     }
 
-    /// What the library answers by itself has no body.
+    /// Recognises the library's own error responses, which have no body, and returns a replacement.
     fn bare(&self, bytes: &[u8]) -> Option<ApiError> {
         let line = bytes.strip_prefix(b"HTTP/1.")?;
         let now = self.phase.now.load(Ordering::Relaxed);
@@ -200,7 +201,7 @@ impl<T> Guarded<T> {
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
-    /// Reads what still comes of a request that was refused, and forgets it.
+    /// Reads and discards the rest of a rejected request.
     fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (until, left) = self
             .lingering
@@ -233,7 +234,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Guarded<T> {
         {
             this.phase.late.store(true, Ordering::Relaxed);
             match phase {
-                // Its handler is told that the body ends early, and what it answers is replaced.
+                // The handler sees the body end early, and its response is replaced.
                 BODY => this.over = true,
                 _ => this.refuse(&ApiError::late(), 0),
             }

@@ -3,7 +3,7 @@
 use super::error::ApiError;
 use crate::machine::SessionId;
 
-/// The group in a session's id.
+/// Extracts the group from a session id.
 pub(crate) fn group_of(session: SessionId) -> u32 {
     (session >> 56) as u32
 }

@@ -26,9 +26,8 @@ use super::routes::router;
 use super::{App, typed};
 use crate::transport::room_for_clients;
 
-/// Serves clients, at most so many connections at once, until the node stops; then lets the
-/// requests on the way end. A request is all there within its time after its first byte, or its
-/// connection is closed.
+/// Serves client connections up to the limit until the node stops, and then lets the requests in
+/// flight finish. A connection is closed if a request is not complete in time.
 pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
     let places = Places::new(room_for_clients(app.config.max_connections as usize));
     let (router, stopping) = (router(Arc::clone(&app)), app.stopping.clone());
@@ -52,7 +51,7 @@ pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
     while connections.join_next().await.is_some() {}
 }
 
-/// A connection as its requests come and go.
+/// Tracks whether a connection is busy or idle.
 #[derive(Clone)]
 struct Seated {
     seat: Arc<Seat>,
@@ -109,7 +108,7 @@ where
     }
 }
 
-/// What is done once, at the latest when this is dropped.
+/// An action that runs exactly once, at the latest when this is dropped.
 struct Then {
     seat: Option<Seated>,
     what: fn(&Seated),
@@ -134,7 +133,7 @@ impl Drop for Then {
     }
 }
 
-/// A body, and what is done when it is over.
+/// A body, and an action to run when it ends.
 struct Until<B> {
     body: B,
     then: Then,

@@ -62,7 +62,7 @@ struct CheckBody {
     token: u64,
 }
 
-/// What an operation on a lock answers.
+/// The response to an operation on a lock.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum Done {
@@ -240,7 +240,7 @@ pub(super) fn withdrawal(name: &str, session: u64, request: u64) -> Result<Withd
     })
 }
 
-/// What a withdrawal found.
+/// The JSON response to a withdrawal.
 pub(super) fn undone_json(undone: Undone) -> Value {
     match undone {
         Undone::Wait => json!({ "withdrawn": true, "was": "waiting" }),
@@ -249,7 +249,7 @@ pub(super) fn undone_json(undone: Undone) -> Value {
     }
 }
 
-/// Is this a current grant? To be asked once the leadership is confirmed.
+/// Whether this token is a current grant. Call this only after confirming the leadership.
 pub(super) fn is_current(group: &Group, name: &str, token: u64) -> Result<bool, ApiError> {
     let machine = group.shared.machine();
     let current = machine

@@ -19,17 +19,17 @@ use crate::host;
 use crate::machine::{Op, Refusal, Reply};
 use crate::members::Members;
 
-/// Other members.
+/// A request to change the members.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Change {
-    /// Peer addresses of new replicas by their numbers.
+    /// The peer addresses of the new replicas, by id.
     pub add: BTreeMap<u64, String>,
-    /// Numbers of those that go.
+    /// The ids of the replicas to remove.
     pub remove: BTreeSet<u64>,
 }
 
-/// `GET /v1/members`: as this node knows them.
+/// `GET /v1/members`: the members, as this node knows them.
 pub(super) async fn show(State(app): State<Arc<App>>, _: Caller) -> Json<Value> {
     Json(shown(&app, &app.tender.members()))
 }
@@ -51,8 +51,8 @@ pub(super) fn shown(app: &App, members: &Members) -> Value {
     })
 }
 
-/// `POST /v1/admin/members`: the cluster agrees on other members; its groups follow one step after
-/// the other, which `GET /v1/members` shows.
+/// `POST /v1/admin/members`: commits a membership change. The groups then apply it step by step,
+/// which `GET /v1/members` shows.
 pub(super) async fn ask_change(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -67,7 +67,7 @@ fn refused(message: String) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, "members_refused", message)
 }
 
-/// Agrees on other members, at the node that leads the map.
+/// Commits a membership change. This must run on the leader of the map's group.
 pub(crate) async fn change(app: &App, ask: Change) -> Result<Members, ApiError> {
     app.confirm(&app.map_group).await?;
     if ask.add.is_empty() && ask.remove.is_empty() {
@@ -104,7 +104,8 @@ pub(crate) async fn change(app: &App, ask: Change) -> Result<Members, ApiError> 
     Ok(next)
 }
 
-/// Does a majority of these answer? A leader that was just elected has not heard them yet.
+/// Checks that a majority of these voters responds. It retries briefly, because a new leader has
+/// not heard from them yet.
 async fn answers(app: &App, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
     let mut left = 20;
     loop {

@@ -15,19 +15,19 @@ use prometheus_client::registry::Registry;
 use super::{App, Caller};
 use crate::raft::status;
 
-/// `GET /metrics`. The registry is of this moment: gauges are read, not kept up.
+/// `GET /metrics`. The registry is built for each request, so gauges are read on demand.
 pub(super) async fn metrics(State(app): State<Arc<App>>, _: Caller) -> Response {
     let mut registry = Registry::with_prefix("raftlock");
     states(&mut registry, &app);
     counts(&mut registry, &app);
     node(&mut registry, &app);
     let mut out = String::new();
-    // A string takes all.
+    // Writing to a string cannot fail.
     let _ = prometheus_text::encode(&mut out, &registry);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], out).into_response()
 }
 
-/// A metric of each group, in their order.
+/// One metric per group, in group order.
 #[derive(Debug)]
 struct ByGroup<M>(Vec<M>);
 
@@ -52,7 +52,7 @@ fn states(registry: &mut Registry, app: &App) {
     let mut gauge = |name: &str, help: &str, values: ByGroup<u64>| {
         registry.register(name, help, by_group(&values.0, |n| ConstGauge::new(*n)));
     };
-    // With the map's group: without its leader no replica can be replaced.
+    // Include the map's group, because no replica can be replaced without its leader.
     let rafts = status(&app.replicas);
     let leads = by_group(&rafts, |raft| (raft.leader == Some(app.config.id)).into());
     gauge("leader", "1 if this node leads the group", leads);

@@ -4,10 +4,10 @@
 use super::ApiError;
 
 const NAME_LIMIT: usize = 512;
-/// Longest name of a client, an owner, an administrator; bytes.
+/// The maximum length in bytes of a client's, owner's or administrator's name.
 const LABEL_LIMIT: usize = 128;
 
-/// A lock's name.
+/// Validates a lock's name.
 pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     let bad = |why: &str| Err(ApiError::bad_request(format!("lock name: {why}")));
     if name.is_empty() || name.len() > NAME_LIMIT {
@@ -25,7 +25,7 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
                 "no part may begin or end with a blank, as {part:?} does"
             ));
         }
-        // Who makes a URL of it asks for another lock.
+        // In a URL, such a name would resolve to another lock.
         if matches!(part, "." | "..") {
             return bad("must not have . or .. as a part");
         }
@@ -33,7 +33,7 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A namespace is what may stand before the first `/` of a name.
+/// Validates a namespace, which is the part of a lock's name before the first `/`.
 pub(super) fn check_namespace(name: &str) -> Result<(), ApiError> {
     if name.contains('/') {
         return Err(ApiError::bad_request("namespace: must not contain /"));
@@ -41,7 +41,7 @@ pub(super) fn check_namespace(name: &str) -> Result<(), ApiError> {
     check_name(name)
 }
 
-/// A name for people who look, which may be empty; `what` it is the name of.
+/// Validates a display name, which may be empty. `what` names the field in errors.
 pub(super) fn check_label(what: &str, label: &str) -> Result<(), ApiError> {
     if label.len() > LABEL_LIMIT {
         let message = format!("{what} is longer than {LABEL_LIMIT} bytes");
@@ -53,10 +53,10 @@ pub(super) fn check_label(what: &str, label: &str) -> Result<(), ApiError> {
     }
 }
 
-/// What is wrong with a text that has characters which nobody sees, or which turn those after them
-/// around.
+/// Describes the first character that is invisible or changes the direction of writing, if there is
+/// one.
 fn unseen(text: &str) -> Option<String> {
-    // Nearly all names are of these.
+    // A fast path, since nearly all names are printable ASCII.
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return None;
     }
@@ -74,8 +74,8 @@ fn unseen(text: &str) -> Option<String> {
     ))
 }
 
-/// Controls, the separators of lines, and what Unicode lets a screen leave out
-/// (Default_Ignorable_Code_Point).
+/// Whether this is a control character, a line separator, or a Default_Ignorable_Code_Point in
+/// Unicode.
 fn is_unseen(char: char) -> bool {
     char.is_control()
         || matches!(

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
-/// So many connections at once.
+/// A limit on the number of open connections.
 pub(crate) struct Places {
     limit: usize,
     now: Mutex<Now>,
@@ -18,14 +18,14 @@ pub(crate) struct Places {
 #[derive(Default)]
 struct Now {
     open: usize,
-    /// The last turn given out; they begin at 1.
+    /// The last sequence number given to an idle connection. They start at 1.
     turns: u64,
-    /// Those without a request, by how long.
+    /// The idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Leave>>,
 }
 
 impl Places {
-    /// All free.
+    /// Creates a limit with no connections open.
     pub(crate) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Places {
             limit,
@@ -37,9 +37,9 @@ impl Places {
         self.now.lock()
     }
 
-    /// A place for one more connection, which has no request yet, once whoever gives way to it is
-    /// gone: else a burst is accepted faster than it is closed. None if all are taken by
-    /// connections with requests.
+    /// Admits a new connection, initially idle. At the limit, it first waits for the evicted
+    /// connection to close, so that a burst is not accepted faster than it is closed. Returns
+    /// `None` if all connections are busy.
     pub(crate) async fn enter(self: &Arc<Self>) -> Option<(Place, Arc<Seat>)> {
         loop {
             let longest = {
@@ -63,15 +63,15 @@ impl Places {
     }
 }
 
-/// How a connection gives way.
+/// The signals for evicting a connection.
 #[derive(Default)]
 struct Leave {
     asked: CancellationToken,
-    /// Also if it has just become a stream, which keeps its place.
+    /// Cancelled once the connection has closed, or has become a stream and so keeps its place.
     gone: CancellationToken,
 }
 
-/// A connection's place, until it is dropped.
+/// Counts a connection towards the limit until it is dropped.
 pub(crate) struct Place(Arc<Places>);
 
 impl Drop for Place {
@@ -80,7 +80,7 @@ impl Drop for Place {
     }
 }
 
-/// Whether a connection has a request.
+/// Tracks whether a connection is busy or idle.
 pub(crate) struct Seat {
     places: Arc<Places>,
     turn: AtomicU64,
@@ -88,12 +88,12 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
-    /// Cancelled when it has to close.
+    /// A token that is cancelled when the connection is evicted.
     pub(crate) fn give_way(&self) -> &CancellationToken {
         &self.leave.asked
     }
 
-    /// Its request is answered.
+    /// Marks the connection as idle after a response.
     pub(crate) fn idle(&self) {
         let mut now = self.places.now();
         now.turns += 1;
@@ -103,7 +103,7 @@ impl Seat {
         now.idle.insert(turn, Arc::clone(&self.leave));
     }
 
-    /// It has a whole request.
+    /// Marks the connection as busy with a complete request.
     pub(crate) fn busy(&self) {
         let turn = self.turn.load(Ordering::Relaxed);
         self.places.now().idle.remove(&turn);

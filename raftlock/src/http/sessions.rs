@@ -20,7 +20,7 @@ use crate::machine::{DEFAULT_NAMESPACE, Name, Op, Reply, SessionId, namespace_of
 struct Open {
     ttl_ms: Option<u64>,
     client: String,
-    /// A lock that the session is for: chooses the namespace and the group.
+    /// A lock that the session will be used for, which selects the namespace and the group.
     lock: Option<String>,
     namespace: Option<String>,
     group: Option<u32>,
@@ -29,19 +29,19 @@ struct Open {
 /// Parses a body; an empty one is `{}`.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let body = if body.is_empty() { b"{}" } else { body };
-    // An array would do as well: its elements for the fields, in their order.
+    // serde would also accept an array, and take its elements as the fields in order.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(ApiError::bad_request("body: it must be a JSON object"));
     }
     serde_json::from_slice(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))
 }
 
-/// The body of a request that says all by its path.
+/// The body of a request that takes no fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Nothing {}
 
-/// Refuses a body that says more.
+/// Rejects a body that has any fields.
 pub(super) fn says_nothing(body: &[u8]) -> Result<(), ApiError> {
     parse::<Nothing>(body).map(drop)
 }
@@ -73,10 +73,10 @@ pub(super) async fn open(
         .map_err(|error| app.refused(Some(&namespace), error))
 }
 
-/// A session may hold any number of locks; an answer shows so many.
+/// The most locks that a response lists. A session may hold any number.
 const LOCKS_SHOWN: usize = 100;
 
-/// What a new session is to be.
+/// The parameters of a new session.
 pub(super) struct Wanted<'a> {
     pub ttl_ms: Option<u64>,
     pub client: &'a str,
@@ -86,14 +86,14 @@ pub(super) struct Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// Its namespace, if what it says fits together.
+    /// The session's namespace, assuming that `lock` and `namespace` agree.
     pub(super) fn namespace(&self) -> &str {
         let of_lock = self.lock.map(namespace_of);
         self.namespace.or(of_lock).unwrap_or(DEFAULT_NAMESPACE)
     }
 }
 
-/// The group, a fresh id, and the operation that opens a session there under it.
+/// Validates a request to open a session. Returns its group, a new session id and the operation.
 pub(super) fn open_op<'a>(
     app: &'a App,
     caller: &Caller,
@@ -140,7 +140,7 @@ pub(super) fn open_op<'a>(
     Ok((group, session, op))
 }
 
-/// A session just opened, as clients are told.
+/// The response for a newly opened session.
 pub(super) fn opened_json(app: &App, group: &Group, session: SessionId) -> Value {
     let machine = group.shared.machine();
     json!({
@@ -191,7 +191,7 @@ pub(super) async fn show(
     app.confirm(group).await?;
     let machine = group.shared.machine();
     let known = machine.session(session).ok_or_else(ApiError::no_session)?;
-    // It may have been opened since the look above.
+    // Check again, because the session may have been opened since the check above.
     caller.may_use(&known.namespace)?;
     let held = known.held.iter().take(LOCKS_SHOWN);
     let held: Vec<Value> = held

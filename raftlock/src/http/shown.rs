@@ -9,13 +9,13 @@ use crate::group::Group;
 use crate::host::wall_ms;
 use crate::machine::{Holder, Machine, Mode, SessionId, Token};
 
-/// A lock may have any number of readers; an answer shows so many.
+/// The most holders that a response lists. A lock may have any number of readers.
 const HOLDERS_SHOWN: usize = 100;
 
-/// A lock as a replica's machine has it.
+/// A lock as it is in a replica's state machine.
 #[derive(Debug, Serialize)]
 pub(super) struct ShownLock<'a> {
-    /// Of the request that asked for it, on a stream.
+    /// The id of the request, if it came on a stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
     pub name: Cow<'a, str>,
@@ -28,7 +28,7 @@ pub(super) struct ShownLock<'a> {
 }
 
 impl<'a> ShownLock<'a> {
-    /// As it is now; nothing if its bucket has left the group.
+    /// Reads the lock's current state. Returns `None` if its bucket has left the group.
     pub(super) fn of(group: &Group, name: impl Into<Cow<'a, str>>) -> Option<Self> {
         let name = name.into();
         let machine = group.shared.machine();
@@ -51,7 +51,7 @@ impl<'a> ShownLock<'a> {
     }
 }
 
-/// One who has a lock.
+/// A holder of a lock.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct ShownHolder {
     pub(super) client: Arc<str>,

@@ -27,28 +27,27 @@ use crate::group::Answer;
 use crate::host::{sleep, timeout};
 
 const MESSAGE_LIMIT: usize = 256 << 10;
-/// Zeroed before every read: large ones of many streams would empty the processor's cache. A plain
-/// buffer lies under it.
+/// The WebSocket library zeroes this buffer before every read, and large buffers on many streams
+/// would flush the CPU cache. There is an ordinary buffer underneath.
 const READ_BUFFER: usize = 512;
-/// Answers are sent once they are so many bytes, before more lines are taken.
+/// Once the responses reach this many bytes, they are sent before more lines are processed.
 const OUT_LIMIT: usize = 64 << 10;
-/// Bytes in and out after which a stream lets others have the thread: heartbeats and keepalives
-/// must pass a flood.
+/// A stream yields the thread after this many bytes in and out, so that heartbeats and keepalives
+/// get through a flood.
 const TURN: usize = 32 << 10;
 /// A turn also ends after this many bytes of errors for invalid lines. An error costs far more per
 /// byte than a response, so whole turns of them on a few streams would delay keepalives by seconds.
 const ERROR_TURN: usize = 2 << 10;
-/// How often a client is looked for that sends nothing: it is asked twice whether it is there, and
-/// then it is gone.
+/// The interval at which a silent client is checked. It is pinged twice, and then disconnected.
 const QUIET: Duration = match cfg!(test) {
     false => Duration::from_secs(30),
     true => Duration::from_millis(300),
 };
-/// How long a place in a queue may wait for an answer that takes it along.
+/// How long a `queued` notice may wait to be sent together with a response.
 const ALONG: Duration = Duration::from_millis(5);
-/// How long a client that is dropped may take to read why.
+/// How long a disconnected client gets to read the reason.
 const LINGER: Duration = Duration::from_secs(5);
-/// A close frame holds no longer reason.
+/// The longest reason that fits in a close frame.
 const REASON_LIMIT: usize = 120;
 
 /// `GET /v1/stream`
@@ -67,9 +66,9 @@ pub(super) async fn upgrade(
 
 /// Why a stream ends.
 enum End {
-    /// The client went.
+    /// The client disconnected.
     Gone,
-    /// The client is told.
+    /// The server closes the stream with this code and reason.
     Told(u16, String),
 }
 
@@ -103,8 +102,8 @@ async fn run(app: Arc<App>, caller: Caller, shown: Option<HeaderValue>, socket: 
         let farewell = async {
             let frame = CloseFrame { code, reason };
             socket.send(Message::Close(Some(frame))).await?;
-            // What it still sends is read, or the system would answer it with a reset before it has
-            // read why.
+            // Drain the input. Otherwise the system would reset the connection before the client
+            // has read the reason.
             while let Some(Ok(_)) = socket.recv().await {}
             Ok::<_, axum::Error>(())
         };
@@ -112,14 +111,14 @@ async fn run(app: Arc<App>, caller: Caller, shown: Option<HeaderValue>, socket: 
     }
 }
 
-/// Gives the receiver back at the next reload.
+/// Waits for the next reload, and returns the receiver.
 async fn changed(mut reloads: watch::Receiver<u64>) -> watch::Receiver<u64> {
-    // The sender is the app's, which a stream keeps.
+    // This cannot fail, because the stream keeps the app and its sender alive.
     let _ = reloads.changed().await;
     reloads
 }
 
-/// A message whose lines are not all taken yet.
+/// A message whose lines have not all been processed yet.
 #[derive(Default)]
 struct Unread {
     text: Utf8Bytes,
@@ -146,7 +145,7 @@ struct Talk {
     notices: Notices,
     shown: Option<HeaderValue>,
     unread: Unread,
-    /// Looks since it was heard.
+    /// The number of checks since the client last sent anything.
     quiet: u32,
     socket: WebSocket,
 }
@@ -208,7 +207,7 @@ impl Talk {
         }
     }
 
-    /// What was answered and told already, before the node stops.
+    /// Sends the pending responses and notices before the node stops.
     async fn last_words(&mut self) -> End {
         while let Ok((id, answer)) = self.answers.try_recv() {
             self.lines.answer(id, answer);
@@ -255,7 +254,8 @@ impl Talk {
         Ok(())
     }
 
-    /// Is the client still there? While nothing is read of it, nobody knows.
+    /// Checks that the client is still there. Silence does not count while the server is not
+    /// reading.
     async fn look(&mut self, reads: bool) -> Result<(), End> {
         self.quiet = if reads { self.quiet + 1 } else { 0 };
         match self.quiet {
@@ -278,7 +278,7 @@ impl Talk {
 
     async fn send(&mut self, message: Message) -> Result<(), End> {
         let mut sending = pin!(self.socket.send(message));
-        // Nearly all leave at once, and need no timer.
+        // Nearly all sends complete at once, and need no timer.
         let sent = match poll!(sending.as_mut()) {
             Poll::Ready(sent) => Ok(sent),
             Poll::Pending => timeout(self.app.config.slow_reader, sending).await,
@@ -296,7 +296,7 @@ impl Talk {
         }
     }
 
-    /// The tokens were read anew: is this client's still one of them?
+    /// Authenticates the client again after the tokens were reloaded.
     fn known_still(&mut self) -> Result<(), ApiError> {
         let shown = self.shown.as_ref().and_then(|value| value.to_str().ok());
         self.lines.caller = self.app.policy().access.caller(shown)?;
@@ -324,7 +324,7 @@ mod tests {
         let (mut silent, _) = connect_async(&url).await.unwrap();
         let (mut idle, _) = connect_async(&url).await.unwrap();
 
-        // A pong leaves when the stream is read.
+        // The client sends a pong only while it reads the stream.
         let reads = async {
             while let Some(Ok(message)) = idle.next().await {
                 assert!(message.is_ping(), "{message}");

@@ -16,7 +16,7 @@ use crate::{Config, host};
 #[derive(Debug)]
 pub(crate) struct Spaces {
     named: BTreeMap<String, Space>,
-    /// Limits of every namespace where none is named.
+    /// The limits for every namespace, if none is configured.
     open: Option<Limits>,
 }
 
@@ -27,7 +27,7 @@ struct Space {
 }
 
 impl Spaces {
-    /// As the configuration has them.
+    /// Builds the namespaces from the configuration.
     pub(crate) fn of(config: &Config) -> Self {
         let space = |name: &String| {
             let limits = config.limits(name)?;
@@ -49,7 +49,7 @@ impl Spaces {
         })
     }
 
-    /// Is there such a namespace?
+    /// Whether this namespace exists.
     pub(super) fn knows(&self, namespace: &str) -> Known {
         match (self.named.contains_key(namespace), self.open) {
             (true, _) => Known::Yes,
@@ -72,7 +72,7 @@ impl Spaces {
     }
 }
 
-/// A token bucket that holds a second's operations.
+/// A token bucket that holds one second's worth of operations.
 #[derive(Debug)]
 struct Rate {
     per_s: f64,
@@ -88,7 +88,7 @@ impl Rate {
         }
     }
 
-    /// Takes one, or says in how many ms there will be one.
+    /// Takes one token, or returns the milliseconds until one is available.
     fn take(&self, now: Instant) -> Option<u64> {
         let mut state = self.left.lock();
         let since = state.0.replace(now).unwrap_or(now);

@@ -59,10 +59,10 @@ pub(super) async fn status(State(app): State<Arc<App>>, _: Caller) -> Json<Value
     }))
 }
 
-/// `GET /v1/map`: which group keeps which bucket; clients cache it by its version.
+/// `GET /v1/map`: the group of each bucket. Clients cache it by version.
 pub(super) async fn map(State(app): State<Arc<App>>, _: Caller) -> Result<Json<Value>, ApiError> {
     let map = app.map()?;
-    // Until members are changed, clients keep to the ways to the nodes that they were given.
+    // Until the membership first changes, clients keep using the endpoints that they were given.
     let agreed = app.book.roster.agreed();
     let members = agreed
         .iter()

@@ -22,9 +22,9 @@ use super::{ApiError, App, Caller};
 use crate::group::{Answer, Cmd, Group, Notice, ReplyTo};
 use crate::machine::{Ended, Lost, Name, Op, Release, Reply, SessionId, namespace_of};
 
-/// Requests on the way for one stream; at the limit no more are taken from it.
+/// The maximum number of pending requests on one stream. At the limit, the node stops reading it.
 const IN_FLIGHT: usize = 4096;
-/// Bytes of places in queues that fill a message of their own.
+/// Queue position updates are sent in a message of their own once they reach this many bytes.
 const PLACES: usize = 32 << 10;
 
 #[derive(Deserialize)]
@@ -53,20 +53,20 @@ struct Line<'a> {
     namespace: Option<Cow<'a, str>>,
 }
 
-/// What an answer needs to know of its request.
+/// The details of a request that are needed to build its response.
 enum Asked {
     Plain,
-    /// Of a lock of this group.
+    /// An operation on a lock in the group with this number.
     Lock(u32, SessionId, Name),
     Renewal,
-    /// Whether the session's end was not watched before.
+    /// The flag is true if the stream was not already watching for the session's end.
     Attach(Group, SessionId, bool),
     Open(Group, SessionId, Name),
     Show(Group, String),
     Check(Group, String, u64),
 }
 
-/// One stream's state: lines in, lines out.
+/// The state of one stream. It takes request lines and produces response lines.
 pub(crate) struct Lines {
     app: Arc<App>,
     pub(super) caller: Caller,
@@ -75,17 +75,17 @@ pub(crate) struct Lines {
     asked: HashMap<u64, Asked>,
     /// Lines to be sent.
     pub(crate) out: String,
-    /// Bytes of them that only tell of places in queues.
+    /// How many bytes of `out` are only queue position updates.
     places: usize,
 }
 
-/// Answers to a stream's requests.
+/// Responses to a stream's requests.
 pub(crate) type Answers = mpsc::UnboundedReceiver<(u64, Answer)>;
-/// What a stream is told without asking.
+/// Notifications that the node pushes to a stream.
 pub(crate) type Notices = mpsc::UnboundedReceiver<Notice>;
 
 impl Lines {
-    /// A stream's state, its answers and its notices.
+    /// Returns the stream's state, and the receivers for its responses and notifications.
     pub(crate) fn new(app: Arc<App>, caller: Caller) -> (Self, Answers, Notices) {
         let (answers, answered) = mpsc::unbounded_channel();
         let (notices, noticed) = mpsc::unbounded_channel();
@@ -105,26 +105,26 @@ impl Lines {
         )
     }
 
-    /// May more be read?
+    /// Returns true if the stream may accept another request.
     pub(crate) fn has_room(&self) -> bool {
         self.asked.len() < IN_FLIGHT
     }
 
-    /// Are there lines, and may they wait for the next answer? Some places in queues may, where the
-    /// stream has other requests on the way: a message for each is a third of what a hand-over
-    /// sends to clients.
+    /// Returns true if the buffered lines can be held until the next response. This applies to a
+    /// small number of queue position updates while other requests are pending. Sent separately,
+    /// they would be a third of the messages that a lock handoff sends to clients.
     pub(super) fn can_wait(&self) -> bool {
         self.places == self.out.len() && (1..PLACES).contains(&self.places) && self.asked.len() > 1
     }
 
-    /// The lines to be sent.
+    /// Removes and returns the buffered lines.
     pub(crate) fn take(&mut self) -> String {
         self.places = 0;
         std::mem::replace(&mut self.out, String::with_capacity(128))
     }
 
     pub(crate) fn request(&mut self, line: &str) {
-        // An array would do as well: its elements for the fields, in their order.
+        // serde would also accept an array, and read its elements as the fields in order.
         if !line.trim_start().starts_with('{') {
             self.error(0, ApiError::bad_request("line: it must be a JSON object"));
             return;
@@ -146,7 +146,7 @@ impl Lines {
         }
     }
 
-    /// Counted, with the namespace that the line was about.
+    /// Counts the error under the namespace of the request, and returns it.
     fn refused(&self, line: &Line<'_>, error: ApiError) -> ApiError {
         let session = line.session.and_then(|text| parse_session(text).ok());
         match (line.lock.as_deref(), session) {
@@ -236,7 +236,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Where the answer to a request goes, which is on its way from now on.
+    /// Marks a request as pending, and returns the destination for its response.
     fn asked(&mut self, id: u64, asked: Asked) -> ReplyTo {
         self.asked.insert(id, asked);
         ReplyTo::Many(self.answers.clone(), id)
@@ -268,8 +268,8 @@ impl Lines {
             self.places += self.out.len() - before;
             return;
         }
-        // A wait that was answered already may be woken once more by a repeated request's
-        // registration.
+        // A waiter that already has its response may be woken again, if a retry registered it
+        // twice.
         let Some(asked) = self.asked.remove(&id) else {
             return;
         };
@@ -321,12 +321,12 @@ impl Lines {
         }
     }
 
-    /// The answer to what was asked is none of its own.
+    /// Sends an error response for a request that did not succeed.
     fn refuse(&mut self, id: u64, answer: &Answer, asked: &Asked) {
         if matches!(asked, Asked::Renewal | Asked::Attach(..)) {
             self.app.renewal_failed(answer);
         }
-        // Nobody ends a session that there is not, so nobody would stop watching it.
+        // A session that does not exist never ends, so nothing else would remove the watch.
         if let Asked::Open(group, session, _) | Asked::Attach(group, session, true) = asked {
             group.shared.hub().unwatch(*session, &self.notices);
         }
@@ -366,7 +366,7 @@ impl Lines {
         let _ = writeln!(self.out, "{value}");
     }
 
-    /// One that is not counted yet is about no namespace.
+    /// Sends an error response. An error that was not counted yet is counted without a namespace.
     pub(super) fn error(&mut self, id: u64, error: ApiError) {
         let error = self.app.refused(None, error);
         let mut value = error.json();

@@ -6,32 +6,32 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 
-/// Where no namespaces are configured, so many are told apart: clients may make up any number of
-/// them.
+/// The maximum number of namespace labels if no namespaces are configured. Clients can then invent
+/// any number of namespaces.
 const TOLD_APART: usize = 64;
-/// The rest of them, and those that there are not; no namespace is called so.
+/// The label for namespaces that are unknown or beyond the limit. It is not a valid namespace name.
 const OTHER: &str = "/other";
 
-/// Refusals so far.
+/// Counters of refused requests.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) counts: Family<[(&'static str, String); 2], Counter>,
     made_up: Mutex<BTreeSet<String>>,
 }
 
-/// Whether a namespace has a line of its own.
+/// Whether a namespace is configured, which decides whether it gets its own label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Known {
-    /// It is configured.
+    /// This namespace is configured.
     Yes,
-    /// Others are.
+    /// Only other namespaces are configured.
     No,
-    /// None is.
+    /// No namespaces are configured.
     Any,
 }
 
 impl Tally {
-    /// One more; without a namespace where it is not known which it was about.
+    /// Counts one refusal. `namespace` is `None` if the request's namespace is unknown.
     pub(super) fn count(&self, namespace: Option<&str>, known: Known, code: &'static str) {
         let label = match (namespace, known) {
             (None, _) => "",

@@ -15,12 +15,13 @@ use super::guarded::Phase;
 use super::tally::Known;
 use super::{ApiError, App, uri};
 
-/// Largest request body, bytes.
+/// The maximum size of a request body, in bytes.
 const BODY_LIMIT: usize = 64 << 10;
-/// Longest text of the framework.
+/// The maximum length of an error message from the framework, in bytes.
 const TEXT_LIMIT: usize = 4096;
 
-/// Answers a request. No layer of the router: each of those is boxed and cloned for every request.
+/// Handles a request. This is not a router layer, because each layer is boxed and cloned for every
+/// request.
 pub(super) async fn around(
     app: &App,
     router: &TowerToHyperService<Router>,
@@ -33,7 +34,7 @@ pub(super) async fn around(
         Ok(()) => typed(router.call(request).await.into_response()).await,
         Err(error) => error.into_response(),
     };
-    // Its handler saw a body that ends early.
+    // The body timed out, but the handler only saw that it was truncated.
     if phase.is_late() {
         response = ApiError::late().into_response();
     }
@@ -50,7 +51,7 @@ pub(super) async fn around(
     response
 }
 
-/// Gives a refusal without a type one.
+/// Converts a plain-text 4xx response from the framework into the API's JSON error format.
 async fn typed(response: Response) -> Response {
     let status = response.status();
     let json = |value: &header::HeaderValue| value.as_bytes().starts_with(b"application/json");

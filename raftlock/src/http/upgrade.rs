@@ -24,8 +24,8 @@ pub(super) async fn ask_upgrade(
     Ok(Json(json!({ "format": upgrade(&app).await? })))
 }
 
-/// Puts in force the newest format that any replica knows, if all do; at the node that leads the
-/// map.
+/// Activates the newest format that any replica supports, provided that all of them support it. It
+/// must run on the leader of the map group.
 pub(crate) async fn upgrade(app: &App) -> Result<u32, ApiError> {
     app.confirm(&app.map_group).await?;
     app.tender.adopt();

@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 
 use super::ApiError;
 
-/// Refuses what no handler would look at.
+/// Rejects malformed escapes, and query parameters that the handler would ignore.
 pub(super) fn check(uri: &Uri) -> Result<(), ApiError> {
     if uri.path().contains('%') {
         decoded("path", uri.path())?;
@@ -39,7 +39,7 @@ pub(super) fn check(uri: &Uri) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A part of the address without its escapes.
+/// Percent-decodes a part of the URI.
 fn decoded(what: &str, text: &str) -> Result<String, ApiError> {
     // The decoder would pass a malformed escape through.
     for (at, _) in text.match_indices('%') {

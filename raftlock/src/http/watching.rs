@@ -20,13 +20,13 @@ use crate::group::Happened;
 use crate::machine::Name;
 use crate::raft::status;
 
-/// `GET /healthz`: the process serves.
+/// `GET /healthz`: reports that the process is serving requests.
 pub(super) async fn health(State(app): State<Arc<App>>) -> axum::Json<Value> {
     axum::Json(json!({ "status": "ok", "node": app.config.id, "groups": app.groups.len() }))
 }
 
-/// `GET /readyz`: every group has a leader that this node has heard of lately, and the bucket map
-/// is known; 503 otherwise.
+/// `GET /readyz`: returns 200 if this node has recently heard from a leader of every group and
+/// knows the bucket map. Otherwise it returns 503.
 pub(super) async fn ready(State(app): State<Arc<App>>) -> Response {
     let all = status(&app.replicas);
     let mapped = app.map().is_ok();
@@ -51,8 +51,9 @@ pub(super) struct Ask {
     prefix: String,
 }
 
-/// `GET /v1/events?prefix=`: one JSON object a line, of the groups that this node leads, from now
-/// on. It ends when its token is withdrawn or may see other namespaces.
+/// `GET /v1/events?prefix=`: streams new events from the groups that this node leads, one JSON
+/// object per line. The stream ends if its access token is revoked or the token's namespaces
+/// change.
 pub(super) async fn events(
     State(app): State<Arc<App>>,
     caller: Caller,
@@ -79,7 +80,7 @@ pub(super) async fn events(
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
 }
 
-/// Resolves when who shows these headers is another caller than before.
+/// Resolves when a configuration reload changes the caller that these headers identify.
 async fn changed(app: Arc<App>, before: Caller, headers: HeaderMap) {
     let mut reloaded = app.reloaded();
     let shown = headers.get(header::AUTHORIZATION);
@@ -94,13 +95,15 @@ async fn changed(app: Arc<App>, before: Caller, headers: HeaderMap) {
 
 /// What a line is about.
 enum Of {
-    /// An event, of a lock if any: a session that an administrator ended may have held none.
+    /// An event, with its lock if it has one. A session that an administrator ended may have held
+    /// no lock.
     Event(Option<Name>),
-    /// The watcher itself.
+    /// A notice that the watcher missed events.
     Missed,
 }
 
-/// Events of one group as lines, each with its lock. One that missed some says how many.
+/// Streams one group's events as lines, each with its lock. If the watcher falls behind, a line
+/// reports how many events it missed.
 fn lines(
     group: u32,
     receiver: Receiver<Arc<Happened>>,

@@ -48,8 +48,8 @@ impl Machine {
         reply
     }
 
-    /// Would this acquire join a queue, were it applied after so many other operations? Each is
-    /// taken to hand the lock on once.
+    /// Predicts whether this acquire would have to queue if it were applied after `after` other
+    /// operations. It assumes that each of them hands the lock to the next waiter.
     pub(crate) fn would_queue(&self, ask: &Acquire, after: usize) -> bool {
         let stays_taken = |lock: &Lock| match after {
             0 => !lock.queue.is_empty() || !lock.admits(ask.mode),
@@ -58,7 +58,8 @@ impl Machine {
         ask.wait_ms > 0 && ask.owner.is_none() && self.locks.get(&ask.name).is_some_and(stays_taken)
     }
 
-    /// The same session and owner hold it in the same mode: one more count on the same grant.
+    /// If the same session and owner already hold the lock in this mode, increments that grant's
+    /// count.
     fn reenter(&mut self, ask: &Acquire, name: &Name) -> Option<Reply> {
         let owner = ask.owner.as_ref()?;
         let lock = self.locks.get_mut(name)?;
@@ -135,8 +136,8 @@ impl Machine {
         token
     }
 
-    /// Hands the lock to those at the head of the queue that fit. Strictly in order: the first that
-    /// does not fit stops it, so that a writer is not starved by readers that came later.
+    /// Grants the lock to compatible waiters in strict queue order. It stops at the first
+    /// incompatible waiter, so that later readers cannot starve a writer.
     pub(super) fn grant_waiters(&mut self, name: &Name, effects: &mut Vec<Effect>) {
         loop {
             let Some(lock) = self.locks.get_mut(name) else {
@@ -147,8 +148,8 @@ impl Machine {
             };
             self.waiting -= 1;
             let (session, request) = (waiter.session, waiter.request);
-            // Ended sessions leave their queues at once; this holds the rule even if one were left
-            // behind.
+            // An ended session leaves its queues immediately. This is a safeguard in case a waiter
+            // was left behind.
             let Some(state) = self.sessions.get_mut(&session) else {
                 if flaw::active(Flaw::GrantToDead) {
                     self.hold(name, waiter);
@@ -173,7 +174,8 @@ impl Machine {
         }
     }
 
-    /// A wait's deadline passed. Granted in the meantime: nothing happens.
+    /// Removes a waiter whose deadline has passed. If it was granted the lock meanwhile, nothing
+    /// changes.
     pub(super) fn cancel(
         &mut self,
         id: SessionId,
@@ -197,13 +199,13 @@ impl Machine {
             expired: false,
             who: Who { client, owner },
         });
-        // The one that left may have been all that kept those behind it from fitting.
+        // The removed waiter may have been the only thing blocking those behind it.
         self.grant_waiters(&name, effects);
         self.forget_if_idle(&name);
         Reply::Done
     }
 
-    /// Returns the owner that the waiter named.
+    /// Removes a waiter from the queue, and returns its owner id.
     pub(super) fn leave_queue(&mut self, name: &Name, place: u64) -> Option<Arc<str>> {
         let waiter = self.locks.get_mut(name)?.queue.remove(&place)?;
         self.waiting -= 1;

@@ -4,8 +4,8 @@ use super::session::Asked;
 use super::{Break, Effect, Holder, Machine, Reply, Who};
 
 impl Machine {
-    /// The holders may not have heard of it and act on: as where one has failed, the lock is kept
-    /// back for its lock-delay, and the next grant's token is higher than theirs.
+    /// The holders may not notice and keep working. So, as after a holder's failure, the lock is
+    /// withheld for its lock-delay, and the next grant has a higher token.
     pub(super) fn break_lock(&mut self, ask: &Break, effects: &mut Vec<Effect>) -> Reply {
         let Some((name, lock)) = self.locks.get_key_value(&ask.name) else {
             return Reply::Broken { grants: 0 };

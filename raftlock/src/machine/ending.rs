@@ -28,7 +28,7 @@ impl Machine {
         Reply::Opened { session: id }
     }
 
-    /// Adds a session and counts it.
+    /// Adds a session and increments its namespace's session count.
     pub(super) fn insert_session(&mut self, id: SessionId, session: Session) {
         *self.counts.entry(session.namespace.clone()).or_default() += 1;
         self.sessions.insert(id, session);
@@ -45,8 +45,8 @@ impl Machine {
         Some(session)
     }
 
-    /// Ends a session: leaves its queues first, so that none of its own waits is granted what it
-    /// frees.
+    /// Ends a session. It leaves its queues first, so that the locks it frees are not granted to
+    /// its own waiters.
     pub(super) fn end_session(
         &mut self,
         id: SessionId,

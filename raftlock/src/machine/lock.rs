@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::types::{Mode, RequestId, SessionId, Token};
 
-/// One grant.
+/// One grant of a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     /// Session that holds it.
     pub session: SessionId,
-    /// The request that it was granted to.
+    /// The acquire request that led to the grant.
     pub request: RequestId,
     /// Its fencing token.
     pub token: Token,
@@ -21,9 +21,10 @@ pub struct Holder {
     pub mode: Mode,
     /// Re-entrant count, 1 at first.
     pub count: u32,
-    /// Lock-delay if this holder fails, ms.
+    /// The lock-delay that applies if this holder fails, in milliseconds.
     pub delay_ms: u32,
-    /// Leader's wall clock at the grant, ms since the Unix epoch; for display.
+    /// The leader's wall clock at the grant, in milliseconds since the Unix epoch. For display
+    /// only.
     pub granted_at_ms: u64,
     /// Owner id of a re-entrant grant.
     pub owner: Option<Arc<str>>,
@@ -34,31 +35,31 @@ pub struct Holder {
 pub struct Waiter {
     /// Session that waits.
     pub session: SessionId,
-    /// Its request.
+    /// The id of its acquire request.
     pub request: RequestId,
     /// Mode it wants.
     pub mode: Mode,
-    /// How long it wants to wait in all, ms.
+    /// Its total wait timeout, in milliseconds.
     pub wait_ms: u32,
-    /// Lock-delay of the grant to come, ms.
+    /// The lock-delay that its grant will have, in milliseconds.
     pub delay_ms: u32,
     /// Owner id of a re-entrant grant.
     pub owner: Option<Arc<str>>,
 }
 
-/// Holders and queue of one name.
+/// The holders and waiters of one lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
     /// Current grants.
     pub holders: Vec<Holder>,
-    /// Queue in order of arrival; keyed so that one in the middle can leave in O(log n).
+    /// The waiters in order of arrival. A map lets one in the middle leave in O(log n).
     pub queue: BTreeMap<u64, Waiter>,
-    /// Kept back since the grant with this token failed.
+    /// During a lock-delay, the token of the failed grant that started it.
     pub delay: Option<Token>,
 }
 
 impl Lock {
-    /// May `mode` be granted beside the present holders?
+    /// Returns true if `mode` is compatible with the current holders and no lock-delay is active.
     pub(crate) fn admits(&self, mode: Mode) -> bool {
         if self.delay.is_some() {
             return false;
@@ -76,7 +77,7 @@ impl Lock {
         }
     }
 
-    /// Is a semaphore of another size in use?
+    /// Returns true if the lock is in use as a semaphore with a different number of permits.
     pub(crate) fn mismatches(&self, mode: Mode) -> bool {
         let Mode::Semaphore(permits) = mode else {
             return false;
@@ -91,7 +92,7 @@ impl Lock {
                 .is_some_and(|(_, waiter)| other(&waiter.mode))
     }
 
-    /// Nobody holds it, awaits it or is kept from it.
+    /// Returns true if the lock has no holders, no waiters and no active lock-delay.
     pub(crate) fn is_idle(&self) -> bool {
         self.holders.is_empty() && self.queue.is_empty() && self.delay.is_none()
     }

@@ -53,23 +53,24 @@ use crate::buckets::{BucketMap, StoredMap};
 use crate::flaw::{self, Flaw};
 use crate::format::UNNAMED;
 
-/// One group's locks and sessions. A clone is made at once, whatever the size.
+/// One group's locks and sessions. Cloning is cheap regardless of size.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub struct Machine {
     locks: Shards<Name, Lock>,
     sessions: Shards<SessionId, Session>,
-    /// How many of them each namespace has.
+    /// The number of sessions in each namespace.
     counts: HashMap<Name, u32>,
-    /// Locks kept back because their holder failed: token of the failed grant → (name, delay in
-    /// ms).
+    /// Active lock-delays. Maps the token of the failed grant to the lock's name and the delay in
+    /// milliseconds.
     delayed: BTreeMap<Token, (Name, u32)>,
-    /// Waits with a deadline are re-armed by a new leader; the queue order is this counter.
+    /// The counter that gives waiters their queue order. A new leader restarts the timers of
+    /// waiters that have a deadline.
     next_wait: u64,
     /// Term of the leader whose `Lead` entry was applied last.
     epoch: u64,
-    /// Highest token handed out.
+    /// The highest token issued so far.
     high: Token,
-    /// Raised by every restore from a backup; the top 16 bits of tokens.
+    /// Forms the top 16 bits of each token. Every restore from a backup raises it.
     restore_epoch: u16,
     /// Log position of the entry being applied.
     position: u64,
@@ -80,12 +81,12 @@ pub struct Machine {
     held: u64,
     /// Clients in queues.
     waiting: u64,
-    /// In the group that keeps it.
+    /// The bucket map. Only the map group has one.
     map: Option<StoredMap>,
-    /// The last one that its log named.
+    /// The latest format version set in this group's log, if any.
     format: Option<u32>,
     moves: Moves,
-    /// For the seeded flaw `TokenFromMemory`: not in snapshots.
+    /// The token counter of the seeded bug `TokenFromMemory`. Snapshots do not include it.
     #[cfg(test)]
     unsaved: u64,
 }
@@ -96,9 +97,11 @@ impl Machine {
         Self::default()
     }
 
-    /// Applies one log entry: `position` is its index in the log, `at_ms` the leader's wall clock
-    /// when it was proposed (stored for display, never compared). Returns one reply for each
-    /// operation, in order; what happens to others is added to `effects`.
+    /// Applies one log entry. `position` is its log index. `at_ms` is the leader's wall clock when
+    /// it was proposed, which is stored for display and never compared.
+    ///
+    /// Returns one reply per operation, in order. Effects on other clients are appended to
+    /// `effects`.
     pub fn apply(
         &mut self,
         position: u64,
@@ -166,23 +169,23 @@ impl Machine {
         Reply::Done
     }
 
-    /// The bucket map, if this is its group and it was made.
+    /// Returns the bucket map, if this is the map group and the map has been created.
     pub fn map(&self) -> Option<&Arc<BucketMap>> {
         self.map.as_ref().map(StoredMap::map)
     }
 
-    /// The format in force in this group.
+    /// The active format version of this group.
     pub fn format(&self) -> u32 {
         self.format.unwrap_or(UNNAMED)
     }
 
-    /// Did the leader change since a client learned this epoch? A guest knows that of its own group
-    /// only.
+    /// Returns true if the leader has changed since the client learned this epoch. Guests are
+    /// exempt, because they only know the epoch of their home group.
     fn is_stale(&self, session: SessionId, epoch: Option<u64>) -> bool {
         epoch.is_some_and(|epoch| epoch != self.epoch && !self.is_guest(session))
     }
 
-    /// The map as it is stored.
+    /// The bucket map in its stored form.
     pub(crate) fn stored_map(&self) -> Option<&StoredMap> {
         self.map.as_ref()
     }
@@ -199,15 +202,15 @@ impl Machine {
         self.high
     }
 
-    /// Makes it the beginning of a cluster restored from a backup: its tokens are above all of the
-    /// lost history. Terms begin anew, so the epoch does. What is kept of sessions lives for a
-    /// full TTL under the first leader.
+    /// Turns this state into the initial state of a cluster restored from a backup. New tokens are
+    /// higher than any in the lost history. Raft terms restart, so the epoch is reset too. Sessions
+    /// that are kept get a full TTL under the first leader.
     pub fn restore(&mut self, restore_epoch: u16, keep_sessions: bool) {
         if !flaw::active(Flaw::RestoreWithoutEpoch) {
             self.restore_epoch = restore_epoch;
         }
         self.epoch = 0;
-        // The new cluster is formed of replicas of its own.
+        // Drop the member list, because the new cluster has its own replicas.
         self.map = self
             .map
             .take()
@@ -222,7 +225,7 @@ impl Machine {
         }
     }
 
-    /// How often it was restored from a backup, as the operators count it.
+    /// The restore counter, which the operator sets at each restore from a backup.
     pub fn restore_epoch(&self) -> u16 {
         self.restore_epoch
     }
@@ -242,8 +245,8 @@ impl Machine {
         self.sessions.get(&id)
     }
 
-    /// Who asks for this, and for which owner, as it is before it is applied; nobody where time
-    /// asks.
+    /// Returns the client and owner behind an operation. Call it before applying the operation. The
+    /// result is empty for operations that timers propose.
     pub fn who(&self, op: &Op) -> Who {
         let holder = |name: &Name, fits: &dyn Fn(&Holder) -> bool| {
             let held = self
@@ -274,18 +277,18 @@ impl Machine {
         }
     }
 
-    /// All live sessions of this group, in no order: no guests.
+    /// This group's live sessions, excluding guests, in arbitrary order.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         let all = self.sessions.iter().map(|(id, session)| (*id, session));
         all.filter(|(id, _)| !self.is_guest(*id))
     }
 
-    /// All locks that are held, awaited or delayed, in no order.
+    /// All locks that are held, awaited or delayed, in arbitrary order.
     pub fn locks(&self) -> impl Iterator<Item = (&Name, &Lock)> {
         self.locks.iter()
     }
 
-    /// Locks kept back after a failed holder: (token of the failed grant, delay in ms).
+    /// The active lock-delays, each as the token of the failed grant and the delay in milliseconds.
     pub fn delayed(&self) -> impl Iterator<Item = (Token, u32)> + '_ {
         self.delayed.iter().map(|(token, (_, ms))| (*token, *ms))
     }
@@ -306,15 +309,15 @@ impl Machine {
             .is_some_and(|lock| lock.holders.iter().any(|holder| holder.token == token))
     }
 
-    /// Drops a lock that nobody holds, awaits or is kept from.
+    /// Removes a lock that has no holders, no waiters and no active lock-delay.
     fn forget_if_idle(&mut self, name: &Name) {
         if self.locks.get(name).is_some_and(Lock::is_idle) {
             self.locks.remove(name);
         }
     }
 
-    /// The one shared copy of a name, so that a million locks do not store it thrice. A short one
-    /// has its place in every copy.
+    /// Returns the shared copy of a name, so that each of a million locks does not store it three
+    /// times. Short names are stored inline and are not shared.
     fn intern(&self, name: &Name) -> Name {
         let known = name
             .is_heap_allocated()
@@ -326,7 +329,7 @@ impl Machine {
     }
 }
 
-/// Sizes of a machine.
+/// Size statistics of a state machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Live sessions.

@@ -12,71 +12,75 @@ use super::session::Session;
 use super::types::{Name, SessionId, Token};
 use crate::buckets::Bucket;
 
-/// Some buckets that go from one group to another. A cluster makes one move at a time.
+/// A set of buckets that moves from one group to another. A cluster runs one move at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// Rises by one with each; a step that comes twice or late is known by it.
+    /// The move's sequence number, used to recognise duplicate or late steps.
     pub number: u64,
-    /// The giver.
+    /// The source group.
     pub from: u32,
-    /// The taker.
+    /// The destination group.
     pub to: u32,
-    /// The buckets.
+    /// The buckets that move.
     pub buckets: BTreeSet<Bucket>,
 }
 
-/// One step, in the log of the group that it is for. All but the first may be applied any number of
-/// times.
+/// One step of a move, written to the log of the group that performs it. All steps except `Plan`
+/// are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// The map's group: these buckets are to be at these groups.
+    /// In the map group: assigns these buckets to these groups.
     Plan(BTreeMap<Bucket, u32>),
-    /// The giver: serves the buckets no more, and packs their locks.
+    /// In the source group: stops serving the buckets and exports their locks.
     Freeze(Move),
-    /// The taker: unpacks a part of them, and serves the buckets after the last.
+    /// In the destination group: imports one part of the locks. After the last part, it serves the
+    /// buckets.
     Copy(Part),
-    /// The map's group: the move of this number is in the map's next version.
+    /// In the map group: publishes the move with this number in the next version of the map.
     HandOver(u64),
-    /// Any group: the sessions of these guests have ended in their own groups.
+    /// In any group: removes guests whose sessions have ended in their home groups.
     Dismiss(Vec<SessionId>),
 }
 
-/// As much of what a giver packed as goes into one entry.
+/// A chunk of the exported locks that fits into one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     pub(super) of: Move,
-    /// No token of the buckets is higher.
+    /// An upper bound on the tokens issued for these buckets.
     pub(super) high: Token,
-    /// So many items came before.
+    /// The number of items in earlier parts.
     pub(super) offset: usize,
     pub(super) items: Vec<(Name, Carried)>,
     pub(super) last: bool,
 }
 
-/// What goes along with a lock's name.
+/// The state that moves with a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Carried {
-    /// A grant, with what its session knows of it, and the move by which that left its own group.
+    /// A grant, the part of its session that concerns it, and the number of the move in which it
+    /// left its home group.
     Grant(Holder, Box<Session>, u64),
-    /// A lock-delay of so many ms; it begins anew.
+    /// A lock-delay, in milliseconds. It restarts in the destination group.
     Delay(u32),
 }
 
-/// What a machine keeps of moves.
+/// A group's record of bucket moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Moves {
-    /// The last move in which this group has done its part.
+    /// The number of the last move whose steps this group has finished.
     pub done: u64,
-    /// Buckets that it gave away; a node with an older map still sends it their requests.
+    /// Buckets that have left this group. A node with an outdated map still sends their requests
+    /// here.
     pub away: BTreeSet<Bucket>,
-    /// What it packed in move `done`, if it was the giver.
+    /// The items exported in move `done`, if this group was the source.
     pub packed: Option<Arc<Vec<(Name, Carried)>>>,
-    /// Items that it has unpacked of the next one.
+    /// How many items of the next move this group has imported.
     pub unpacked: usize,
-    /// Sessions of other groups whose grants came here, each with a move by which it left its own.
+    /// Sessions of other groups whose grants moved here. Each maps to the number of a move in
+    /// which a grant left its home group.
     pub guests: BTreeMap<SessionId, u64>,
-    /// In the map's group: the move under way.
+    /// The move in progress. Only the map group sets it.
     pub current: Option<Move>,
-    /// In the map's group: where buckets are to go after it.
+    /// The destinations of buckets that will move later. Only the map group sets it.
     pub planned: BTreeMap<Bucket, u32>,
 }

@@ -16,27 +16,29 @@ use super::{Effect, Ended, Machine, Name, Reply, SessionId};
 use crate::buckets::{Bucket, BucketMap, bucket_of};
 use crate::flaw::{self, Flaw};
 
-/// Items in one entry: some tens of kB, and below 2 MB with the longest names and memories.
+/// The number of items per log entry. That is typically tens of kB, and under 2 MB with the longest
+/// names and the most remembered responses.
 pub(super) const PART: usize = 256;
 
 impl Machine {
-    /// False for a name whose bucket this group has given away.
+    /// Returns false if the lock's bucket has left this group.
     pub fn serves(&self, name: &str) -> bool {
         let away = &self.moves.away;
         away.is_empty() || !away.contains(&(bucket_of(name) as Bucket))
     }
 
-    /// Has this group done its part of that move?
+    /// Returns true if this group has finished its steps of that move.
     pub(crate) fn has_done(&self, number: u64) -> bool {
         self.moves.done >= number
     }
 
-    /// How many items this group has unpacked of the move under way.
+    /// How many items of the current move this group has imported.
     pub(crate) fn unpacked(&self) -> usize {
         self.moves.unpacked
     }
 
-    /// What the taker needs after `offset` items, if this group has packed for that move.
+    /// Returns the part that starts at item `offset`, if this group has exported its locks for that
+    /// move.
     pub fn part(&self, of: &Move, offset: usize) -> Option<Part> {
         let packed = self
             .moves
@@ -53,15 +55,17 @@ impl Machine {
         })
     }
 
-    /// Its guests, each with the move to ask [`Machine::has_ended`] of its own group with.
+    /// Lists the guests. Each comes with the move number to pass to [`Machine::has_ended`] in its
+    /// home group.
     pub(crate) fn guests(&self) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         self.moves.guests.iter().map(|(id, left)| (*id, *left))
     }
 
-    /// Has a session of this group ended that lived at move `left`? A replica that is behind may
-    /// not know it yet.
+    /// Returns true if a session of this group that was alive at move `left` has since ended. A
+    /// lagging replica may still return false.
     pub fn has_ended(&self, id: SessionId, left: u64) -> bool {
-        // A grant that comes home after its session's end makes a guest, too.
+        // If a grant returns to its home group after its session has ended, the session becomes a
+        // guest there too.
         self.has_done(left) && (!self.sessions.contains_key(&id) || self.is_guest(id))
     }
 
@@ -92,7 +96,7 @@ impl Machine {
         self.moves.packed = Some(Arc::new(self.pack(goes, effects)));
     }
 
-    /// Takes these locks out, in the same order on every replica.
+    /// Removes and returns the locks that `goes` selects, in the same order on every replica.
     fn pack(
         &mut self,
         goes: impl Fn(&str) -> bool,
@@ -135,7 +139,7 @@ impl Machine {
         if self.has_done(part.of.number) || part.offset != self.moves.unpacked {
             return;
         }
-        // That was of an earlier move, which is over.
+        // Any exported items belong to an earlier move, which has finished.
         self.moves.packed = None;
         if !flaw::active(Flaw::MoveWithoutTokens) {
             self.high = self.high.max(part.high);
@@ -173,7 +177,8 @@ impl Machine {
         }
     }
 
-    /// How its session ended is not known here, so what it holds waits out the lock-delay.
+    /// Removes a guest. This group does not know how the session ended, so the lock-delay applies
+    /// to its locks.
     fn dismiss(&mut self, id: SessionId, effects: &mut Vec<Effect>) {
         if let Some(guest) = self.sessions.get(&id).filter(|_| self.is_guest(id)) {
             let why = if guest.held.is_empty() {
@@ -185,9 +190,9 @@ impl Machine {
         }
     }
 
-    /// For a restore, as the machine of `group`. A backup has each group at a moment of its own, so
-    /// that they may disagree about a move: the map decides, and what it does not have yet is
-    /// called off.
+    /// Resolves unfinished moves when restoring `group`. A backup captures each group at a
+    /// different moment, so groups may disagree about a move. The map decides, and a move that it
+    /// does not yet show is cancelled.
     pub(crate) fn settle_moves(&mut self, map: &BucketMap, group: u32) {
         let (foreign, unheard) = (|name: &str| map.group_of(name) != group, &mut Vec::new());
         self.pack(foreign, unheard);

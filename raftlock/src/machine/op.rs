@@ -13,14 +13,14 @@ use crate::buckets::StoredMap;
 /// One operation of a log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Open a session under an id that the leader drew.
+    /// Open a session with an id that the leader chose at random.
     Open {
         session: SessionId,
         ttl_ms: u32,
         label: Arc<str>,
-        /// Its locks are of this namespace.
+        /// The namespace that its locks belong to.
         namespace: Name,
-        /// Refuse when the namespace has so many in this group already.
+        /// Refuse if the namespace already has this many sessions in this group.
         max_sessions: u32,
     },
     /// Close a session and free its locks.
@@ -34,28 +34,28 @@ pub enum Op {
         session: SessionId,
         request: RequestId,
     },
-    /// Give a lock back.
+    /// Release a lock.
     Release(Release),
     /// The lock-delay after the failed grant `token` is over.
     EndDelay { token: Token },
     /// A new leader announces itself; its term becomes the epoch.
     Lead { term: u64 },
-    /// The bucket map after the one of version `expected`, 0 for the first.
+    /// Replace the bucket map if its version is `expected`. The first map expects 0.
     SetMap { expected: u64, map: StoredMap },
-    /// Undo an acquire: leave its queue, or give back its grant.
+    /// Undo an acquire: leave the queue, or release the grant.
     Withdraw(Withdrawal),
-    /// Take a lock from its holders; their sessions live on.
+    /// Revoke a lock from its holders. Their sessions stay alive.
     BreakLock(Break),
-    /// End a session that is not the administrator's.
+    /// End a client's session at an administrator's request.
     BreakSession { session: SessionId, by: Arc<str> },
-    /// What follows in this log, and its snapshots, may be of this format.
+    /// Allow later entries and snapshots of this group to use this format version.
     Format(u32),
     /// A step in moving buckets.
     Move(Box<Step>),
 }
 
 impl Op {
-    /// The lock that a client asks for by it.
+    /// The lock that the operation names, if any.
     pub fn lock(&self) -> Option<&Name> {
         match self {
             Op::Acquire(Acquire { name, .. })
@@ -66,8 +66,8 @@ impl Op {
         }
     }
 
-    /// Does the leader propose it by itself because a time has passed? All of these may be applied
-    /// twice.
+    /// Returns true if the leader proposes this operation when a timer fires. All such operations
+    /// are idempotent.
     pub(crate) fn is_demanded_by_time(&self) -> bool {
         matches!(
             self,

@@ -8,16 +8,17 @@ use super::Machine;
 use super::moves::Move;
 use crate::buckets::Bucket;
 
-/// Buckets of one move: no more than a 64th of all names is frozen at a time.
+/// The maximum number of buckets per move. At most 1/64 of all lock names are then frozen at a
+/// time.
 const AT_ONCE: usize = 64;
 
 impl Machine {
-    /// The move under way.
+    /// The move in progress.
     pub(crate) fn current_move(&self) -> Option<&Move> {
         self.moves.current.as_ref()
     }
 
-    /// How many buckets are on their way or wait for it.
+    /// How many buckets are moving or scheduled to move.
     pub(crate) fn buckets_to_move(&self) -> usize {
         let current = self.current_move().into_iter().flat_map(|now| &now.buckets);
         let planned = &self.moves.planned;

@@ -8,7 +8,7 @@ use super::{Effect, Machine, Name, Refusal, Release, Reply, SessionId, Token};
 use crate::flaw::{self, Flaw};
 
 impl Machine {
-    /// Only the session that holds this very token frees it; anything else changes nothing.
+    /// Releases a lock if the session holds it with exactly this token. Otherwise nothing changes.
     pub(super) fn release(&mut self, ask: &Release, effects: &mut Vec<Effect>) -> Reply {
         let Some(session) = self.sessions.get(&ask.session) else {
             return Reply::Refused(Refusal::SessionUnknown);
@@ -37,7 +37,7 @@ impl Machine {
         reply
     }
 
-    /// Counts a grant of this session down; at 0 the lock is handed on.
+    /// Decrements the count of this session's grant. At 0, the lock passes to the next waiter.
     pub(super) fn give_back(
         &mut self,
         id: SessionId,
@@ -57,7 +57,7 @@ impl Machine {
         remaining
     }
 
-    /// For the seeded flaw: frees the lock whoever holds it.
+    /// Implements the seeded bug `ReleaseByAnyone`: frees the lock regardless of who holds it.
     fn free_all(&mut self, name: &Name, effects: &mut Vec<Effect>) -> Reply {
         let lock = self.locks.get(name);
         let tokens: Vec<Token> = lock.map_or_else(Vec::new, |lock| {
@@ -82,8 +82,8 @@ impl Machine {
         })
     }
 
-    /// Takes one grant off its lock. If the holder failed and asked for a lock-delay, the lock is
-    /// kept back. Returns the owner that the holder named.
+    /// Removes one grant from its lock, and returns the holder's owner id. If the holder failed and
+    /// had requested a lock-delay, the delay starts.
     pub(super) fn drop_holder(
         &mut self,
         name: &Name,
@@ -101,7 +101,7 @@ impl Machine {
             self.held -= 1;
         }
         if failed && holder.delay_ms > 0 {
-            // A guest's token may be that of another grant here.
+            // A guest's token comes from another group, so it may collide with a token here.
             let token = if self.is_guest(holder.session) {
                 self.next_token()
             } else {
@@ -112,7 +112,7 @@ impl Machine {
         holder.owner
     }
 
-    /// Begins a lock-delay, known by a token of this group.
+    /// Starts a lock-delay. `token` identifies it, and must have been issued by this group.
     pub(super) fn keep_back(
         &mut self,
         name: &Name,

@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use super::types::{DRAWN, Name, Refusal, Reply, RequestId, Token};
 use crate::flaw::{self, Flaw};
 
-/// Answers remembered for each session, so that a repeated request gets the same one.
+/// How many responses each session remembers, so that a retry gets the same response.
 const REMEMBERED: usize = 128;
 
-/// What a request asked for, as far as its answer must not be taken for that of another.
+/// A checksum of a request's arguments. It detects a request id that is reused for another
+/// operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Asked(u32);
 
@@ -41,18 +42,18 @@ struct Answered {
 /// A client's session in one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// Granted TTL, ms.
+    /// The granted TTL, in milliseconds.
     pub ttl_ms: u32,
-    /// The client's own name, for people who look.
+    /// The client's self-chosen name, for display.
     pub label: Arc<str>,
     /// The namespace of its locks.
     pub namespace: Name,
     /// Its grants, by token (in order of the grants).
     pub held: BTreeMap<Token, Name>,
-    /// Its places in queues: request → (lock, place).
+    /// Its queued acquires. Maps the request id to the lock and the key in its queue.
     pub waits: BTreeMap<RequestId, (Name, u64)>,
-    /// The requests of its grants: they are answered as long as they are held, however many others
-    /// were since.
+    /// The request id of each current grant. A retry gets its response for as long as the grant is
+    /// held, however many requests have come since.
     pub(super) granted: BTreeMap<RequestId, Token>,
     answered: VecDeque<Answered>,
 }
@@ -67,7 +68,8 @@ impl Session {
         }
     }
 
-    /// The answer that this request got before, if it asked for the same.
+    /// Returns the earlier response to this request id, if any. If the id was used with other
+    /// arguments, it returns `RequestReused`.
     pub(super) fn answer_to(&self, request: RequestId, asked: Asked) -> Option<Reply> {
         if flaw::active(Flaw::NoDedup) {
             return None;
@@ -97,7 +99,7 @@ impl Session {
         })
     }
 
-    /// What became of a request, whatever it asked for.
+    /// Returns the remembered response to this request id, without comparing arguments.
     pub(super) fn outcome_of(&self, request: RequestId) -> Option<Reply> {
         let known = self
             .answered
@@ -107,8 +109,8 @@ impl Session {
         known.map(|one| one.reply)
     }
 
-    /// This grant was taken away: whoever asks again for what it was the answer to is not told that
-    /// it is held.
+    /// Records that a grant was revoked, so that a retry of its acquire is not told that the lock
+    /// is held.
     pub(super) fn overrule(&mut self, request: RequestId, asked: Asked, broken: Token) {
         let reply = Reply::Refused(Refusal::Broken);
         let mut known = false;
@@ -123,7 +125,7 @@ impl Session {
         }
     }
 
-    /// Takes out a grant that goes to another group, with the answers that concern it.
+    /// Removes a grant that is moving to another group, together with the related responses.
     pub(super) fn split_off(&mut self, name: &Name, token: Token, request: RequestId) -> Session {
         let mut part = Session::new(self.ttl_ms, &self.label, &self.namespace);
         part.held.extend(self.held.remove_entry(&token));
@@ -134,7 +136,7 @@ impl Session {
                 Reply::Granted { token: other, .. } if other != token => {}
                 Reply::Granted { .. } => {
                     part.answered.push_back(one.clone());
-                    // For when the bucket comes back without it.
+                    // This response applies if the bucket later returns without the grant.
                     one.reply = Reply::Refused(Refusal::NotHeld);
                 }
                 Reply::Refused(Refusal::NotHeld) => {}
@@ -147,7 +149,7 @@ impl Session {
         part
     }
 
-    /// Takes in what [`Session::split_off`] took out elsewhere.
+    /// Merges in what [`Session::split_off`] removed in another group.
     pub(super) fn join(&mut self, part: &Session) {
         self.held.extend(part.held.clone());
         self.granted.extend(&part.granted);

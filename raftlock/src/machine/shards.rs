@@ -10,10 +10,10 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use foldhash::{HashMap, HashMapExt};
 
-/// So many that a part of a large map is copied in well under a millisecond. The simulation copies
-/// small ones all the time.
+/// Enough shards that one shard of a large map is copied in well under a millisecond. Tests use
+/// fewer, because the simulation copies small maps constantly.
 const PARTS: usize = if cfg!(test) { 4 } else { 1024 };
-/// For the choice of the part alone: within it, the map's own hash is another.
+/// The hasher that selects the shard. Each shard uses a different hasher internally.
 const CHOICE: FixedState = FixedState::with_seed(0);
 
 /// A hash map that is cheap to clone.
@@ -35,24 +35,21 @@ fn part_of<Q: Hash + ?Sized>(key: &Q) -> usize {
 }
 
 impl<K, V> Shards<K, V> {
-    /// How many.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// All, in no order.
+    /// Iterates over all entries in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.parts.iter().flat_map(|part| part.iter())
     }
 
-    /// None any more.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
-    /// The value of a key.
     pub(crate) fn get<Q>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -61,7 +58,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         self.parts[part_of(key)].get(key)
     }
 
-    /// The value of a key, with the key as it is kept.
+    /// Returns the stored key and its value.
     pub(crate) fn get_key_value<Q>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
@@ -70,7 +67,6 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         self.parts[part_of(key)].get_key_value(key)
     }
 
-    /// Is there such a key?
     pub(crate) fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -79,7 +75,8 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         self.get(key).is_some()
     }
 
-    /// The part that has this key, to be changed. A shared one is not copied for what is not in it.
+    /// Returns the key's shard for writing. If the shard is shared and lacks the key, it returns
+    /// `None` to avoid a copy.
     fn own<Q>(&mut self, key: &Q) -> Option<&mut HashMap<K, V>>
     where
         K: Borrow<Q>,
@@ -90,7 +87,6 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         has.then(|| Arc::make_mut(part))
     }
 
-    /// The value of a key, to be changed.
     pub(crate) fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -99,7 +95,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         self.own(key)?.get_mut(key)
     }
 
-    /// The value of a key, made if there is none.
+    /// Returns the key's value, inserting the default if it is missing.
     pub(crate) fn or_default(&mut self, key: &K) -> &mut V
     where
         V: Default,
@@ -114,7 +110,6 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         }
     }
 
-    /// Sets the value of a key.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let part = Arc::make_mut(&mut self.parts[part_of(&key)]);
         let before = part.insert(key, value);
@@ -122,7 +117,6 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         before
     }
 
-    /// Takes a key out.
     pub(crate) fn remove<Q>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -133,7 +127,6 @@ impl<K: Clone + Eq + Hash, V: Clone> Shards<K, V> {
         removed
     }
 
-    /// All values, to be changed.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         let parts = self.parts.iter_mut();
         parts.flat_map(|part| Arc::make_mut(part).values_mut())

@@ -14,11 +14,11 @@ use crate::buckets::StoredMap;
 use crate::flaw::{self, Flaw};
 use crate::format;
 
-/// No number begins so: a release that knows of no formats refuses what follows, and does not
-/// misread it.
+/// No varint starts with these bytes. A release that predates format versions therefore rejects the
+/// snapshot instead of misreading it.
 const NAMED: [u8; 10] = [0xFF; 10];
 
-/// Everything a replica needs to go on from here.
+/// All the state that a replica needs to resume from a snapshot.
 #[derive(Serialize, Deserialize)]
 struct Image {
     epoch: u64,
@@ -31,7 +31,7 @@ struct Image {
     map: Option<StoredMap>,
 }
 
-/// Same fields, borrowed: a million locks are not copied to be written.
+/// The same fields as `Image`, borrowed so that serialising a million locks does not copy them.
 #[derive(Serialize)]
 struct ImageRef<'a> {
     epoch: u64,
@@ -45,7 +45,7 @@ struct ImageRef<'a> {
 }
 
 impl Machine {
-    /// The whole state as bytes (postcard), the same bytes for equal states.
+    /// Serialises the whole state with postcard. Equal states produce the same bytes.
     pub fn to_bytes(&self) -> Result<Vec<u8>, postcard::Error> {
         let mut locks: Vec<_> = self.locks.iter().collect();
         locks.sort_unstable_by(|left, right| left.0.cmp(right.0));
@@ -68,7 +68,8 @@ impl Machine {
         postcard::to_extend(&image, head)
     }
 
-    /// Reads what [`Machine::to_bytes`] wrote; an error where it is damaged, or of a later release.
+    /// Reads what [`Machine::to_bytes`] wrote. Fails if the data is corrupt or from a newer
+    /// release.
     pub fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
         let (format, moves, bytes) = match bytes.strip_prefix(&NAMED) {
             Some(rest) => {
@@ -105,7 +106,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Lets sessions point to the locks' own copies of their names again.
+    /// Makes sessions share the locks' copies of the names again, to save memory.
     fn share_names(&mut self) {
         let locks = &self.locks;
         let shared = |name: &mut Name| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 
-/// Applies one operation an entry and keeps the effects.
+/// Applies each operation as its own log entry, and collects the effects.
 pub(crate) struct Rig {
     pub machine: Machine,
     pub index: u64,
@@ -214,7 +214,7 @@ fn a_repeated_request_gets_the_same_answer() {
         rig.run(Op::Release(release)),
         Reply::Released { remaining: 0 }
     );
-    // A queued request asked again keeps its place, and learns its grant.
+    // A retry of a queued request keeps its place, and later returns the grant.
     let held = token(rig.take(1, "a", Mode::Exclusive, 0));
     let wait = rig.ask(2, "a", Mode::Exclusive, 100);
     assert_eq!(

@@ -54,7 +54,7 @@ fn a_broken_lock_goes_to_the_next_under_a_higher_token() {
         rig.machine.token_is_current("b", other),
         "the session lives on with its other lock"
     );
-    // Neither a repeated acquire nor a release makes anything of it.
+    // Neither a retried acquire nor a release has any effect on the revoked grant.
     for ask in [ask, again] {
         assert_eq!(rig.run(Op::Acquire(ask)), Reply::Refused(Refusal::Broken));
     }

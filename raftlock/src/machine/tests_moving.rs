@@ -5,7 +5,7 @@ use super::*;
 use crate::buckets::{BUCKETS, Bucket};
 use crate::format::FORMAT;
 
-/// All buckets; which groups these are is the map's matter.
+/// A move of all buckets. The group numbers matter only to the map.
 fn all(number: u64) -> Move {
     let buckets = (0..BUCKETS as Bucket).collect();
     Move {
@@ -16,7 +16,7 @@ fn all(number: u64) -> Move {
     }
 }
 
-/// Every step comes twice, and the replica starts anew from its snapshot after it.
+/// Applies the step twice, then restarts the replica from its snapshot.
 fn step(rig: &mut Rig, step: Step) {
     rig.run(Op::Format(FORMAT));
     for _ in 0..2 {

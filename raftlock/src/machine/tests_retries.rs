@@ -36,7 +36,8 @@ fn an_answer_is_told_for_its_own_lock_only() {
     assert_eq!(rig.run(Op::Acquire(of_another)), REUSED);
 }
 
-/// A session of many tasks: far more than is remembered succeeds before one asks again.
+/// Many tasks share a session, so far more requests than it remembers succeed before one task
+/// retries.
 #[test]
 fn a_grant_is_told_again_as_long_as_it_is_held() {
     let mut rig = Rig::new(&[1, 2]);
@@ -69,7 +70,7 @@ fn a_grant_is_told_again_as_long_as_it_is_held() {
     }
 }
 
-/// A restored cluster counts its terms anew.
+/// A restored cluster restarts its term numbers.
 #[test]
 fn an_epoch_of_another_history_is_refused() {
     let mut rig = Rig::new(&[1]);

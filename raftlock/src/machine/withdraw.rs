@@ -4,8 +4,8 @@ use super::session::Asked;
 use super::{Effect, Machine, Refusal, Reply, Undone, Withdrawal};
 
 impl Machine {
-    /// Whatever became of the acquire is undone and remembered: an acquire that is still on its
-    /// way, or sent again, is refused.
+    /// Undoes the acquire and remembers the withdrawal. The acquire is then refused if it arrives
+    /// late or is retried.
     pub(super) fn withdraw(&mut self, ask: &Withdrawal, effects: &mut Vec<Effect>) -> Reply {
         let is_guest = self.is_guest(ask.session);
         let Some(session) = self.sessions.get_mut(&ask.session) else {
@@ -24,7 +24,7 @@ impl Machine {
                 Undone::Grant(token)
             }
             (None, Some(known @ (Reply::Withdrawn(_) | Reply::Refused(_)))) => return known,
-            // Its own group would not know of it, should the bucket go back there.
+            // The home group would not know of the withdrawal if the bucket moved back there.
             (None, _) if is_guest => {
                 session.remember(ask.request, asked, Reply::Refused(Refusal::Guest));
                 return Reply::Refused(Refusal::Guest);

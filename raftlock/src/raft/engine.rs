@@ -24,17 +24,17 @@ use crate::host;
 use crate::machine::Machine;
 use crate::wal::{Flusher, Job, RESTORE};
 
-/// Inputs, and bytes of entries applied, in one turn: heartbeats must pass while a long log is
-/// caught up with.
+/// The maximum number of inputs, and of entry bytes applied, in one pass of the loop. Heartbeats
+/// must keep flowing while a replica catches up on a long log.
 const INPUTS: usize = 256;
 const APPLY: usize = 128 << 10;
-/// A follower applies only so often: no grant waits for its machine, but they do for its disk, and
-/// many entries at once cost less.
+/// The minimum interval at which a follower applies entries. Grants wait for a follower's disk but
+/// not for its state machine, and applying in batches is cheaper.
 const REST: Duration = Duration::from_millis(10);
-/// How often it is looked whether the log is to be made smaller.
+/// How often the engine checks whether to compact the log.
 const HOUSE: Duration = Duration::from_millis(250);
 
-/// What a group is made of on one node.
+/// The components of one group on one node.
 pub(super) struct Parts {
     pub group: u32,
     pub replica: Replica,
@@ -43,29 +43,31 @@ pub(super) struct Parts {
     pub applier: Applier,
     pub file: SnapshotFile,
     pub flusher: Flusher,
-    /// Bytes of log after which it takes a snapshot.
+    /// The log size in bytes that triggers a snapshot.
     pub snapshot_bytes: usize,
-    /// Entries kept when a snapshot covers them.
+    /// How many entries to keep even though a snapshot covers them.
     pub keep_entries: u64,
 }
 
-/// A snapshot that is on disk; with its machine, and who waits for it, if it was received.
+/// A snapshot that has been saved. One received from the leader comes with its state machine and a
+/// channel to the task that waits for it.
 type Saved = (SnapshotMeta, Option<(Machine, oneshot::Sender<()>)>);
 
 pub(super) struct Engine {
     parts: Parts,
     links: Links,
-    /// Proposed here and not yet applied, in the log's order.
+    /// Proposals from this node that are not yet applied, in log order.
     proposals: VecDeque<(LogId, Batch, Outcome)>,
-    /// With their terms and rounds.
+    /// Pending reads, each with its term and its leadership confirmation round.
     reads: VecDeque<(u64, u64, oneshot::Sender<u64>)>,
-    /// The round that was confirmed last, and the commit then, until that is applied.
+    /// The last confirmed round and the commit position at that time. It is kept until that
+    /// position is applied.
     confirmed: Option<(u64, u64)>,
-    /// When a follower may apply again.
+    /// The earliest time at which a follower may apply entries again.
     rested: Instant,
     wants_snapshot: bool,
-    /// Closed once the log that was written again is durable. A stalled disk must not get one copy
-    /// after another.
+    /// Closed once the rewritten log entries are durable. This keeps rewrites from piling up on a
+    /// stalled disk.
     rewriting: oneshot::Sender<()>,
     saving: JoinSet<io::Result<Saved>>,
     chores: JoinSet<io::Result<()>>,
@@ -87,14 +89,14 @@ impl Engine {
         }
     }
 
-    /// Runs until it is told to stop.
+    /// Runs until it receives `Input::Stop`.
     ///
     /// # Errors
-    /// Why the group cannot go on.
+    /// Fails if the group cannot continue.
     pub(crate) async fn run(mut self) -> io::Result<()> {
         let ended = self.turns().await;
         self.parts.ends.leading.send_replace(None);
-        // Nothing uses the directory afterwards.
+        // Wait for snapshot writes, so that nothing uses the directory after this returns.
         while self.saving.join_next().await.is_some() {}
         ended
     }
@@ -132,8 +134,8 @@ impl Engine {
                 house = now + HOUSE;
                 self.keep_house()?;
             }
-            // An alarm that is too early is left as it is: to set one costs more than a turn for
-            // nothing.
+            // Leave a timer that would fire too early. Resetting it costs more than an idle pass of
+            // the loop.
             let idle = self.parts.replica.raft().idle_for();
             let wake = more_at.unwrap_or(house).min(house).min(now + idle);
             let wake = wake.max(now + Duration::from_millis(1));
@@ -189,7 +191,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Sends and writes what Raft wants.
+    /// Performs the sends and writes that Raft has requested.
     fn carry_out(&mut self) -> io::Result<()> {
         let (output, term) = {
             let mut raft = self.parts.replica.raft();
@@ -221,7 +223,7 @@ impl Engine {
         Ok(())
     }
 
-    /// One job is in one frame: a crash leaves all of it, or what was before.
+    /// Writes the records as one frame, so that a crash leaves either all of them or none.
     fn write(
         &self,
         writes: &[Write],
@@ -238,7 +240,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Tells when to go on, if more is committed than this turn applies.
+    /// Applies committed entries. If some remain, returns the time at which to continue.
     fn apply(&mut self, now: Instant) -> io::Result<Option<Instant>> {
         let (entries, applied, commit) = {
             let mut raft = self.parts.replica.raft();
@@ -266,8 +268,8 @@ impl Engine {
         Ok((applied < commit).then_some(now))
     }
 
-    /// Tells who leads, and answers reads. What was asked of an earlier leadership is dropped,
-    /// which its askers notice.
+    /// Publishes the leadership state and responds to reads. Requests from an earlier term are
+    /// dropped, which their callers see as a closed channel.
     fn answer(&mut self) {
         let raft = self.parts.replica.raft();
         let leading = (raft.leader() == Some(raft.id())).then(|| raft.term());
@@ -294,9 +296,10 @@ impl Engine {
         }
     }
 
-    /// Takes a snapshot where the group's log is large. Where the node's log is, and this group
-    /// keeps a segment too many: a snapshot if that helps much, and otherwise the rest is
-    /// written again, which is little.
+    /// Compacts the log. It takes a snapshot if the group's log is large.
+    ///
+    /// The group may also be keeping an old segment of the node's log from being deleted. It then
+    /// takes a snapshot if that frees a lot, and otherwise rewrites its few remaining entries.
     fn keep_house(&mut self) -> io::Result<()> {
         let Parts {
             group,
@@ -319,12 +322,12 @@ impl Engine {
         if !self.saving.is_empty() {
             return Ok(());
         }
-        // Who is getting the last snapshot will need the entries after it.
+        // A follower that is receiving the last snapshot will need the entries after it.
         let limit = snapshot_bytes.saturating_mul(if sends { 4 } else { 1 });
         let mut snapshot = std::mem::take(&mut self.wants_snapshot) || bytes > limit;
         if size.must_let_go(group) && !flaw::active(Flaw::KeepOldSegments) {
-            // A snapshot leaves the last entries where they are: a group that writes little would
-            // take one after the other, and free an entry or two each time.
+            // A snapshot keeps the latest entries. Without these conditions, a quiet group would
+            // take snapshots repeatedly and free only an entry or two each time.
             if is_new && unpurged > 2 * keep_entries && bytes > snapshot_bytes / 8 {
                 snapshot = true;
             } else if self.rewriting.is_closed() {
@@ -345,7 +348,7 @@ impl Engine {
         let machine = self.parts.shared.machine().clone();
         self.save(move |file| {
             let bytes = machine.to_bytes().map_err(io::Error::other)?;
-            // It keeps copies of all that has changed since.
+            // Drop the clone early, because it holds old copies of every shard that has changed.
             drop(machine);
             file.save(&meta, &bytes)?;
             Ok((meta, None))

@@ -21,19 +21,20 @@ use crate::consensus::{Blob, Message};
 use crate::host::{self, sleep, timeout};
 use crate::transport::{self, Transport};
 
-/// For a part of a snapshot to be taken, and for the whole to be read and saved. A peer that is
-/// gone is noticed sooner.
+/// The timeout for delivering one part of a snapshot, and for the peer to load and save the whole.
+/// A dead peer is detected sooner by other means.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(60);
 const REDIAL: Duration = Duration::from_millis(60);
 const HELLO_TIME: Duration = Duration::from_secs(1);
-/// How often a replica tells each other one how far logs are on disk. Who leads hears it with every
-/// answer; the others need it only where a disk is set back later.
+/// How often replicas exchange their flush counts. The leader also gets them with every response.
+/// Other replicas only need them to detect a later disk rollback.
 const TELL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct Open {
     out: Option<mpsc::UnboundedSender<Vec<u8>>>,
-    /// Into the connection that the other dialled: answers go back the way that requests came.
+    /// Writes to the connection that the peer opened, because responses use the connection of
+    /// their request.
     back: Option<mpsc::UnboundedSender<Vec<u8>>>,
     pending: BTreeMap<u64, oneshot::Sender<Tell>>,
 }
@@ -60,13 +61,13 @@ impl Link {
         self.open.lock()
     }
 
-    /// Sends now; nothing if there is no connection.
+    /// Sends a request immediately. Returns `None` if there is no connection.
     fn send(&self, id: u64, group: u32, ask: Ask) -> Option<()> {
         let bytes = wire::frame(&Request { id, group, ask }).ok()?;
         self.open().out.as_ref()?.send(bytes).ok()
     }
 
-    /// Sends, and awaits the answer; nothing if none comes in time, or the request failed.
+    /// Sends a request and waits for the response. Returns `None` on a timeout or failure.
     async fn call(&self, group: u32, ask: Ask, limit: Duration) -> Option<Tell> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (tx, rx) = oneshot::channel();
@@ -79,7 +80,7 @@ impl Link {
         told?.ok().filter(|tell| !matches!(tell, Tell::Failed(_)))
     }
 
-    /// Sends a snapshot as the leader of `term`, part by part; nothing if it did not arrive.
+    /// Sends a snapshot in parts, as the leader of `term`. Returns `None` if it did not arrive.
     pub(crate) async fn send_snapshot(
         &self,
         group: u32,
@@ -103,7 +104,7 @@ impl Link {
         self.call(group, end, SNAPSHOT_TIME).await.map(drop)
     }
 
-    /// The other has dialled; Raft's answers go there from now on.
+    /// Registers a connection that the peer opened. Raft responses use it from now on.
     pub(crate) fn answer_by(&self, back: mpsc::UnboundedSender<Vec<u8>>) {
         self.open().back = Some(back);
     }
@@ -125,7 +126,7 @@ impl Link {
                 }
                 Err(error) => error.to_string(),
             };
-            // It may have two addresses, and a reason at each.
+            // A peer may have two addresses, each failing for its own reason.
             if told.len() < 8 && told.insert(format!("{addr}: {why}")) {
                 tracing::warn!(peer = self.target, addr, why, "no connection; trying again");
             }
@@ -133,12 +134,13 @@ impl Link {
         }
     }
 
-    /// Ends where nothing is heard from one telling to the next: under a partition that drops
-    /// packets, TCP alone would stay silent for long after the heal.
+    /// Sends the flush counts periodically, and fails if nothing was received between two sends.
+    /// After a partition that drops packets, TCP alone would stay silent long after the network has
+    /// healed.
     async fn tell(&self, book: &PeerBook, heard: &AtomicBool) -> io::Result<()> {
         while heard.swap(false, Ordering::Relaxed) {
             self.send(0, 0, Ask::Known(book.told()));
-            // In steps, so that a standstill of this process uses up only one.
+            // Sleep in steps, so that a pause of this process uses up only one of them.
             for _ in 0..4 {
                 sleep(TELL / 4).await;
             }
@@ -185,7 +187,7 @@ impl Link {
         ended.map_or_else(|error| error.to_string(), |()| "closed".to_owned())
     }
 
-    /// Nothing is sent any more, and nothing answered.
+    /// Marks the connection as closed and fails all pending calls.
     fn close(&self) {
         let mut open = self.open();
         open.out = None;
@@ -204,7 +206,7 @@ async fn connect(
     Ok((stream, answer.run.run))
 }
 
-/// Connects, and hears who is there.
+/// Connects and exchanges the handshake, which identifies the peer.
 async fn greet(
     target: u64,
     addr: &str,
@@ -256,7 +258,7 @@ impl Links {
         links
     }
 
-    /// Connects to whoever becomes a member, and leaves whoever is none any more.
+    /// Opens links to new members, and closes links to removed ones.
     async fn follow(self) {
         let mut changes = self.book.roster.changes();
         let mut tasks = JoinSet::new();
@@ -284,7 +286,8 @@ impl Links {
         }
     }
 
-    /// The link to a replica. One that is no member yet is connected once it is.
+    /// Returns the link to a replica. If it is not a member yet, the link connects once it becomes
+    /// one.
     pub(crate) fn to(&self, target: u64) -> Arc<Link> {
         let mut links = self.links.lock();
         Arc::clone(
@@ -294,7 +297,7 @@ impl Links {
         )
     }
 
-    /// Asks a replica of one group for something.
+    /// Sends a request to one group on a replica, and waits for the response.
     pub(crate) async fn ask(
         &self,
         target: u64,
@@ -305,7 +308,7 @@ impl Links {
         self.to(target).call(group, ask, limit).await
     }
 
-    /// Sends a message of a group's Raft. Without a connection it is lost, which Raft bears.
+    /// Sends a Raft message. Without a connection the message is lost, which Raft tolerates.
     pub(crate) fn send(&self, target: u64, group: u32, message: Message) {
         let link = self.to(target);
         if !message.body.is_answer() {
@@ -323,7 +326,7 @@ impl Links {
         }
     }
 
-    /// Who answers at an address, before it is a member: a directory that waits to be added to this
+    /// Contacts a replica that is not a member yet, and checks that it is waiting to join this
     /// cluster.
     pub(crate) async fn probe(&self, id: u64, addr: &str) -> Result<Hello, String> {
         let (_, hello) = greet(id, addr, &self.book, &*self.transport)

@@ -29,75 +29,77 @@ use crate::wal::{Dir, Flusher, RESTORE, Record};
 /// Why a node cannot run.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// Its files are not usable.
+    /// Its files cannot be used.
     #[error("cannot recover group {group}: {source}")]
     Recover {
         /// The group.
         group: u32,
-        /// What is wrong.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The peer port is not to be had.
+    /// The peer port cannot be bound.
     #[error("cannot listen for peers on {addr}: {source}; choose another peer address")]
     Listen {
         /// The address.
         addr: String,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The cluster was formed of others than the configuration has.
+    /// The configured peers differ from the replicas that formed the cluster.
     #[error(
         "the configured peers are replicas {configured:?}, and this directory's cluster was formed of {formed:?}; name the same ones \
          (addresses may change), or restore a backup for a new cluster"
     )]
     Members {
-        /// Numbers in the configuration.
+        /// The replica numbers in the configuration.
         configured: BTreeSet<u64>,
-        /// Numbers in the log.
+        /// The replica numbers in the log.
         formed: BTreeSet<u64>,
     },
 }
 
-/// What a node is made of.
+/// The inputs for starting a node.
 pub(crate) struct NodeSetup {
-    /// Peer addresses of all replicas, this one too; empty for a lone node.
+    /// The peer addresses of all replicas, including this one. It is empty for a single-node
+    /// cluster.
     pub peers: BTreeMap<u64, String>,
-    /// Groups.
+    /// The number of Raft groups.
     pub groups: u32,
     /// Heartbeat interval; elections start after eight to ten of them.
     pub heartbeat: Duration,
-    /// Bytes of log after which a group takes a snapshot.
+    /// The log size in bytes at which a group takes a snapshot.
     pub snapshot_bytes: usize,
-    /// Entries kept when a snapshot covers them, for followers that are a little behind.
+    /// How many entries to keep although a snapshot covers them, for followers that lag slightly.
     pub keep_entries: u64,
     /// The node's directory.
     pub dir: Arc<dyn Dir>,
-    /// Its log.
+    /// The writer of its log.
     pub flusher: Flusher,
-    /// What was found in the log.
+    /// The records that were read from the log at startup.
     pub records: Vec<Record>,
-    /// What its groups begin with, if it was restored from a backup.
+    /// The initial state of its groups, if the node was restored from a backup.
     pub beginning: Option<Backup>,
-    /// Its memory of its peers.
+    /// Its record of its peers.
     pub book: Arc<PeerBook>,
-    /// How to reach them.
+    /// The transport for connections to its peers.
     pub transport: Arc<dyn Transport>,
 }
 
 /// A node's running groups.
 pub(crate) struct Node {
-    /// The ways into the groups.
+    /// The handles for sending commands to the groups.
     pub groups: Vec<Group>,
     replicas: Arc<Vec<Replica>>,
     tender: Arc<Tender>,
     id: u64,
-    /// Engines and drivers, which end by themselves when they are told to.
+    /// The engine and driver tasks, which exit on their own when asked to stop.
     running: JoinSet<()>,
     tasks: JoinSet<()>,
 }
 
 impl Node {
-    /// Recovers all groups and starts them. `failed` is told when a group can not go on.
+    /// Recovers all groups and starts them. `failed` receives the reason if a group cannot
+    /// continue.
     pub(crate) async fn start(
         setup: NodeSetup,
         failed: watch::Sender<Option<String>>,
@@ -165,13 +167,14 @@ impl Node {
         })
     }
 
-    /// The first start of a cluster: every replica writes the same first membership. Refused where
-    /// there is something already: at every later start, and where a peer that began earlier
-    /// has had this replica's vote; that peer's log then brings the membership. Asked first,
-    /// the answer could change before the deed.
+    /// Bootstraps a new cluster: every replica writes the same initial membership.
     ///
-    /// A replica that joins writes none, and where the members were changed the log knows better
-    /// than the configuration.
+    /// Raft refuses this if it already has state. That is the case at every restart, and if this
+    /// replica has voted for a peer that started earlier, whose log then supplies the membership.
+    /// Checking first would be a race, so the call is always made.
+    ///
+    /// A joining replica writes nothing. After a membership change, the log overrides the
+    /// configuration.
     fn initialize(&self, peers: &BTreeMap<u64, String>, book: &PeerBook) -> Result<(), NodeError> {
         let members: BTreeSet<u64> = if peers.is_empty() {
             [self.id].into()
@@ -192,7 +195,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until every group has a leader, at most so long; false if not.
+    /// Waits up to `limit` for every group to have a leader. Returns false on a timeout.
     pub(crate) async fn wait_ready(&self, limit: Duration) -> bool {
         let all = async {
             while self
@@ -216,12 +219,12 @@ impl Node {
         Arc::clone(&self.replicas)
     }
 
-    /// What keeps the members as the cluster agreed on them.
+    /// The component that keeps each group's membership in line with the agreed member list.
     pub(crate) fn tender(&self) -> Arc<Tender> {
         Arc::clone(&self.tender)
     }
 
-    /// Hands leaderships to others, then stops.
+    /// Transfers leadership of its groups to other replicas, then stops.
     pub(crate) async fn stop(mut self) {
         transfer_all(&self.replicas).await;
         for replica in self.replicas.iter() {
@@ -234,7 +237,7 @@ impl Node {
     }
 }
 
-/// Recovers a group from its snapshot, or a backup, and its part of the log; starts its driver.
+/// Recovers a group from its snapshot or a backup, plus its log records, and starts its driver.
 fn recover(
     setup: &NodeSetup,
     group: u32,
@@ -280,7 +283,7 @@ fn recover(
     Ok((handle, parts))
 }
 
-/// Runs a group, and tells when it cannot go on, also after a panic.
+/// Runs a group, and reports an error or panic to `failed`.
 async fn run(parts: Parts, links: Links, failed: watch::Sender<Option<String>>) {
     let group = parts.group;
     let why = match AssertUnwindSafe(Engine::new(parts, links).run())
@@ -298,7 +301,7 @@ async fn run(parts: Parts, links: Links, failed: watch::Sender<Option<String>>) 
     });
 }
 
-/// Hands every leadership to the voter that has most of the log; waits a second at most.
+/// Transfers leadership of each group to its most up-to-date voter. Waits at most one second.
 pub(crate) async fn transfer_all(replicas: &[Replica]) {
     let mut moving: Vec<&Replica> = replicas.iter().filter(|raft| raft.hand_over()).collect();
     let moved = async {

@@ -10,7 +10,7 @@ use crate::machine::Op;
 use crate::transport::Tcp;
 use crate::wal::{FlushStats, Job, RealDir, RecordKind, Wal, WalOptions};
 
-/// Replica 2 of three, whose peers are not there.
+/// Sets up replica 2 of 3. Its peers are not running.
 fn setup(path: &std::path::Path) -> (NodeSetup, oneshot::Receiver<()>) {
     let dir: Arc<dyn Dir> = Arc::new(RealDir::open(path).unwrap());
     let (wal, records) = Wal::open(Arc::clone(&dir), WalOptions::default()).unwrap();
@@ -80,7 +80,7 @@ async fn other_replicas_than_the_cluster_was_formed_of_are_refused() {
     assert_eq!(start(&[1, 2, 3]).await, None);
 }
 
-/// Those of a log of which group 0 keeps nine segments, for good.
+/// Returns the statistics of a log in which group 0 permanently keeps nine segments.
 fn stats_of_a_long_log() -> Arc<FlushStats> {
     let long = tempfile::tempdir().unwrap();
     let options = WalOptions {
@@ -127,7 +127,7 @@ async fn a_group_that_writes_little_lets_go_by_writing_again_and_not_by_snapshot
     let node = Node::start(setup, watch::channel(None).0).await.unwrap();
     sleep(Duration::from_millis(100)).await;
     stats.log.trim();
-    // More than a snapshot keeps, and then one between any two looks.
+    // Write more entries than a snapshot keeps, then one entry between compaction checks.
     for session in 0..24 {
         let op = Op::Open {
             session,

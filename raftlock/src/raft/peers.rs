@@ -24,26 +24,27 @@ use crate::members::Agreed;
 use crate::wal::{Dir, FlushStats, read_json};
 
 const FILE: &str = "peers.json";
-/// What the peers had acknowledged when it was written.
+/// The file that stores the flush counts that the peers have acknowledged.
 const RUNS: &str = "runs.json";
-/// Why this directory may not be used any more: it was wiped or set back, or its replica removed.
+/// The file that records why this directory must not be used again: it was wiped or rolled back, or
+/// its replica was removed.
 const SET_BACK: &str = "set-back.json";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Saved {
     incarnation: u64,
-    /// The replica that the directory is of; nothing in one of an earlier version.
+    /// The replica that owns the directory. Directories from earlier versions do not record it.
     #[serde(default)]
     id: Option<u64>,
-    /// It was made to join a cluster; it never forms one.
+    /// The directory was created to join a cluster, so it never bootstraps one.
     #[serde(default)]
     joined: bool,
     peers: BTreeMap<u64, u64>,
 }
 
 impl Saved {
-    /// Refuses the directory of another replica: it would vote under two numbers, and its own would
-    /// seem wiped.
+    /// Rejects another replica's directory. It would vote under two numbers, and this replica's own
+    /// directory would appear to be wiped.
     fn check_owner(&self, id: u64) -> io::Result<()> {
         let other = match self.id {
             Some(owner) if owner != id => format!("it is the directory of replica {owner}"),
@@ -61,9 +62,9 @@ impl Saved {
 #[derive(Default)]
 struct Known {
     saved: Saved,
-    /// How far the peers were, of those directories that are admitted.
+    /// The latest known run and flush count of each admitted peer.
     runs: BTreeMap<u64, Run>,
-    /// What of it was written down last.
+    /// The value of `runs` that was last saved to disk.
     written: BTreeMap<u64, Run>,
     disowned: Option<PeerError>,
     urls: BTreeMap<u64, String>,
@@ -82,29 +83,29 @@ impl Known {
     }
 }
 
-/// Who a node is to the others.
+/// How a node identifies itself to its peers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
-    /// Its number.
+    /// Its replica number.
     pub id: u64,
-    /// Peer addresses of all replicas, its own too, as long as the cluster has agreed on no
-    /// others.
+    /// The peer addresses of all replicas, including this one. They apply until the membership
+    /// first changes.
     pub peers: BTreeMap<u64, String>,
-    /// A new directory waits to be added to a cluster, and forms none.
+    /// If true, a new directory waits to be added to a cluster instead of bootstrapping one.
     pub join: bool,
-    /// Name and shape of the cluster.
+    /// The cluster's name and layout, which must match on all replicas.
     pub cluster: String,
-    /// Where it serves clients.
+    /// The URL at which it serves clients.
     pub client_url: String,
 }
 
-/// This node's memory of its peers.
+/// This node's record of its peers.
 pub(crate) struct PeerBook {
-    /// This node.
+    /// This node's replica number.
     pub id: u64,
-    /// Who is a member.
+    /// The cluster's members.
     pub roster: Roster,
-    /// Who knows which format.
+    /// The data formats that each replica supports.
     pub formats: Formats,
     run: u64,
     began: u64,
@@ -117,9 +118,11 @@ pub(crate) struct PeerBook {
 }
 
 impl PeerBook {
-    /// Opens the book in the node's directory; a new directory draws its incarnation. Only members
-    /// are ever admitted. `failed` is told if the directory turns out to have been set back, or
-    /// the node to be removed.
+    /// Loads the peer records from the node's directory. A new directory gets a random incarnation.
+    /// Only members are ever admitted.
+    ///
+    /// `failed` receives the reason if the directory turns out to have been rolled back, or the
+    /// node is removed.
     pub(crate) fn open(
         identity: Identity,
         dir: Arc<dyn Dir>,
@@ -148,7 +151,8 @@ impl PeerBook {
         let written: BTreeMap<u64, Run> = read_json(&*dir, RUNS)?.unwrap_or_default();
         let urls = BTreeMap::from([(id, identity.client_url.clone())]);
         let roster = Roster::open(id, identity.peers, saved.joined, Arc::clone(&dir))?;
-        // The process may have ended between hearing of it and writing down why.
+        // The process may have exited after learning of its removal but before recording the
+        // reason.
         if roster.standing(id) == Standing::Removed {
             return Err(io::Error::other(PeerError::Removed { from: id }));
         }
@@ -179,12 +183,12 @@ impl PeerBook {
         self.known.lock()
     }
 
-    /// Was its directory made to join a cluster?
+    /// Returns true if this node's directory was created to join an existing cluster.
     pub(crate) fn has_joined(&self) -> bool {
         self.known().saved.joined
     }
 
-    /// Is there no other replica, and none awaited?
+    /// Returns true if this node is the only replica and is not waiting to join a cluster.
     pub(crate) fn is_lone(&self) -> bool {
         match self.roster.agreed() {
             Some(agreed) => agreed.members.voters() == [self.id].into(),
@@ -192,7 +196,7 @@ impl PeerBook {
         }
     }
 
-    /// The directory of a replica, if it was met; that of this one.
+    /// The incarnation of this replica, or of a peer that has connected before.
     pub(crate) fn incarnation(&self, id: u64) -> Option<u64> {
         let known = self.known();
         match id == self.id {
@@ -201,8 +205,7 @@ impl PeerBook {
         }
     }
 
-    /// Goes by these members from now on, if they are news. Who is none any more is not listened
-    /// to.
+    /// Switches to this member list if it is newer. Connections from removed replicas are closed.
     pub(crate) fn adopt(&self, told: &Agreed) -> io::Result<()> {
         if !self.roster.adopt(told)? {
             return Ok(());
@@ -216,12 +219,12 @@ impl PeerBook {
         Ok(())
     }
 
-    /// How far this node's log is on disk.
+    /// The sequence number of this node's last durable flush.
     pub(crate) fn sequence(&self) -> u64 {
         self.stats.sequence()
     }
 
-    /// Counts of this node's flusher.
+    /// The statistics of this node's flusher.
     pub(crate) fn flushes(&self) -> &FlushStats {
         &self.stats
     }
@@ -235,7 +238,7 @@ impl PeerBook {
         }
     }
 
-    /// What this node tells of how far logs are on disk: of its peers', and of its own.
+    /// The flush counts that this node reports: its own and those it knows of its peers.
     pub(crate) fn told(&self) -> Vec<Flushed> {
         let known = self.known();
         let own = Flushed {
@@ -246,9 +249,11 @@ impl PeerBook {
         known.of_peers().chain([own]).collect()
     }
 
-    /// Takes what a peer tells of directories that are known here; one that was replaced is none.
-    /// An error if this node's own was further than it is: it forgot what it acknowledged, and
-    /// must not vote or acknowledge any more.
+    /// Merges the flush counts that a peer reports. Reports about unknown or replaced directories
+    /// are ignored.
+    ///
+    /// Fails if the reports show that this node's directory was rolled back. The node has then
+    /// forgotten what it acknowledged, and must not vote or acknowledge again.
     pub(crate) fn learn(&self, told: &[Flushed]) -> Result<(), PeerError> {
         let mut known = self.known();
         for Flushed {
@@ -271,7 +276,7 @@ impl PeerBook {
         known.disowned.clone().map_or(Ok(()), Err)
     }
 
-    /// This directory may not be used any more, also once it is as far again as it was.
+    /// Permanently marks this directory as unusable, even if its flush count later catches up.
     fn disown(&self, known: &mut Known, why: PeerError) {
         if known.disowned.is_some() {
             return;
@@ -285,7 +290,7 @@ impl PeerBook {
         known.disowned = Some(why);
     }
 
-    /// What this node says of itself to `to`.
+    /// Builds this node's handshake message for replica `to`.
     pub(crate) fn hello(&self, to: u64, refused: Option<String>) -> Hello {
         let known = self.known();
         Hello {
@@ -306,7 +311,8 @@ impl PeerBook {
         }
     }
 
-    /// Is it of this version and cluster, and meant for this node?
+    /// Checks that the handshake has a compatible version, is from this cluster and is addressed to
+    /// this node.
     pub(crate) fn is_of_cluster(&self, hello: &Hello) -> Result<(), PeerError> {
         let from = hello.from;
         let stranger = |what| Err(PeerError::Stranger { from, what });
@@ -322,7 +328,8 @@ impl PeerBook {
         Ok(())
     }
 
-    /// Admits a peer or says why not. A peer met for the first time is remembered for good.
+    /// Admits a peer, or returns the reason for refusing it. A new peer's incarnation is stored
+    /// permanently.
     pub(crate) fn admit(&self, hello: &Hello) -> Result<(), PeerError> {
         let from = hello.from;
         self.is_of_cluster(hello)?;
@@ -380,9 +387,9 @@ impl PeerBook {
         Ok(())
     }
 
-    /// Ends this replica if a peer knows another directory under its number. To be refused is not
-    /// enough: alone in its configuration, or with others that were wiped, it would serve as a
-    /// second cluster.
+    /// Stops this replica if a peer knows a different incarnation under its number. Being refused
+    /// is not enough: if it were configured alone, or with other wiped replicas, it would serve as
+    /// a second cluster.
     fn check_own(&self, known: &mut Known, hello: &Hello) -> Result<(), PeerError> {
         let met = hello.known.iter().filter(|told| told.of == self.id);
         let agreed = hello.more.members.iter();
@@ -394,14 +401,14 @@ impl PeerBook {
         known.disowned.clone().map_or(Ok(()), Err)
     }
 
-    /// A peer's new connection; the receiver resolves when a newer one of the same peer comes.
+    /// Registers a peer's connection. The receiver resolves when the same peer opens a newer one.
     pub(crate) fn take_seat(&self, from: u64) -> oneshot::Receiver<()> {
         let (seat, displaced) = oneshot::channel();
         self.known().seats.insert(from, seat);
         displaced
     }
 
-    /// A peer answered in this run: its log is on disk so far.
+    /// Records the flush count that a peer reported in a response during this run.
     pub(crate) fn acknowledged(&self, from: u64, run: u64, sequence: u64) {
         let mut known = self.known();
         let seen = known.runs.get_mut(&from);
@@ -410,8 +417,8 @@ impl PeerBook {
         }
     }
 
-    /// Writes down what the peers acknowledged, so that one that was rolled back is known also
-    /// after this node's next start. What was acknowledged since the last time is not.
+    /// Saves the peers' flush counts, so that a rollback is still detected after this node
+    /// restarts. Flushes acknowledged since the last save are not covered.
     pub(crate) fn write_down(&self) -> io::Result<()> {
         let acknowledged = {
             let known = self.known();
@@ -426,7 +433,7 @@ impl PeerBook {
         Ok(())
     }
 
-    /// Where a node serves clients, as far as known.
+    /// The URL at which a node serves clients, if known.
     pub(crate) fn url(&self, node: u64) -> Option<String> {
         let met = self.known().urls.get(&node).cloned();
         met.or_else(|| self.roster.url(node))

@@ -4,7 +4,7 @@ use super::*;
 use crate::members::{Member, Members};
 use crate::wal::RealDir;
 
-/// One of three.
+/// The identity of one of three replicas.
 fn identity(id: u64) -> Identity {
     Identity {
         id,
@@ -17,7 +17,7 @@ fn book(path: &std::path::Path, id: u64) -> PeerBook {
     flushed(path, id, 0)
 }
 
-/// A replica's book in a run that begins with this flush.
+/// Opens a replica's peer book for a run that starts at this flush count.
 fn flushed(path: &std::path::Path, id: u64, sequence: u64) -> PeerBook {
     let dir = Arc::new(RealDir::open(path).unwrap());
     let stats = Arc::new(FlushStats::default());
@@ -45,7 +45,7 @@ fn a_late_greeting_is_no_sign_of_a_roll_back() {
     let why = first.admit(&late).unwrap_err();
     assert!(!why.to_string().contains("rolled back"), "{why}");
     drop(second);
-    // In a run of its own, however it goes on.
+    // A new run is checked by the flush count at which it starts.
     first
         .admit(&flushed(two.path(), 2, 51).hello(1, None))
         .unwrap();
@@ -78,10 +78,10 @@ fn a_wiped_replica_is_refused_by_those_who_knew_it() {
     assert!(matches!(refused, Err(PeerError::Stranger { .. })));
     assert_eq!(first.admit(&nobody), Err(PeerError::NoMember { from: 4 }));
     let of_old = first.told();
-    // A replica that begins anew does not know it.
+    // A replica with a fresh directory does not know about the wipe.
     let first = book(anew.path(), 1);
     first.admit(&wiped).unwrap();
-    // What is still told of the old directory is nothing to the new one.
+    // Reports about the old directory do not affect the new one.
     first.learn(&of_old).unwrap();
     second.learn(&of_old).unwrap();
     first.admit(&second.hello(1, None)).unwrap();
@@ -123,7 +123,8 @@ fn what_one_heard_the_others_know() {
     drop(second);
     let second = flushed(two.path(), 2, 39);
     assert!(is_rolled_back(third.admit(&second.hello(3, None))));
-    // Told by the answer, it does not go on, not even where it would not be noticed.
+    // Once the response reveals the rollback, the replica stops, even with peers that would not
+    // notice.
     let mut failed = second.failed.subscribe();
     let refused = third.hello(2, Some("rolled back".to_owned()));
     let own = PeerError::SetBack {
@@ -153,7 +154,7 @@ fn a_restart_is_no_roll_back_whoever_tells_of_it_first() {
         first.acknowledged(2, second.run, flushed_to);
         second.stats.set_sequence(flushed_to);
         third.learn(&first.told()).unwrap();
-        // Before the first time the directory is unknown, and nothing told of it is taken.
+        // In the first iteration the directory is unknown, so reports about it are ignored.
         let greeted = third.admit(&early);
         assert!(greeted.is_ok() || greeted == Err(PeerError::Late { from: 2 }));
         third.admit(&second.hello(3, None)).unwrap();
@@ -179,7 +180,7 @@ fn a_directory_is_of_one_replica() {
         "{}",
         why(2)
     );
-    // As an earlier version wrote it.
+    // The file as an earlier version wrote it.
     dir.replace("peers.json", br#"{"incarnation":7,"peers":{"2":5,"3":6}}"#)
         .unwrap();
     assert!(why(2).contains("replica 2"), "{}", why(2));
@@ -187,7 +188,7 @@ fn a_directory_is_of_one_replica() {
     assert!(why(3).contains("of replica 1"), "{}", why(3));
 }
 
-/// The members as of a version: these, with the incarnation that each of them has here.
+/// Builds a member list at `version` from these replicas, with their current incarnations.
 fn agreed(version: u64, highest: u64, books: &[&PeerBook]) -> Agreed {
     let one = |book: &&PeerBook| {
         let member = Member {
@@ -228,7 +229,7 @@ fn who_was_removed_is_told_so_and_does_not_start_again() {
     first
         .adopt(&agreed(2, 4, &[&first, &third, &fourth]))
         .unwrap();
-    // Who greets brings the members along, and they are known after a restart.
+    // The handshake carries the member list, which survives a restart.
     third.admit(&first.hello(3, None)).unwrap();
     third.admit(&fourth.hello(3, None)).unwrap();
     drop(third);
@@ -246,7 +247,7 @@ fn who_was_removed_is_told_so_and_does_not_start_again() {
     drop(second);
     let again = PeerBook::open(identity(2), dir, Arc::default(), watch::channel(None).0);
     assert_eq!(again.err().unwrap().to_string(), why);
-    // Another directory under a member's number, before anybody here has met the right one.
+    // A wrong directory uses a member's number before this replica has met the real one.
     let other = dirs::<1>();
     let dir = Arc::new(RealDir::open(other[0].path()).unwrap());
     let wiped = PeerBook::open(joining.clone(), dir, Arc::default(), watch::channel(None).0);

@@ -13,11 +13,11 @@ const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// A write of replica `id` in a group.
+/// Encodes a Raft write that replica `id` makes in a group.
 pub(crate) fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Record> {
     let (kind, index, payload) = match write {
-        // The format wants a candidate, so no vote is written as one for itself: after a restart it
-        // gives none in that term, which is always safe.
+        // The format requires a candidate, so "no vote" is stored as a vote for itself. After a
+        // restart the replica then grants no vote in that term, which is always safe.
         Write::Vote(vote) => {
             let written = (vote.term, vote.voted_for.or(Some(id)), false);
             (RecordKind::Vote, 0, postcard::to_stdvec(&written)?)
@@ -46,7 +46,7 @@ fn entry_bytes(Entry { id, payload }: &Entry) -> postcard::Result<Vec<u8>> {
     }
 }
 
-/// What a group's records say.
+/// Decodes a group's records into Raft writes.
 pub(crate) fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
     let one = |record: Record| {
         let write = write_of(&record).map_err(|error| undecodable(record.index, &error));
@@ -55,7 +55,7 @@ pub(crate) fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
     records.into_iter().filter_map(one).collect()
 }
 
-/// What is said of a record whose checksum is right and whose content is not.
+/// The error for a record that has a valid checksum but cannot be decoded.
 pub(crate) fn undecodable(index: u64, error: &postcard::Error) -> io::Error {
     io::Error::other(format!(
         "record {index} cannot be decoded: {error}; another version wrote it"

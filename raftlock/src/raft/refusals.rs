@@ -13,15 +13,15 @@ use crate::host;
 /// Why a peer is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// Another protocol, cluster or addressee.
+    /// It has a different protocol or cluster, or it addressed another replica.
     #[error("peer {from} does not belong here: {what}")]
     Stranger {
-        /// Who it says it is.
+        /// The replica number that it claims.
         from: u64,
         /// What differs.
         what: &'static str,
     },
-    /// Its directory is new.
+    /// Its directory was wiped.
     #[error(
         "replica {from} has a new data directory: it was wiped; replace it by one with a new number (raftlock member replace)"
     )]
@@ -36,9 +36,9 @@ pub(crate) enum PeerError {
     RolledBack {
         /// The replica.
         from: u64,
-        /// Flush that it acknowledged.
+        /// The flush count that it had acknowledged.
         seen: u64,
-        /// Flush that it has now.
+        /// Its current flush count.
         now: u64,
     },
     /// This node's own directory is older than what it acknowledged.
@@ -46,9 +46,9 @@ pub(crate) enum PeerError {
         "this replica was rolled back: it had acknowledged flush {seen} and began at {began}; replace it by one with a new number (raftlock member replace)"
     )]
     SetBack {
-        /// Flush that it acknowledged.
+        /// The flush count that it had acknowledged.
         seen: u64,
-        /// Flush that it had when its process began.
+        /// Its flush count when the process started.
         began: u64,
     },
     /// It was removed.
@@ -59,13 +59,13 @@ pub(crate) enum PeerError {
         /// The replica.
         from: u64,
     },
-    /// Nobody added it.
+    /// It was never added to the cluster.
     #[error("replica {from} is no member of this cluster; add it (raftlock member add)")]
     NoMember {
         /// The replica.
         from: u64,
     },
-    /// It said since that it is further: this greeting was on the way for long.
+    /// This handshake was delayed. The replica has since reported a higher flush count.
     #[error("a greeting of replica {from} came late; it greets anew")]
     Late {
         /// The replica.
@@ -77,7 +77,7 @@ pub(crate) enum PeerError {
 }
 
 impl PeerError {
-    /// Why, in short: the same for as long as it is the same.
+    /// A short, stable label for the reason, used to deduplicate log messages.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             PeerError::Stranger { what, .. } => what,
@@ -93,10 +93,10 @@ impl PeerError {
 }
 
 const EVERY: Duration = Duration::from_secs(60);
-/// Most that are told of in a minute: a stranger may say any number.
+/// The maximum number of refusals logged per minute. An unknown peer can claim any replica number.
 const MOST: usize = 64;
 
-/// When each peer was last told of, for each reason.
+/// When a refusal was last logged for each peer and reason.
 pub(crate) struct Refusals(Mutex<HashMap<(u64, &'static str), Instant>>);
 
 impl Refusals {
@@ -104,7 +104,7 @@ impl Refusals {
         Refusals(Mutex::new(HashMap::new()))
     }
 
-    /// Tells of a refusal, unless it told of the same in the last minute.
+    /// Logs a refusal, unless the same one was logged in the last minute.
     pub(crate) fn tell(&self, from: u64, error: &PeerError) {
         if self.is_news(from, error) {
             tracing::warn!(%error, "refused a peer; it greets again and again, which is told of once a minute");

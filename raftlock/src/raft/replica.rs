@@ -15,22 +15,22 @@ use crate::consensus::{Message, Raft};
 use crate::flaw::{self, Flaw};
 use crate::group::{Backend, Batch, ProposeError};
 
-/// Where it is told what became of a proposal.
+/// The channel that receives the outcome of a proposal.
 pub(super) type Outcome = oneshot::Sender<Result<(), ProposeError>>;
 
-/// What a group's engine takes.
+/// An input to a group's engine.
 pub(super) enum Input {
-    /// From a replica.
+    /// A Raft message from this replica.
     Message(u64, Message),
-    /// Its connection ended, after all its messages.
+    /// This replica's connection closed. It comes after all of that connection's messages.
     HungUp(u64),
     Propose(Batch, Outcome),
-    /// Answered with the last committed index, once the leadership is confirmed and that is
-    /// applied; dropped otherwise.
+    /// Requests the commit index. The response comes once leadership is confirmed and that index is
+    /// applied. Otherwise the channel is dropped.
     Read(oneshot::Sender<u64>),
-    /// So many more writes are durable, or the disk failed.
+    /// This many more writes are durable, or the disk failed.
     Synced(Result<usize, String>),
-    /// A leader's snapshot; `done` is dropped when it was dealt with.
+    /// A snapshot from the leader. `done` is dropped once it has been handled.
     Install {
         from: u64,
         term: u64,
@@ -38,7 +38,7 @@ pub(super) enum Input {
         done: oneshot::Sender<()>,
     },
     TakeSnapshot,
-    /// Raft was called, and may have something to be done.
+    /// Wakes the engine, because a direct call to Raft may have produced work.
     Look,
     Stop,
 }
@@ -50,11 +50,11 @@ pub(crate) struct Replica {
     inputs: mpsc::UnboundedSender<Input>,
     /// The term, while this node leads.
     leading: watch::Receiver<Option<u64>>,
-    /// The length of the log that the machine has.
+    /// The number of log entries that the state machine has applied.
     applied: watch::Receiver<u64>,
 }
 
-/// The engine's ends of a [`Replica`].
+/// The engine's side of the channels of a [`Replica`].
 pub(super) struct Ends {
     pub inputs: mpsc::UnboundedReceiver<Input>,
     pub leading: watch::Sender<Option<u64>>,
@@ -70,7 +70,7 @@ pub struct ReplicaStatus {
     pub state: String,
     /// Current term.
     pub term: u64,
-    /// The leader, if it was heard of lately.
+    /// The leader, if this node has heard from it recently.
     pub leader: Option<u64>,
     /// Last log index.
     pub last_log: Option<u64>,
@@ -97,40 +97,41 @@ impl Replica {
         (replica, ends)
     }
 
-    /// Held briefly, and never while the machine is waited for.
+    /// Locks the Raft state. Hold the guard briefly, and never while waiting for the state
+    /// machine's lock.
     pub(super) fn raft(&self) -> MutexGuard<'_, Raft> {
         self.raft.lock()
     }
 
-    /// An engine that has stopped drops it.
+    /// Sends an input to the engine. It is dropped if the engine has stopped.
     pub(super) fn tell(&self, input: Input) {
         let _ = self.inputs.send(input);
     }
 
-    /// Calls Raft, and has done what follows from it.
+    /// Calls Raft, then wakes the engine to perform any resulting I/O.
     pub(super) fn act<T>(&self, call: impl FnOnce(&mut Raft) -> T) -> T {
         let result = call(&mut self.raft());
         self.tell(Input::Look);
         result
     }
 
-    /// Does this node lead?
+    /// Returns true if this node is the leader.
     pub(crate) fn is_leader(&self) -> bool {
         self.leading.borrow().is_some()
     }
 
-    /// The leader, unless it has gone silent or hears no majority.
+    /// The leader, unless it has gone silent or has lost contact with a majority.
     pub(crate) fn leader(&self) -> Option<u64> {
         self.raft().leader()
     }
 
-    /// Another node that leads.
+    /// The leader, if it is another node.
     pub(crate) fn leader_elsewhere(&self) -> Option<u64> {
         let raft = self.raft();
         raft.leader().filter(|leader| *leader != raft.id())
     }
 
-    /// The voters that the log names; none before the cluster was formed.
+    /// The voters according to the log. The set is empty before the cluster is formed.
     pub(crate) fn members(&self) -> BTreeSet<u64> {
         self.raft()
             .members()
@@ -141,22 +142,22 @@ impl Replica {
             .collect()
     }
 
-    /// Were the members changed since the cluster was formed? That wrote the first entry of the
-    /// log.
+    /// Returns true if the membership has changed since the initial one, which is the first log
+    /// entry.
     pub(crate) fn has_changed(&self) -> bool {
         let at = self.raft().log().configuration().at;
         at.is_some_and(|at| at.index > 0)
     }
 
-    /// The voters of each configuration in force, and all who have the log, as far as a majority
-    /// has agreed to it.
+    /// Returns the committed membership: the voters of each active configuration, and all replicas
+    /// including learners.
     pub(crate) fn committed(&self) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
         let raft = self.raft();
         let members = &raft.committed_configuration().members;
         (members.configs.clone(), members.nodes.clone())
     }
 
-    /// Who has the log, and how well, as the leader sees it.
+    /// The leader's view of the membership and of how far each replica lags.
     pub(crate) fn view(&self) -> View {
         let raft = self.raft();
         View {
@@ -167,8 +168,8 @@ impl Replica {
         }
     }
 
-    /// Begins to hand the leadership to the other voter that has most of the log; false if there is
-    /// none that answers.
+    /// Starts transferring leadership to the most up-to-date other voter. Returns false if no other
+    /// voter is responding.
     pub(crate) fn hand_over(&self) -> bool {
         self.act(|raft| {
             let voters = raft.members().configs.last();
@@ -182,17 +183,17 @@ impl Replica {
         })
     }
 
-    /// Begins a snapshot.
+    /// Starts a snapshot.
     ///
     /// # Errors
-    /// Where the group has stopped.
+    /// Fails if the group has stopped.
     pub(crate) fn take_snapshot(&self) -> io::Result<()> {
         let sent = self.inputs.send(Input::TakeSnapshot);
         sent.map_err(|_| io::Error::other("the group has stopped"))
     }
 
-    /// The index that one must have applied to have seen all that is committed now; nothing if this
-    /// node does not lead. It is applied here by then.
+    /// Returns the Raft read index: a replica that has applied it has seen everything committed so
+    /// far. This node has applied it on return. Returns `None` if this node is not the leader.
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let (tx, rx) = oneshot::channel();
         self.tell(Input::Read(tx));
@@ -212,7 +213,7 @@ impl Replica {
         }
     }
 
-    /// Waits until the machine has the entry at `index`; nothing if the group stops before.
+    /// Waits until the entry at `index` is applied. Returns `None` if the group stops first.
     pub(crate) async fn wait_applied(&self, index: u64) -> Option<()> {
         let mut applied = self.applied.clone();
         applied

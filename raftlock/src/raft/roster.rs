@@ -17,10 +17,10 @@ use crate::wal::{Dir, read_json};
 
 const FILE: &str = "members.json";
 
-/// What a number is to this cluster.
+/// The membership status of a replica number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// A replica; with its incarnation, if that was agreed on.
+    /// A current member, with its incarnation if the agreed list has one.
     Member(Option<u64>),
     /// One that was removed.
     Removed,
@@ -28,13 +28,13 @@ pub(crate) enum Standing {
     Unknown,
 }
 
-/// The replicas, as this one knows them.
+/// The cluster's replicas, as this node knows them.
 pub(crate) struct Roster {
     id: u64,
-    /// Peer addresses by the configuration.
+    /// The peer addresses from the configuration.
     configured: BTreeMap<u64, String>,
-    /// It waits to be added to a cluster that there is: whoever knows the cluster's secret may do
-    /// that.
+    /// This node is waiting to join an existing cluster. Any replica that knows the cluster's
+    /// secret may add it.
     joining: bool,
     dir: Arc<dyn Dir>,
     agreed: watch::Sender<Option<Arc<Agreed>>>,
@@ -42,7 +42,7 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// As it was written down last.
+    /// Loads the member list that was last saved.
     pub(crate) fn open(
         id: u64,
         configured: BTreeMap<u64, String>,
@@ -60,23 +60,23 @@ impl Roster {
         })
     }
 
-    /// The members, if they were ever changed.
+    /// The agreed member list, or `None` if the membership has never changed.
     pub(crate) fn agreed(&self) -> Option<Arc<Agreed>> {
         self.agreed.borrow().clone()
     }
 
-    /// Changes with the members.
+    /// Subscribes to changes of the member list.
     pub(crate) fn changes(&self) -> watch::Receiver<Option<Arc<Agreed>>> {
         self.agreed.subscribe()
     }
 
-    /// Takes members that the cluster agreed on; true if they are news. They are on disk before
-    /// anybody here goes by them.
+    /// Adopts an agreed member list, and returns true if it is newer. The list is saved to disk
+    /// before it takes effect.
     pub(crate) fn adopt(&self, told: &Agreed) -> io::Result<bool> {
         let _adopting = self.adopting.lock();
         let known = self.agreed().map(|known| known.version);
         let (list, spent) = (&told.members.list, told.members.is_spent(self.id));
-        // Who waits to be added is asked before it is a member.
+        // A joining replica is contacted before it is a member, so it ignores lists that lack it.
         if known >= Some(told.version) || !(list.contains_key(&self.id) || spent) {
             return Ok(false);
         }
@@ -85,7 +85,7 @@ impl Roster {
         Ok(true)
     }
 
-    /// What a replica of this number is.
+    /// The membership status of this replica number.
     pub(crate) fn standing(&self, id: u64) -> Standing {
         match self.agreed() {
             Some(agreed) => match agreed.members.list.get(&id) {
@@ -108,8 +108,8 @@ impl Roster {
         all
     }
 
-    /// Where a replica may be: as agreed, and as the configuration has it, where it has moved
-    /// since.
+    /// The addresses to try for a replica: the agreed one, and the configured one in case it has
+    /// moved.
     pub(crate) fn addresses(&self, id: u64) -> Vec<String> {
         let agreed = self.agreed();
         let member = agreed
@@ -123,7 +123,8 @@ impl Roster {
         agreed.into_iter().chain(configured.cloned()).collect()
     }
 
-    /// Base URL under which clients reach a replica that was not met in this run.
+    /// The client URL from the agreed list, for a replica that has not connected since this node
+    /// started.
     pub(crate) fn url(&self, id: u64) -> Option<String> {
         let agreed = self.agreed()?;
         let url = &agreed.members.list.get(&id)?.url;

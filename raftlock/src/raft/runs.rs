@@ -7,38 +7,39 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A run of a replica's process on one directory, as others were told of it.
+/// One run of a replica's process on one directory, as reported to other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Run {
-    /// Drawn when it began.
+    /// A random id, chosen at startup.
     pub run: u64,
-    /// Its last durable flush when it began.
+    /// Its last durable flush at startup.
     pub began: u64,
-    /// The highest flush that it said was durable.
+    /// The highest flush that it has reported as durable.
     pub sequence: u64,
-    /// There was another run that overlaps with one of the directory's.
+    /// Two runs on this directory had overlapping flush counts, which indicates a rollback.
     pub overlapped: bool,
 }
 
-/// What one replica tells of another's run, or of its own.
+/// A report about a run of the sender or of another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Flushed {
     /// The replica.
     pub of: u64,
-    /// Its directory.
+    /// The incarnation of its directory.
     pub incarnation: u64,
     /// The run.
     pub run: Run,
 }
 
 impl Run {
-    /// Did another run get further than this one began? Then the directory was set back in between.
+    /// Returns true if another run got past the flush at which this one started, which means that
+    /// the directory was rolled back.
     pub(crate) fn began_behind(&self, other: &Run) -> bool {
         self.run != other.run && other.sequence > self.began
     }
 
-    /// What is known of a directory by both: of its last run, and whether any overlapped. Its order
-    /// does not matter.
+    /// Combines two reports about a directory. The result has the later run, and records whether
+    /// any runs overlapped. The order of the arguments does not matter.
     pub(crate) fn merge(self, other: Run) -> Run {
         let same = self.run == other.run;
         let overlap = !same && self.began < other.sequence && other.began < self.sequence;
@@ -75,7 +76,7 @@ mod tests {
             assert_eq!(first.merge(later), later);
             assert_eq!(later.merge(first), later);
         }
-        // Set back to 40 or 5 and on from there.
+        // Runs that start after a rollback to flush 40 or 5.
         for set_back in [
             run(2, 40, 40),
             run(2, 40, 49),

@@ -19,12 +19,12 @@ use super::wire::{self, Ask, FRAME_LIMIT, Request, Response, Tell};
 use crate::host::{self, sleep, timeout};
 use crate::transport::{Listener, Stranger, Strangers, Stream};
 
-/// Connections that have not said who they are.
+/// The maximum number of connections that have not yet identified themselves.
 const STRANGERS: usize = 64;
-/// Largest snapshot taken, bytes.
+/// The maximum size of a received snapshot, in bytes.
 const SNAPSHOT_LIMIT: usize = 4 << 30;
 
-/// Serves the peer port for good.
+/// Serves the peer port forever.
 pub(crate) async fn accept(
     mut listener: Box<dyn Listener>,
     book: Arc<PeerBook>,
@@ -85,8 +85,8 @@ async fn talk(
         return Ok(());
     }
     drop(stranger);
-    // A partition can leave this side of an older connection open for long: the newer one takes its
-    // place.
+    // After a partition, this side of an old connection can stay open for a long time. The new
+    // connection replaces it.
     let mut displaced = book.take_seat(hello.from);
     let (reader, writer) = tokio::io::split(stream);
     let (frames, outbox) = mpsc::unbounded_channel();
@@ -124,7 +124,7 @@ impl Asker {
         }
     }
 
-    /// Answers once it is known, while later requests are taken.
+    /// Responds when `tell` resolves, without blocking later requests.
     fn answer_later(
         &self,
         id: u64,
@@ -178,7 +178,8 @@ async fn handle(
                     snapshot,
                     done,
                 });
-                // This promises nothing: the leader goes on to ask how far the log is.
+                // This response does not mean success. The leader asks for the log position
+                // afterwards.
                 asker.answer_later(id, &mut running, async {
                     let _ = is_done.await;
                     Tell::Taken

@@ -14,20 +14,20 @@ use crate::wal::{Dir, RESTORE};
 const MAGIC: &[u8; 8] = b"RLSNAP02";
 const HEAD: usize = 16;
 
-/// The one snapshot of a group.
+/// A group's snapshot file.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
     dir: Arc<dyn Dir>,
     name: String,
-    /// The length of the log that the one on disk covers.
+    /// The log length that the snapshot on disk covers.
     covered: Arc<Mutex<u64>>,
 }
 
-/// A machine, and what it is of.
+/// A serialised state machine and its metadata.
 pub(crate) struct Snapshot {
-    /// What it covers.
+    /// The part of the log that it covers.
     pub meta: SnapshotMeta,
-    /// The machine's bytes.
+    /// The serialised state machine.
     pub snapshot: Arc<Vec<u8>>,
 }
 
@@ -41,14 +41,14 @@ impl SnapshotFile {
         }
     }
 
-    /// Replaces the snapshot; durable when this returns. One that goes less far than the one on
-    /// disk changes nothing: it was begun before that one was received.
+    /// Durably replaces the snapshot. A snapshot older than the one on disk is ignored. That
+    /// happens if a newer one was received while this one was being taken.
     pub(crate) fn save(&self, meta: &SnapshotMeta, machine: &[u8]) -> io::Result<()> {
         let (mut covered, covers) = (self.covered.lock(), length(meta.last_log_id));
         if covers < *covered {
             return Ok(());
         }
-        // The format has a name here, which nobody reads.
+        // The format has a name field here, which is unused.
         let meta = postcard::to_stdvec(&(meta, "")).map_err(io::Error::other)?;
         let mut bytes = Vec::with_capacity(HEAD + meta.len() + machine.len());
         bytes.extend_from_slice(MAGIC);
@@ -63,7 +63,7 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Does what takes long for a large machine where it holds up nothing else.
+    /// Runs slow snapshot work on a blocking thread, so that it does not stall other tasks.
     pub(crate) async fn beside<T: Send + 'static>(
         self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
@@ -74,7 +74,8 @@ impl SnapshotFile {
         }
     }
 
-    /// The snapshot, if there is one. A damaged one is an error: the log before it is gone.
+    /// Loads the snapshot, if there is one. A corrupt snapshot is an error, because the log that it
+    /// covers has been deleted.
     pub(crate) fn load(&self) -> io::Result<Option<Snapshot>> {
         let bytes = match self.dir.read(&self.name) {
             Ok(bytes) => bytes,

@@ -23,16 +23,16 @@ use crate::host::{self, sleep, timeout};
 use crate::machine::{Op, Reply};
 use crate::members::{Agreed, Member, Members};
 
-/// How often it is looked whether the members have changed.
+/// How often to check whether the member list has changed.
 const LOOK: Duration = Duration::from_millis(100);
-/// How often a leader looks whether its group has to change.
+/// How often a leader checks whether its group's membership must change.
 const TEND: Duration = Duration::from_millis(200);
-/// For an answer, or for a majority to take a change.
+/// The timeout for a response, or for a majority to accept a change.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// What keeps a node's groups to the members that the cluster agreed on.
+/// Keeps the membership of a node's groups in line with the agreed member list.
 pub(crate) struct Tender {
-    /// The last one keeps the map, and with it the members.
+    /// The last group stores the bucket map and the member list.
     groups: Vec<Group>,
     replicas: Arc<Vec<Replica>>,
     links: Links,
@@ -40,7 +40,7 @@ pub(crate) struct Tender {
 }
 
 impl Tender {
-    /// Begins; the tasks run until `tasks` is dropped.
+    /// Starts the background tasks, which run until `tasks` is dropped.
     pub(crate) fn start(
         groups: Vec<Group>,
         replicas: Arc<Vec<Replica>>,
@@ -61,7 +61,8 @@ impl Tender {
         tender
     }
 
-    /// The members as this node knows them; before the first change those of the configuration.
+    /// The members as this node knows them. Before the first change, they come from the
+    /// configuration.
     pub(crate) fn members(&self) -> Members {
         if let Some(agreed) = self.book.roster.agreed() {
             return agreed.members.clone();
@@ -80,7 +81,7 @@ impl Tender {
         Members::founding(voters.map(one).collect())
     }
 
-    /// In how many groups a replica votes, as far as this node knows.
+    /// The number of groups in which a replica is a voter, as far as this node knows.
     pub(crate) fn votes_in(&self, id: u64) -> usize {
         let votes = |replica: &&Replica| {
             let (configs, _) = replica.committed();
@@ -89,7 +90,7 @@ impl Tender {
         self.replicas.iter().filter(votes).count()
     }
 
-    /// Has every group exactly these voters, as far as this node knows?
+    /// Returns true if every group has exactly these voters, as far as this node knows.
     pub(crate) fn is_settled(&self, members: &Members) -> bool {
         let wanted = members.voters();
         let fits = |replica: &Replica| {
@@ -99,15 +100,15 @@ impl Tender {
         members.list.len() == wanted.len() && self.replicas.iter().all(fits)
     }
 
-    /// Who has the log of the map, as its leader sees it.
+    /// The leader's view of replication in the map group.
     pub(crate) fn view(&self) -> View {
         self.replicas.last().map(Replica::view).unwrap_or_default()
     }
 
-    /// Asks a replica that is to be added who it is.
+    /// Contacts a replica that is about to be added, and returns its details.
     ///
     /// # Errors
-    /// A sentence, where nobody waits there to be added to this cluster.
+    /// Returns a message if no replica at that address is waiting to join this cluster.
     pub(crate) async fn meet(&self, id: u64, peer: &str) -> Result<Member, String> {
         let hello = self.links.probe(id, peer).await?;
         Ok(Member {
@@ -118,7 +119,7 @@ impl Tender {
         })
     }
 
-    /// Goes by the members that this node's copy of the map has.
+    /// Adopts the member list from this node's copy of the map.
     pub(crate) fn adopt(&self) {
         let agreed = {
             let Some(group) = self.groups.last() else {
@@ -143,7 +144,7 @@ impl Tender {
         }
     }
 
-    /// Waits until this node has applied all that is committed in a group now.
+    /// Waits until this node has applied everything that the group has committed so far.
     async fn catch_up(&self, group: usize) -> Option<()> {
         let replica = &self.replicas[group];
         let read_index = async {
@@ -174,7 +175,8 @@ impl Tender {
         }
     }
 
-    /// At the leader of the map: who is leaving is no member any more once no group counts on it.
+    /// Removes leaving replicas from the member list once no group includes them. It runs on the
+    /// leader of the map group.
     async fn let_go(&self) -> Option<()> {
         let agreed = self.book.roster.agreed()?;
         let all = agreed.members.list.iter();
@@ -200,7 +202,7 @@ impl Tender {
             expected: stored.map().version,
             map: stored.with_members(Some(members)),
         };
-        // Where another change came first, it is tried again.
+        // If another change came first, the next poll retries.
         if let Answer::Reply(Reply::Done) = map_group.call(|to| Cmd::Propose { op, to }).await {
             tracing::info!(?gone, "removed from the cluster");
         }
@@ -221,7 +223,8 @@ impl Tender {
         }
     }
 
-    /// Is it time for this step, beside the other groups? The map must have been read just now.
+    /// Returns true if this step may run now, given the progress of the other groups. The caller
+    /// must have just caught up with the map group.
     async fn is_time(&self, group: usize, step: &Step, voters: &BTreeSet<u64>) -> Option<bool> {
         let forgets = matches!(step, Step::Forget(_));
         if !forgets && !matches!(step, Step::Vote(_)) {
@@ -245,9 +248,9 @@ impl Tender {
         Some(true)
     }
 
-    /// Does the next step. This node may have heard late of who the members are, and others may
-    /// have brought the group further since: it reads them anew, and changes only the
-    /// membership that was committed before, which is what `let_go` sees.
+    /// Performs the next step of a membership change. This node's member list may be stale, and
+    /// other leaders may have advanced the group. So it rereads the list, and only changes the
+    /// membership that was committed beforehand, which is the one that `let_go` sees.
     async fn change(&self, group: usize) -> Option<()> {
         let replica = &self.replicas[group];
         let before = replica.raft().committed_configuration().at;
@@ -261,13 +264,14 @@ impl Tender {
         if !matches!(step, Step::Done | Step::Wait) {
             tracing::info!(group, ?step, "the group's members change");
         }
-        // What is refused is tried again.
+        // A refused step is retried later.
         let taken = replica.act(|raft| raft.log().configuration().at == before && take(raft, step));
         taken.then_some(())
     }
 }
 
-/// Who votes no more goes on to get the log, until it is forgotten.
+/// Passes a step to Raft. A replica that loses its vote keeps receiving the log until a `Forget`
+/// step.
 fn take(raft: &mut Raft, step: Step) -> bool {
     let members = Arc::clone(raft.members());
     let voters = members.configs.last().cloned().unwrap_or_default();

@@ -4,36 +4,37 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Entries that a replica may lack and vote: a group has a few on the way at any time.
+/// How many entries a replica may lag and still become a voter. A group always has a few entries in
+/// flight.
 const NEARLY: u64 = 64;
 
-/// Who has a group's log, as its leader sees it.
+/// The leader's view of a group's membership and replication progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct View {
     /// The leader.
     pub id: u64,
-    /// The voters; two sets while they change, the new ones last.
+    /// The voters. During a joint configuration there are two sets, and the new one is last.
     pub configs: Vec<BTreeSet<u64>>,
     /// Voters and learners.
     pub nodes: BTreeSet<u64>,
-    /// How many entries each lacks that answered lately.
+    /// How many entries each replica lags. Only replicas that responded recently are included.
     pub behind: BTreeMap<u64, u64>,
 }
 
-/// What a leader does next about the members of its group.
+/// The leader's next step in a membership change.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The group has the right ones.
+    /// The membership is already correct.
     Done,
-    /// Somebody who is needed lacks too much, or does not answer.
+    /// A required replica lags too far or is not responding.
     Wait,
-    /// These get the log.
+    /// Start sending the log to these replicas.
     Learn(BTreeSet<u64>),
-    /// These get it no more.
+    /// Stop sending the log to these replicas.
     Forget(BTreeSet<u64>),
-    /// The leader is to go; this one leads instead.
+    /// The leader is being removed, so transfer leadership to this replica.
     HandOver(u64),
-    /// These vote.
+    /// Make these replicas the voters.
     Vote(BTreeSet<u64>),
 }
 
@@ -42,17 +43,18 @@ impl View {
         self.behind.get(id).is_some_and(|behind| *behind <= NEARLY)
     }
 
-    /// Who leads instead, if this one is to go and another voter could.
+    /// Chooses a successor, if the leader is being removed and another voter can take over.
     fn heir(&self, voters: &BTreeSet<u64>) -> Option<u64> {
         let votes = |id: &&u64| self.configs.iter().any(|config| config.contains(id));
         let heirs = voters.iter().filter(votes).filter(|id| self.has_log(id));
-        // One whose disk hangs answers too, and nothing is proposed while it is waited for.
+        // Prefer the one that lags least. A replica with a stalled disk still responds, and
+        // proposals are blocked while the transfer waits for it.
         let heir = heirs.min_by_key(|id| self.behind.get(id)).copied();
         heir.filter(|_| !voters.contains(&self.id))
     }
 
-    /// What brings the group nearer to these voters. They never change so that no majority of the
-    /// new ones could commit.
+    /// Returns the next step towards this set of voters. The voters only change if a majority of
+    /// the new set can commit.
     pub(crate) fn step(&self, voters: &BTreeSet<u64>) -> Step {
         let changed = self.configs[..] == [voters.clone()];
         let over: BTreeSet<u64> = self.nodes.difference(voters).copied().collect();
@@ -76,10 +78,10 @@ impl View {
         }
     }
 
-    /// Could these go on alone, if `new` ones are up?
+    /// Checks that these voters would have a quorum, assuming that the `new` ones are up.
     ///
     /// # Errors
-    /// A sentence, where no majority of them answers.
+    /// Returns a message if no majority of them is responding.
     pub(crate) fn bears(&self, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
         let up = |id: &&u64| self.behind.contains_key(id) || new.contains(id);
         let (up, all) = (voters.iter().filter(up).count(), voters.len());

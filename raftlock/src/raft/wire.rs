@@ -12,57 +12,58 @@ use super::runs::{Flushed, Run};
 use crate::consensus::{Blob, Message, SnapshotMeta};
 use crate::members::Agreed;
 
-/// Largest frame before the peer is known: nine members with long names have room.
+/// The maximum frame size before the peer is identified. It fits nine members with long names.
 const HELLO_LIMIT: usize = 16 << 10;
-/// Largest frame between known peers.
+/// The maximum frame size between identified peers.
 pub(crate) const FRAME_LIMIT: usize = 64 << 20;
 /// Bytes of a snapshot in one frame: small enough that heartbeats pass between them.
 pub(crate) const PART: usize = 256 << 10;
 
-/// The first frame of a connection, and its answer.
+/// The handshake message, which each side sends as its first frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
-    /// The format in force at the sender (`format.rs`). Whatever it is, a greeting only ever grows
-    /// at its end.
+    /// The sender's active format (`format.rs`). In every format, new handshake fields are only
+    /// ever appended.
     pub version: u32,
     /// The cluster's name and shared secret, hashed.
     pub cluster: u64,
     /// Sender.
     pub from: u64,
-    /// Receiver that is meant.
+    /// The intended receiver.
     pub to: u64,
-    /// Drawn when the sender's directory was made.
+    /// The random id of the sender's directory.
     pub incarnation: u64,
-    /// How far the sender's log is on disk.
+    /// The sender's current run and flush count.
     pub run: Run,
-    /// What the sender knows of others, the receiver among them.
+    /// The flush counts that the sender knows of other replicas, including the receiver.
     pub known: Vec<Flushed>,
-    /// Where the sender serves clients.
+    /// The URL at which the sender serves clients.
     pub client_url: String,
-    /// Set by the one that answers, if it refuses.
+    /// The reason, if the accepting side refuses the connection.
     pub refused: Option<String>,
-    /// What came later. It follows in the same frame, where an earlier version does not look.
+    /// Fields that were added later. They follow in the same frame, where earlier versions ignore
+    /// them.
     #[serde(skip)]
     pub more: More,
 }
 
-/// What a greeting has beside [`Hello`]'s own.
+/// Handshake fields that were added after those of [`Hello`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct More {
-    /// The sender's directory was made to join a cluster; it never formed one.
+    /// The sender's directory was created to join a cluster, and never bootstrapped one.
     pub joined: bool,
-    /// The members, if they were ever changed.
+    /// The agreed member list, if the membership has ever changed.
     pub members: Option<Agreed>,
-    /// The newest format that the sender knows; 0 if it does not say.
+    /// The newest format that the sender supports, or 0 if it does not report one.
     pub newest: u32,
 }
 
-/// A request of one group.
+/// A request to one group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
-    /// For its Raft, which answers when and if it sees fit.
+    /// A message for the group's Raft, which may respond later or not at all.
     Raft(Message),
-    /// What the sender knows of how far logs are on disk, its own too.
+    /// The flush counts that the sender knows, including its own.
     Known(Vec<Flushed>),
     /// A part of a snapshot's bytes.
     SnapshotPart { transfer: u64, bytes: Blob },
@@ -73,27 +74,28 @@ pub(crate) enum Ask {
         meta: SnapshotMeta,
         crc: u32,
     },
-    /// How far must one have applied to have seen all that is committed now? For the leader.
+    /// Asks the leader for the read index. A replica that has applied it has seen everything
+    /// committed so far.
     ReadIndex,
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Tell {
-    /// For the Raft of this group.
+    /// A message for the Raft of this group.
     Raft(u32, Message),
-    /// To `Known`, `SnapshotPart` and `SnapshotEnd`.
+    /// The response to `Known`, `SnapshotPart` and `SnapshotEnd`.
     Taken,
     /// The receiver's Raft has stopped or refused.
     Failed(String),
-    /// To `ReadIndex`.
+    /// The response to `ReadIndex`.
     ReadIndex(u64),
 }
 
-/// A request with its number and group.
+/// A request with its id and group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// Number within the connection; 0 where nobody waits for an answer.
+    /// The request id within the connection, or 0 if no response is awaited.
     pub id: u64,
     /// The group.
     pub group: u32,
@@ -101,25 +103,26 @@ pub(crate) struct Request {
     pub ask: Ask,
 }
 
-/// An answer with its number, and how far the answerer's log is on disk.
+/// A response with its request id and the responder's flush count.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Response {
-    /// Number of the request.
+    /// The request id.
     pub id: u64,
-    /// The answerer's last durable flush: a later connection that knows less was rolled back.
+    /// The responder's last durable flush. If it later connects with a lower one, it was rolled
+    /// back.
     pub sequence: u64,
-    /// The answer.
+    /// The response.
     pub tell: Tell,
 }
 
-/// One message as a frame.
+/// Encodes one message as a frame.
 pub(crate) fn frame<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(256);
     bytes.extend([0; 4]);
     closed(postcard::to_extend(message, bytes).map_err(io::Error::other)?)
 }
 
-/// A greeting as a frame.
+/// Encodes a handshake as a frame.
 pub(crate) fn greeting(hello: &Hello) -> io::Result<Vec<u8>> {
     let bytes = postcard::to_extend(hello, vec![0; 4]).map_err(io::Error::other)?;
     closed(postcard::to_extend(&hello.more, bytes).map_err(io::Error::other)?)
@@ -131,7 +134,7 @@ fn closed(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Writes frames as they come, those that wait in one go.
+/// Writes frames as they arrive, combining queued ones into a single write.
 pub(crate) async fn write_all(
     mut to: impl AsyncWrite + Unpin,
     mut frames: mpsc::UnboundedReceiver<Vec<u8>>,
@@ -162,13 +165,13 @@ pub(crate) async fn read<T: for<'de> Deserialize<'de>>(
     Ok(message)
 }
 
-/// Reads a greeting, also one of an earlier version.
+/// Reads a handshake, including one from an earlier version.
 pub(crate) async fn read_greeting(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
     let mut buffer = Vec::new();
     read_frame(from, &mut buffer, HELLO_LIMIT).await?;
     let (mut hello, rest): (Hello, _) = postcard::take_from_bytes(&buffer).map_err(invalid)?;
     if !rest.is_empty() {
-        // One of format 3 ends before `newest`.
+        // A handshake of format 3 ends before `newest`.
         hello.more = postcard::from_bytes(&[rest, &[0]].concat()).map_err(invalid)?;
     }
     Ok(hello)
@@ -226,7 +229,7 @@ mod tests {
         };
         let new = greeting(&hello).unwrap();
         assert_eq!(read_greeting(&mut &new[..]).await.unwrap(), hello);
-        // An earlier version wrote, and reads, what serde knows of it.
+        // An earlier version reads and writes only the fields that serde serialises.
         let old = frame(&hello).unwrap();
         let read_now = read_greeting(&mut &old[..]).await.unwrap();
         let read_then: Hello = read(&mut &new[..], &mut Vec::new(), 4 << 10).await.unwrap();

@@ -18,11 +18,12 @@ use crate::{chance, host};
 const CALL: Duration = Duration::from_millis(500);
 
 thread_local! {
-    /// The last token of each lock that anybody got: what one may try to release who does not hold it.
+    /// The latest token granted for each lock. Clients use it to try releasing a lock that they do
+    /// not hold.
     static SEEN: RefCell<BTreeMap<String, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Forgets the tokens of the run before.
+/// Clears the tokens of the previous run.
 pub(crate) fn reset() {
     SEEN.with_borrow_mut(BTreeMap::clear);
 }
@@ -32,7 +33,7 @@ pub(crate) struct Client {
     shape: Shape,
     process: u64,
     request: u64,
-    /// There are no more faults: it waits for its answers.
+    /// The fault-free period has begun, so the client waits for every response.
     calm: bool,
 }
 
@@ -44,7 +45,7 @@ fn soon(ms: u64) -> Instant {
     host::now() + Duration::from_millis(ms)
 }
 
-/// Runs a client for good. In the `calm` part it asks with patience.
+/// Runs a client forever. Once `calm` is set, it stops giving up early.
 pub(crate) async fn run(
     worker: u32,
     node: u64,
@@ -88,7 +89,7 @@ impl Client {
         };
         self.session.idle(soon(hold)).await;
         if !calm && below(20) == 0 {
-            // Silent: the session runs out.
+            // Stop sending keepalives, so that the session expires.
             self.session.alive = false;
             self.session.idle(soon(TTL_MS + below(500))).await;
             self.session.alive = true;
@@ -163,7 +164,7 @@ impl Client {
                 self.not_granted(EventType::Info, &lock, "unknown");
                 self.process = record::process();
                 if !self.withdraw(&lock, &ask).await {
-                    // It may hold the lock unknowingly: the session is left to run out.
+                    // The client may hold the lock without knowing, so it lets the session expire.
                     self.session.drop_session("an acquire of unknown outcome");
                 }
             }
@@ -185,7 +186,8 @@ impl Client {
         record::op(self.process, how, F::Acquire, lock, Body::Done, Some(error));
     }
 
-    /// The last answer, and whether one before it may have been lost.
+    /// Retries a request until its outcome is known. Returns the last response, and whether an
+    /// earlier response may have been lost.
     async fn ask_until_sure(
         &mut self,
         ask: &Value,
@@ -194,8 +196,8 @@ impl Client {
         queued: impl Fn() + Copy,
     ) -> (Told, bool) {
         let mut unsure = false;
-        // Some give up before the answer has come; before any fault that would look like a service
-        // that does not answer.
+        // Some clients give up before the response arrives. They only do so after the first fault,
+        // because before it the service would look unresponsive.
         let hasty = below(8) == 0 && record::faulted() && !self.calm;
         let limit = match hasty {
             true => Duration::from_millis(below(60)),
@@ -205,7 +207,7 @@ impl Client {
             let told = self.session.ask_queued(ask.clone(), limit, queued).await;
             match &told {
                 Told::Unknown => unsure = true,
-                // It has lost its place in the queue: what it asks next is another acquire.
+                // The client has lost its place in the queue, so its next request is a new acquire.
                 Told::No(code) if code == "moving" => return (told, unsure),
                 Told::No(code) if elsewhere(code) => self.session.idle(soon(20)).await,
                 _ => return (told, unsure),
@@ -220,7 +222,8 @@ impl Client {
         }
     }
 
-    /// Undoes an acquire of unknown outcome; false if that is unknown as well.
+    /// Withdraws an acquire whose outcome is unknown. Returns false if the withdrawal's outcome is
+    /// unknown too.
     async fn withdraw(&mut self, lock: &str, acquire: &Value) -> bool {
         let ask = json!({
             "op": "withdraw", "lock": lock, "session": acquire["session"], "request_id": acquire["request_id"],
@@ -284,7 +287,8 @@ impl Client {
             let told = self.say_release(held).await;
             match &told {
                 Told::Unknown => unsure = true,
-                // The answer to a release that freed the lock does not move with its bucket.
+                // The remembered response to a release that freed the lock does not move with the
+                // bucket.
                 Told::No(code)
                     if unsure
                         && self.shape.groups > 1
@@ -359,7 +363,7 @@ impl Client {
         }
     }
 
-    /// Gives back what it gave back already, as a new request.
+    /// Releases an already released grant again, with a new request id.
     async fn release_again(&mut self, held: &Held) {
         self.begin_release(held);
         let told = self.say_release(held).await;
@@ -371,7 +375,7 @@ impl Client {
         self.end_release(&held.lock, outcome);
     }
 
-    /// Tries to release another's grant.
+    /// Tries to release another client's grant.
     async fn trespass(&mut self, lock: &str) {
         let Some(session) = self.session.id.clone() else {
             return;
@@ -389,8 +393,8 @@ impl Client {
         self.release_again(&Held { lock, owner, token }).await;
     }
 
-    /// Asks whether a token is the current one: of a valid grant it is, of one that was given back
-    /// it is not.
+    /// Checks that the service reports a held token as current, and a released token as not
+    /// current.
     async fn check(&mut self, held: &Held, current: bool) {
         if below(3) != 0 || !self.session.valid() {
             return;
@@ -409,7 +413,7 @@ impl Client {
     }
 }
 
-/// The request was not taken: the same again at another replica or later.
+/// Returns true if the request was not accepted, and should be retried later or at another replica.
 fn elsewhere(code: &str) -> bool {
     matches!(
         code,

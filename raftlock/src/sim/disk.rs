@@ -23,7 +23,7 @@ enum Step {
 #[derive(Default)]
 struct State {
     durable: BTreeMap<String, Vec<u8>>,
-    /// Asked for since the last sync that is done.
+    /// The operations requested since the last completed sync.
     pending: Vec<Step>,
     failing: bool,
 }
@@ -39,7 +39,7 @@ impl SimDisk {
         self.state.lock()
     }
 
-    /// The syncs that were asked for are done.
+    /// Completes the syncs that have been requested.
     pub(crate) fn settle(&self) {
         let mut state = self.state();
         let Some(synced) = state
@@ -53,7 +53,7 @@ impl SimDisk {
         done.into_iter().for_each(|step| state.apply(step));
     }
 
-    /// Power is lost at a random moment since the last sync that is done.
+    /// Simulates a power loss at a random moment after the last completed sync.
     pub(crate) fn crash(&self, rng: &mut SmallRng) {
         let mut state = self.state();
         let mut pending = std::mem::take(&mut state.pending);
@@ -70,7 +70,7 @@ impl SimDisk {
         }
     }
 
-    /// All writes and syncs fail from now on, or no longer.
+    /// Sets whether all writes and syncs fail.
     pub(crate) fn fail(&self, failing: bool) {
         self.state().failing = failing;
     }
@@ -95,7 +95,7 @@ impl State {
         file[offset..end].copy_from_slice(bytes);
     }
 
-    /// Whole, a beginning, some sectors, or nothing of a write.
+    /// Persists all of a write, a prefix, some sectors, or nothing.
     fn tear(&mut self, name: &str, offset: usize, bytes: &[u8], rng: &mut SmallRng) {
         match rng.random_range(0..4) {
             0 => {}

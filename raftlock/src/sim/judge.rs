@@ -10,17 +10,17 @@ use serde_json::json;
 use super::session::TTL_MS;
 use super::shape::Shape;
 
-/// What a run showed, if nothing was wrong.
+/// Statistics of a run that passed.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// Events of the history.
     pub events: u64,
-    /// How often each check had something to look at.
+    /// How many times each check was exercised.
     pub exercised: BTreeMap<String, u64>,
 }
 
 impl Summary {
-    /// Adds another run's.
+    /// Adds another run's statistics.
     pub(crate) fn add(&mut self, other: &Summary) {
         self.events += other.events;
         for (check, count) in &other.exercised {
@@ -29,7 +29,7 @@ impl Summary {
     }
 }
 
-/// What raftlock promises; docs/reference/history-format.md has the words.
+/// The guarantees that raftlock declares. docs/reference/history-format.md defines the fields.
 fn facts(shape: &Shape) -> RunFile {
     let text = json!({
         "format": 1,
@@ -46,7 +46,7 @@ fn facts(shape: &Shape) -> RunFile {
     RunFile::parse(&text.to_string()).unwrap_or_default()
 }
 
-/// The first promise that was broken, or what was looked at.
+/// Checks a run. Returns its statistics, or the first violation.
 pub(crate) fn judge(shape: &Shape, events: &[Event], broken: &[String]) -> Result<Summary, String> {
     if let Some(broken) = broken.first() {
         return Err(broken.clone());
@@ -62,8 +62,8 @@ pub(crate) fn judge(shape: &Shape, events: &[Event], broken: &[String]) -> Resul
         exercised: BTreeMap::new(),
     };
     for (name, result) in lineup.finish() {
-        // No lease can prevent what a paused or cut off client does past its end; only the service
-        // is judged.
+        // No lease can stop a paused or partitioned client from acting after its expiry, so only
+        // the service is checked.
         let limit = matches!(name.as_str(), "double-holder" | "double-holder.limit");
         if result.verdict == Verdict::Violated && !limit {
             let story: Vec<String> = result

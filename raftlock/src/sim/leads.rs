@@ -15,7 +15,7 @@ thread_local! {
 
 struct Leader {
     node: u64,
-    /// Which of all starts of replicas it was, once it said so itself.
+    /// Identifies the replica's process start, once the replica itself has reported that it leads.
     start: Option<u64>,
 }
 
@@ -42,7 +42,7 @@ impl Seen {
     }
 }
 
-/// Forgets the run before.
+/// Clears the state of the previous run.
 pub(crate) fn reset() {
     SEEN.with_borrow_mut(|seen| {
         seen.starts = 0;
@@ -50,13 +50,13 @@ pub(crate) fn reset() {
     });
 }
 
-/// A replica sent what only a leader sends.
+/// Records that a replica sent a message that only a leader sends.
 pub(crate) fn acts(node: u64, group: u32, term: u64) {
     let broken = SEEN.with_borrow_mut(|all| all.leads(group, term, node, None));
     broken.into_iter().for_each(record::broken);
 }
 
-/// Follows in which terms a replica that starts now leads.
+/// Tracks the terms in which a newly started replica leads.
 pub(crate) fn follow(node: u64, replicas: &[Replica]) {
     let start = SEEN.with_borrow_mut(|seen| {
         seen.starts += 1;

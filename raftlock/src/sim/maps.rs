@@ -28,7 +28,7 @@ struct Maps {
     accepted: BTreeSet<u64>,
 }
 
-/// Forgets the run before.
+/// Clears the state of the previous run.
 pub(crate) fn reset() {
     MAPS.with_borrow_mut(|maps| {
         maps.apps.clear();
@@ -36,7 +36,8 @@ pub(crate) fn reset() {
     });
 }
 
-/// Keeps a replica's map as the service does, and changes it until the run is `calm`.
+/// Maintains a replica's map as the real service does, and keeps proposing changes until `calm` is
+/// set.
 pub(crate) fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
     if let Some(process) = process::owner() {
         let at = u64::from(process.machine);
@@ -54,7 +55,7 @@ pub(crate) fn keep(app: &Arc<App>, mut calm: watch::Receiver<bool>) {
     host::spawned(&task);
 }
 
-/// What runs on a machine now.
+/// The replica that is running on a machine, if any.
 pub(crate) fn at(machine: u64) -> Option<(Arc<App>, Arc<Process>)> {
     MAPS.with_borrow(|maps| {
         let (app, process) = maps.apps.get(&machine)?;
@@ -79,7 +80,7 @@ async fn change(app: &App) {
     }
 }
 
-/// At the end of a run: looks what the replicas of these machines have, which all know `format`.
+/// Checks the final state of the replicas on these machines, which all support `format`.
 pub(crate) fn end(machines: &[u64], format: u32) {
     for (app, _) in machines.iter().copied().filter_map(at) {
         let (id, groups) = (app.config.id, app.machines());
@@ -113,8 +114,8 @@ pub(crate) fn end(machines: &[u64], format: u32) {
     });
 }
 
-/// With all clients gone, no group of these machines has a session, a holder or a waiter. A history
-/// hardly shows a lock that is held for nobody: its waiters are merely refused.
+/// Checks that no session, holder or waiter remains on these machines after all clients have gone.
+/// A leaked lock is hard to see in a history, because its waiters are merely refused.
 pub(crate) fn nothing_left(machines: &[u64]) {
     for (app, _) in machines.iter().copied().filter_map(at) {
         for (number, group) in app.machines().iter().enumerate() {

@@ -45,15 +45,15 @@ use self::world::World;
 use crate::chance;
 use crate::flaw::{self, Flaw};
 
-/// As in the program; runs are cheaper by it.
+/// The same allocator as the real program. It makes runs faster.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulated time with faults, and afterwards without.
+/// The simulated length of the period with faults, and of the fault-free period after it.
 const FAULTS: Duration = Duration::from_secs(8);
 const CALM: Duration = Duration::from_secs(6);
 
-/// One run: its history, and what clients saw broken.
+/// One run, with its history and the violations that clients observed.
 struct Run {
     shape: Shape,
     events: Vec<Event>,

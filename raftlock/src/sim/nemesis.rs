@@ -17,13 +17,13 @@ use super::shape::{CLIENTS, MACHINES};
 use super::world::{FIRST_CLIENT, World};
 use super::{net, operator, record};
 
-/// Faults in force at once.
+/// The maximum number of simultaneous faults.
 const AT_ONCE: usize = 3;
-/// From the end of a cluster to the start of the restored one, ms: all leases and lock-delays are
-/// over.
+/// The time between losing a cluster and starting the restored one, in milliseconds. All leases and
+/// lock-delays expire within it.
 const RESTORE_MS: u64 = TTL_MS + 400;
 
-/// A kind of fault, and what it needs to be undone.
+/// A kind of fault, with the data needed to heal it.
 #[derive(Debug, Clone)]
 enum Fault {
     Kill(u64, bool),
@@ -37,18 +37,18 @@ enum Fault {
     Pause(u16),
     Stall(u64, Duration),
     BreakDisk(u64),
-    /// A disk is lost. With `true` the replica first begins anew on an empty one as if nothing had
-    /// happened; then another is added in its place.
+    /// A disk is lost, and a new replica is added in place of the old one. With `true`, the old
+    /// replica first restarts on an empty disk as if nothing had happened.
     Replace(u64, bool),
     Wall(u64, i64),
     StepBack(u64, Duration),
-    /// The replicas of the first machines are removed, and the second ones get new replicas.
+    /// Removes the replicas on the first list of machines, and adds new replicas on the second.
     Resize(Vec<u64>, Vec<u64>),
-    /// The buckets of the locks are moved again and again.
+    /// The locks' buckets are moved repeatedly.
     Move,
-    /// A replica is stopped, and starts as the next release.
+    /// A replica is stopped, and restarts as the next release.
     Upgrade(u64),
-    /// All replicas are lost, and a new cluster begins with a backup.
+    /// All replicas are lost, and a new cluster starts from a backup.
     Restore,
 }
 
@@ -122,7 +122,7 @@ struct Running {
     until: Instant,
 }
 
-/// Draws and undoes faults.
+/// Injects and heals random faults.
 pub(crate) struct Nemesis<'a> {
     world: &'a mut World,
     rng: &'a mut SmallRng,
@@ -136,7 +136,7 @@ pub(crate) struct Nemesis<'a> {
 const KINDS: u32 = 20;
 
 impl<'a> Nemesis<'a> {
-    /// Draws which kinds of fault the run has.
+    /// Randomly chooses the kinds of fault for this run.
     pub(crate) fn new(world: &'a mut World, rng: &'a mut SmallRng) -> Self {
         let usual = net::Shape {
             delay: (200, rng.random_range(800..8_000)),
@@ -155,7 +155,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Faults until `end`, all undone by then.
+    /// Injects faults until `end`, and heals all of them by then.
     pub(crate) async fn run(&mut self, end: Instant) {
         let mut next = Instant::now() + Duration::from_millis(self.rng.random_range(300..1200));
         loop {
@@ -186,8 +186,8 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// In the calm part a client dies, with all that it holds and waits for, and another takes its
-    /// place.
+    /// Kills a client in the fault-free period, abandoning its locks and waits. A new client
+    /// replaces it.
     pub(crate) fn kill_client(&mut self) {
         let machine = FIRST_CLIENT + self.rng.random_range(0..CLIENTS) as u16;
         self.inflict(Fault::KillClient(machine));
@@ -200,7 +200,7 @@ impl<'a> Nemesis<'a> {
         let kind = self.kinds[self.rng.random_range(0..self.kinds.len())];
         let mut machines = self.world.machines();
         machines.shuffle(self.rng);
-        // Most can go wrong where the leader is hit.
+        // Faults on the leader are the most likely to expose bugs.
         let aim = operator::leader().filter(|_| self.rng.random_ratio(1, 3));
         machines.sort_by_key(|machine| Some(*machine) != aim);
         let (one, other) = (machines[0], machines[machines.len() - 1]);
@@ -237,9 +237,11 @@ impl<'a> Nemesis<'a> {
             {
                 Fault::Restore
             }
-            // A second disk lost before the first replica is replaced would be one too many.
+            // The cluster cannot tolerate losing a second disk before the first replica is
+            // replaced.
             _ if !self.is_whole() => return None,
-            // Most are new by now: do they find each other from what is on their disks?
+            // Most replicas are new by now. Test that they find each other using only what is on
+            // their disks.
             17 if self.world.added() > 2 => Fault::KillAll(self.world.started()),
             17 if machines.len() > 1 => Fault::Replace(one, self.rng.random()),
             18 => self.resize(&machines),
@@ -254,7 +256,7 @@ impl<'a> Nemesis<'a> {
         self.world.is_whole() && !self.running.iter().any(lost)
     }
 
-    /// Two more than these, or two of them less.
+    /// Adds two replicas or removes two.
     fn resize(&mut self, machines: &[u64]) -> Fault {
         let free: Vec<u64> = (1..=MACHINES)
             .filter(|at| !machines.contains(at))
@@ -267,7 +269,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// An upgrade that was begun goes on with the next replica, beside the other faults.
+    /// Continues a rolling upgrade with the next replica, alongside the other faults.
     fn roll_on(&mut self) {
         if let Some(next) = self.world.outdated()
             && self.world.may_upgrade(next)
@@ -290,7 +292,7 @@ impl<'a> Nemesis<'a> {
     fn inflict(&mut self, fault: Fault) {
         self.count += 1;
         let length = match self.rng.random_range(0..4) {
-            // Until its session surely has run out.
+            // Long enough that its session must have expired.
             _ if matches!(fault, Fault::KillClient(_)) => 4 * TTL_MS,
             _ if matches!(fault, Fault::Restore) => RESTORE_MS,
             _ if matches!(fault, Fault::Move) => self.rng.random_range(1000..6000),
@@ -375,7 +377,8 @@ impl<'a> Nemesis<'a> {
             Fault::Slow(_) => net::shape(self.usual),
             Fault::Pause(machine) => self.world.pause(machine, false),
             Fault::Stall(id, _) => self.world.stall_disk(id, Duration::ZERO),
-            // A monotonic clock that is set forward may end leases early.
+            // Do not undo a step back, because moving a monotonic clock forward may end leases
+            // early.
             Fault::KillClient(_) | Fault::Wall(..) | Fault::StepBack(..) => {}
         }
         tell(&running, Action::Heal, FaultStatus::Healed);
@@ -414,7 +417,7 @@ fn tell(running: &Running, action: Action, status: FaultStatus) {
     record::note(NEMESIS, F::Fault, None, Body::Fault(Box::new(told)));
 }
 
-/// The run's part that begins now.
+/// Records the start of a phase.
 pub(crate) fn phase(phase: Phase) {
     let (phase, check) = (Some(phase), None);
     record::note(CONTROLLER, F::Phase, None, Body::Phase { phase, check });

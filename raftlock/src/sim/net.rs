@@ -21,7 +21,7 @@ use super::votes::Watched;
 use crate::chance;
 use crate::transport::{Listener, Stream, Transport};
 
-/// What TCP waits before it sends a lost packet again, first; it doubles.
+/// TCP's initial retransmission timeout. It doubles with each retry.
 const RESEND: Duration = Duration::from_millis(200);
 
 thread_local! {
@@ -37,12 +37,12 @@ struct Net {
     pipes: Vec<Weak<Mutex<Pipe>>>,
 }
 
-/// How packets fare.
+/// The network's delay and loss.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
-    /// Shortest and longest way, microseconds.
+    /// The minimum and maximum one-way delay, in microseconds.
     pub delay: (u64, u64),
-    /// Packets lost of a thousand.
+    /// Packets lost per thousand.
     pub lost: u64,
 }
 
@@ -55,22 +55,22 @@ impl Default for Shape {
     }
 }
 
-/// A network without machines.
+/// Resets the network to have no machines.
 pub(crate) fn reset() {
     NET.set(Net::default());
 }
 
-/// How packets fare from now on.
+/// Sets the network's delay and loss.
 pub(crate) fn shape(shape: Shape) {
     NET.with_borrow_mut(|net| net.shape = shape);
 }
 
-/// Nothing goes from `from` to `to` any more.
+/// Blocks all traffic from `from` to `to`.
 pub(crate) fn cut(from: u16, to: u16) {
     NET.with_borrow_mut(|net| net.cut.insert((from, to)));
 }
 
-/// A machine without power: it answers nothing, not even with a reset.
+/// Sets whether a machine has lost power. Such a machine sends nothing, not even a TCP reset.
 pub(crate) fn dark(machine: u16, dark: bool) {
     NET.with_borrow_mut(|net| {
         if dark {
@@ -81,8 +81,8 @@ pub(crate) fn dark(machine: u16, dark: bool) {
     });
 }
 
-/// Mends the link. What was sent meanwhile arrives when TCP sends it again; some connections do not
-/// live so long.
+/// Heals the link. Data sent meanwhile arrives when TCP retransmits it, but some connections are
+/// reset instead.
 pub(crate) fn mend(from: u16, to: u16) {
     let pipes = NET.with_borrow_mut(|net| {
         net.cut.remove(&(from, to));
@@ -127,7 +127,7 @@ fn delay() -> Duration {
     way
 }
 
-/// Bytes on their way in one direction.
+/// The bytes in flight in one direction.
 struct Pipe {
     from: u16,
     to: u16,
@@ -140,12 +140,12 @@ struct Pipe {
     reader: Option<Waker>,
 }
 
-/// What became of the reader.
+/// Whether the reader has gone, and how.
 #[derive(PartialEq, Eq)]
 enum Gone {
     No,
     Closed,
-    /// Its machine lost its power: nobody tells the writer.
+    /// Its machine lost power, so the writer is not notified.
     Silently,
 }
 
@@ -320,7 +320,8 @@ struct Backlog {
     waker: Option<Waker>,
 }
 
-/// Connects the current process's machine to another; waits for one that does not answer.
+/// Connects the current process's machine to another. It keeps retrying while the other is
+/// unreachable.
 pub(crate) async fn connect(to: u16, port: u16) -> io::Result<SimStream> {
     let from = process::machine();
     loop {

@@ -26,25 +26,25 @@ use crate::{backup, chance, host};
 pub(crate) struct Setup {
     pub id: u64,
     pub machine: u64,
-    /// It is to be added to the cluster that there is.
+    /// The replica joins an existing cluster.
     pub join: bool,
     pub disk: SimDisk,
     pub lock_delay: Duration,
-    /// Groups of locks.
+    /// The number of lock groups.
     pub groups: u32,
-    /// A sync takes this long beside its usual time; the nemesis changes it.
+    /// Extra time that each sync takes. The nemesis changes it.
     pub stall: watch::Receiver<Duration>,
-    /// Set when there are no more faults.
+    /// Set when the fault-free period begins.
     pub calm: watch::Receiver<bool>,
 }
 
 type Fault = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs a replica until it is killed, told to stop, or cannot go on.
+/// Runs a replica until it is killed, stopped or fails.
 pub(crate) async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(), Fault> {
     let id = setup.id;
     let dir: Arc<dyn Dir> = Arc::new(setup.disk.clone());
-    // Small segments, so that runs roll and drop them.
+    // Small segments, so that runs create and delete segments.
     let options = WalOptions {
         segment_bytes: 6 << 10,
         sync: !flaw::active(Flaw::SkipSync),
@@ -68,7 +68,7 @@ pub(crate) async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(),
     let book = Arc::new(book);
     let node = NodeSetup {
         peers: peers.clone(),
-        // The last one keeps the bucket map, as in the service.
+        // The extra group stores the bucket map, as in the real service.
         groups: setup.groups + 1,
         heartbeat: Duration::from_millis(80),
         // Small, so that snapshots are taken, installed and recovered from.
@@ -111,11 +111,11 @@ pub(crate) async fn run(setup: Setup, stop: oneshot::Receiver<()>) -> Result<(),
     Ok(())
 }
 
-/// How long the log may have more segments than it should: a snapshot takes its time.
+/// How long the log may exceed its segment limit, since a snapshot takes time.
 const TOO_LONG: Duration = Duration::from_millis(1500);
 
-/// Looks whether a replica's log stays longer than it should be. A segment can go only after a
-/// sync: time in which one is stalled does not count, nor that in which the process stands still.
+/// Reports a violation if a replica's log stays too long. A segment can only be deleted after a
+/// sync, so time does not count while a sync is stalled or the process is paused.
 async fn watch_length(id: u64, stats: Arc<FlushStats>, stalled: watch::Receiver<bool>) {
     const STEP: Duration = Duration::from_millis(50);
     let mut long = Duration::ZERO;
@@ -132,7 +132,8 @@ async fn watch_length(id: u64, stats: Arc<FlushStats>, stalled: watch::Receiver<
     ));
 }
 
-/// The flusher as a task: a sync takes a few milliseconds, now and then many.
+/// Runs the flusher as a task. A sync usually takes a few milliseconds, and occasionally much
+/// longer.
 fn flusher(mut wal: Wal, setup: &Setup, failing: watch::Sender<Option<String>>) -> Flusher {
     let (tx, mut rx) = mpsc::unbounded_channel::<Job>();
     let stats = FlushStats::of(&wal);

@@ -19,7 +19,7 @@ fn apps() -> impl Iterator<Item = Arc<App>> {
     (1..=MACHINES).filter_map(maps::at).map(|(app, _)| app)
 }
 
-/// Asks all nodes that run, again and again, until it is `done`.
+/// Sends a request to all running nodes repeatedly, until `done` returns true.
 fn insist<F: Future<Output = ()> + Send + 'static>(
     done: impl Fn(&App) -> bool + Send + 'static,
     ask: impl Fn(Arc<App>) -> F + Send + 'static,
@@ -43,7 +43,7 @@ fn is_agreed(app: &App, change: &Change) -> bool {
         && change.remove.iter().all(is_out)
 }
 
-/// Asks for other replicas until the cluster has agreed.
+/// Requests a membership change until the cluster has agreed to it.
 pub(crate) fn change(change: &Change) -> AbortHandle {
     let (wanted, ask) = (change.clone(), change.clone());
     insist(
@@ -55,12 +55,12 @@ pub(crate) fn change(change: &Change) -> AbortHandle {
     )
 }
 
-/// Has every group the new replicas, and none the old ones? As a replica sees it.
+/// Returns true if some replica sees the change as complete in every group.
 pub(crate) fn is_over(change: &Change) -> bool {
     apps().any(|app| is_agreed(&app, change) && app.tender.is_settled(&app.tender.members()))
 }
 
-/// Sends the buckets of all locks to one group after another; there must be several.
+/// Keeps moving the buckets of all locks between groups. There must be at least two groups.
 pub(crate) fn move_buckets() -> AbortHandle {
     insist(
         |_| false,
@@ -76,7 +76,7 @@ pub(crate) fn move_buckets() -> AbortHandle {
     )
 }
 
-/// Asks for the next format from now on, whether or not it is time.
+/// Keeps requesting the next format from now on, even before all replicas support it.
 pub(crate) fn upgrade() {
     insist(
         |_| false,
@@ -84,7 +84,7 @@ pub(crate) fn upgrade() {
     );
 }
 
-/// A machine whose replica takes itself for the leader of the locks.
+/// A machine whose replica believes that it leads the group that has the locks.
 pub(crate) fn leader() -> Option<u64> {
     let leads = |(app, _): (Arc<App>, _)| {
         let group = app.map().map(|map| map.group_of("lock-0"));
@@ -101,7 +101,7 @@ pub(crate) fn epoch(session: &str) -> u64 {
     epochs.max().unwrap_or(0)
 }
 
-/// A backup from a machine, if a replica runs there that knows the map.
+/// Takes a backup from a machine, if it runs a replica that knows the map.
 pub(crate) fn backup(machine: u64) -> Option<Backup> {
     let (app, _) = maps::at(machine)?;
     app.map().ok()?;

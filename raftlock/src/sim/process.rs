@@ -21,11 +21,11 @@ thread_local! {
 /// How a machine's clocks differ from true time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    /// Seconds that it counts in a true one.
+    /// Clock seconds per true second.
     pub rate: f64,
-    /// What its wall clock shows at the simulation's start, ms.
+    /// Its wall clock at the start of the simulation, in milliseconds.
     pub wall_ms: u64,
-    /// How far its monotonic clock was set back, which no machine should do.
+    /// How far its monotonic clock was set back. A correct machine never does this.
     pub behind: Duration,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// A process that runs. `start` is when the simulation began.
+    /// Creates a running process. `start` is when the simulation began.
     pub(crate) fn new(machine: u16, replica: u64, start: Instant, clock: Clock) -> Arc<Self> {
         let state = State {
             dead: false,
@@ -84,7 +84,7 @@ impl Process {
         self.state().tasks.push(task.abort_handle());
     }
 
-    /// Ends it as SIGKILL does: no task of it is polled again.
+    /// Kills the process as SIGKILL would. None of its tasks is polled again.
     pub(crate) fn kill(&self) {
         let tasks = {
             let mut state = self.state();
@@ -96,7 +96,7 @@ impl Process {
         }
     }
 
-    /// Stands still (SIGSTOP), or goes on.
+    /// Pauses the process as SIGSTOP would, or resumes it.
     pub(crate) fn pause(&self, paused: bool) {
         let parked = {
             let mut state = self.state();
@@ -110,12 +110,12 @@ impl Process {
         parked.into_iter().for_each(Waker::wake);
     }
 
-    /// Makes it the release of that format, before it has tasks.
+    /// Makes the process act as the release with this format. Call it before spawning tasks.
     pub(crate) fn set_format(&self, format: u32) {
         self.state().format = Some(format);
     }
 
-    /// Does something at once, as this process.
+    /// Runs `work` synchronously as this process.
     pub(crate) fn enter<T>(self: Arc<Self>, work: impl FnOnce() -> T) -> T {
         let before = CURRENT.replace(Some(self));
         let done = work();
@@ -123,7 +123,6 @@ impl Process {
         done
     }
 
-    /// Was it killed?
     pub(crate) fn is_dead(&self) -> bool {
         self.state().dead
     }
@@ -152,7 +151,7 @@ impl Process {
     }
 
     fn true_time(&self, local: Instant) -> Instant {
-        // Sees whether the clock was set since it was last read.
+        // Reading the clock detects whether it has been stepped since the last read.
         self.now();
         let Clock { rate, behind, .. } = self.state().clock;
         let since = local.saturating_duration_since(self.start);
@@ -170,13 +169,12 @@ pub(crate) fn machine() -> u16 {
     current().map_or(0, |process| process.machine)
 }
 
-/// Is the process that is being polled, or whose parts are being dropped, gone? False outside of
-/// processes.
+/// The process that is being polled, or `None` outside of any process.
 pub(crate) fn owner() -> Option<Arc<Process>> {
     current()
 }
 
-/// The newest format that the current process knows.
+/// The newest format that the current process supports.
 pub(crate) fn format() -> Option<u32> {
     current()?.state().format
 }
@@ -199,14 +197,14 @@ pub(crate) fn wall_ms() -> Option<u64> {
     Some(wall_ms + passed.mul_f64(rate).as_millis() as u64)
 }
 
-/// A task of the current process that would outlive it otherwise.
+/// Registers a task with the current process, so that it is aborted when the process is killed.
 pub(crate) fn spawned(task: AbortHandle) {
     if let Some(process) = current() {
         process.state().tasks.push(task);
     }
 }
 
-/// Time since the simulation began, as nobody in it knows it.
+/// The true time since the simulation began, which no simulated process can observe.
 pub(crate) fn since(start: Instant) -> Duration {
     Instant::now().saturating_duration_since(start)
 }
@@ -218,7 +216,7 @@ pub(crate) struct Scoped<F> {
 }
 
 impl<F> Scoped<F> {
-    /// A part of the current process.
+    /// Attaches the future to the current process.
     pub(crate) fn new(future: F) -> Self {
         Scoped {
             process: current(),

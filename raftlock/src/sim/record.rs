@@ -22,7 +22,7 @@ struct Record {
     faulted: bool,
 }
 
-/// Begins a history.
+/// Starts a new history.
 pub(crate) fn begin(start: Instant) {
     let record = Record {
         start,
@@ -35,7 +35,8 @@ pub(crate) fn begin(start: Instant) {
     RECORD.set(Some(record));
 }
 
-/// Ends it: the events, the promises that clients saw broken by themselves, and what was [`done`].
+/// Ends the history. Returns its events, the violations that clients observed, and the counts from
+/// [`done`].
 pub(crate) fn end() -> (Vec<Event>, Vec<String>, BTreeMap<String, u64>) {
     RECORD.take().map_or_else(Default::default, |record| {
         (record.events, record.broken, record.done)
@@ -76,7 +77,7 @@ impl Record {
     }
 }
 
-/// A number for a new sequential caller.
+/// Allocates a new logical process number.
 pub(crate) fn process() -> u64 {
     with(|record| {
         record.process += 1;
@@ -84,12 +85,12 @@ pub(crate) fn process() -> u64 {
     })
 }
 
-/// An operation of a client begins or ends.
+/// Records the start or end of a client's operation.
 pub(crate) fn op(process: u64, kind: EventType, f: F, key: &str, body: Body, error: Option<&str>) {
     with(|record| record.push(Process::Client(process), kind, f, Some(key), body, error));
 }
 
-/// An event of somebody else.
+/// Records an event that is not a client operation.
 pub(crate) fn note(who: &str, f: F, key: Option<&str>, body: Body) {
     with(|record| {
         record.faulted |= f == F::Fault;
@@ -104,17 +105,17 @@ pub(crate) fn note(who: &str, f: F, key: Option<&str>, body: Body) {
     });
 }
 
-/// Was there a fault already?
+/// Returns true if any fault has been injected.
 pub(crate) fn faulted() -> bool {
     with(|record| record.faulted)
 }
 
-/// Counts something that runs should come to, so that it is noticed if they do not.
+/// Counts an event that runs are expected to reach, so that tests notice if they never do.
 pub(crate) fn done(what: &str) {
     with(|record| *record.done.entry(what.to_owned()).or_default() += 1);
 }
 
-/// A client saw a promise broken.
+/// Records a violation that a client observed.
 pub(crate) fn broken(what: String) {
     with(|record| {
         let at = record.time() / 1_000_000;
@@ -122,7 +123,7 @@ pub(crate) fn broken(what: String) {
     });
 }
 
-/// The present moment: what is sent now was sent after the last event.
+/// The current position in the history. A request sent now comes after the last recorded event.
 pub(crate) fn stamp() -> Stamp {
     with(|record| Stamp {
         index: record.events.len().saturating_sub(1) as u64,
@@ -130,7 +131,7 @@ pub(crate) fn stamp() -> Stamp {
     })
 }
 
-/// The history as `history.jsonl` has it.
+/// Serialises the history in the format of `history.jsonl`.
 pub(crate) fn text(events: &[Event]) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     let _ = writer.write_all(events);

@@ -13,9 +13,9 @@ use super::wire::Wire;
 use super::{operator, record};
 use crate::host;
 
-/// TTL that clients ask for.
+/// The TTL that clients request.
 pub(crate) const TTL_MS: u64 = 1000;
-/// An answer to a keepalive that takes longer is not waited for.
+/// The timeout for a keepalive response.
 const PATIENCE: Duration = Duration::from_millis(250);
 
 /// A lock that a client holds, as far as it knows.
@@ -27,7 +27,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// As a history names it.
+    /// The grant as the history records it.
     pub(crate) fn claim(&self) -> Claim {
         Claim {
             key: None,
@@ -41,14 +41,15 @@ struct Ping {
     line: u64,
     sent: Instant,
     stamp: Stamp,
-    /// The latest that had begun anywhere when it was sent, which no real client knows.
+    /// The newest epoch on any replica when the keepalive was sent. A real client cannot know
+    /// this.
     epoch: u64,
 }
 
-/// What a request came to.
+/// The outcome of a request.
 pub(crate) enum Told {
     Ok(Value),
-    /// Surely nothing happened; the code.
+    /// The request provably had no effect. The string is the error code.
     No(String),
     Unknown,
 }
@@ -63,12 +64,12 @@ pub(crate) struct Session {
     ping: Option<Ping>,
     next_ping: Instant,
     line: u64,
-    /// Keepalives are sent.
+    /// Whether keepalives are being sent.
     pub alive: bool,
 }
 
 impl Session {
-    /// No session yet.
+    /// Creates a client that has no session yet.
     pub(crate) fn new(worker: u32, node: u64) -> Self {
         let now = host::now();
         Session {
@@ -88,7 +89,7 @@ impl Session {
         format!("w{}", self.worker)
     }
 
-    /// What the client counts on by its own clock: a margin covers the difference of two clocks.
+    /// The lease that the client relies on. It is shorter than the TTL to allow for clock drift.
     fn lease() -> Duration {
         Duration::from_millis(TTL_MS).mul_f64(0.98)
     }
@@ -98,12 +99,12 @@ impl Session {
         self.deadline.saturating_duration_since(host::now())
     }
 
-    /// Is there a session that by this client's clock still lives?
+    /// Returns true if there is a session and it has not expired by this client's clock.
     pub(crate) fn valid(&self) -> bool {
         self.id.is_some() && !self.left().is_zero()
     }
 
-    /// Opens a session; false if that did not work.
+    /// Opens a session. Returns false on failure.
     pub(crate) async fn open(&mut self) -> bool {
         self.drop_session("expired by the client's own clock");
         let sent = host::now();
@@ -117,7 +118,7 @@ impl Session {
         true
     }
 
-    /// The session is gone or given up: so are its locks.
+    /// Forgets a session that has ended or is abandoned, and records its locks as lost.
     pub(crate) fn drop_session(&mut self, why: &str) {
         self.id = None;
         self.ping = None;
@@ -132,7 +133,7 @@ impl Session {
         }
     }
 
-    /// The service says that the session does not exist.
+    /// Handles the service's report that the session does not exist.
     fn ended(&mut self, how: &str) {
         if self.valid() {
             let (worker, left) = (self.worker, self.left());
@@ -143,19 +144,19 @@ impl Session {
         self.drop_session("the service ended it");
     }
 
-    /// Keeps the session until `until` by this client's clock.
+    /// Keeps the session alive until `until` by this client's clock.
     pub(crate) async fn idle(&mut self, until: Instant) {
         while host::now() < until {
             self.pump(until, None, |_| {}).await;
         }
     }
 
-    /// Sends a request once and waits for its answer.
+    /// Sends a request once and waits for its response.
     pub(crate) async fn ask(&mut self, ask: Value, limit: Duration) -> Told {
         self.ask_queued(ask, limit, || {}).await
     }
 
-    /// [`Session::ask`]; `queued` is called when the service says so.
+    /// Like [`Session::ask`], but calls `queued` if the service reports that the request is queued.
     pub(crate) async fn ask_queued(
         &mut self,
         mut ask: Value,
@@ -213,7 +214,7 @@ impl Session {
         }
     }
 
-    /// One thing that happens: a line comes, a keepalive is due, or `until` is reached.
+    /// Waits for one event: a line arrives, a keepalive is due, or `until` is reached.
     async fn pump(&mut self, until: Instant, want: Option<u64>, seen: impl Fn(&Value)) -> Pumped {
         let pinging = self.alive && self.id.is_some();
         let wake = if pinging {
@@ -258,7 +259,7 @@ impl Session {
     async fn send_ping(&mut self) {
         let Some(id) = self.id.clone() else { return };
         if self.ping.take().is_some() {
-            // The last one was not answered.
+            // The previous keepalive got no response.
             self.wire.turn();
         }
         self.line += 1;
@@ -309,7 +310,7 @@ impl Session {
         }
     }
 
-    /// The answer to a request named no such session.
+    /// Handles a `session_unknown` response to a request.
     pub(crate) fn unknown_session(&mut self) {
         self.ended("a request found none");
     }

@@ -7,22 +7,22 @@ use fencepost_history::Mode;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-/// Replicas that a cluster begins with.
+/// The initial number of replicas.
 pub(super) const REPLICAS: u64 = 3;
-/// Machines that it may grow to.
+/// The maximum number of replica machines.
 pub(super) const MACHINES: u64 = 5;
 pub(super) const CLIENTS: u64 = 4;
 pub(super) const LOCKS: u64 = 2;
 pub(super) const CLIENT_PORT: u16 = 70;
 pub(super) const PEER_PORT: u16 = 71;
 
-/// What a run's locks are like.
+/// The lock settings of a run.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
     pub mode: Mode,
     pub permits: u64,
     pub lock_delay: Duration,
-    /// Groups of locks; all buckets begin in the first.
+    /// The number of lock groups. All buckets start in the first.
     pub groups: u32,
 }
 

@@ -101,10 +101,10 @@ fn a_seed_gives_the_same_history() {
     }
 }
 
-/// Seeds within which a seeded bug must show.
+/// A seeded bug must be detected within this many seeds.
 const FLAW_SEEDS: u64 = 300;
 
-/// The first seed whose run shows a bug, as `look` sees it.
+/// Asserts that `look` detects the bug in some seed's run, and prints the first such seed.
 fn is_found(flaw: Flaw, look: fn(&Run) -> Option<String>) {
     let found = (1..=number("FENCEPOST_FLAW_SEEDS", FLAW_SEEDS))
         .find_map(|seed| Some((seed, look(&Run::of(seed, Some(flaw)))?)));
@@ -139,7 +139,7 @@ found! {
     flaw_restore_without_epoch: RestoreWithoutEpoch,
 }
 
-/// By what it does to leases and reads, and not by whatever else goes wrong in a run.
+/// The bug must be detected through its effect on leases and reads, not through some other failure.
 #[test]
 #[ignore = "slow"]
 fn flaw_keepalive_without_quorum() {
@@ -153,7 +153,8 @@ fn flaw_keepalive_without_quorum() {
     });
 }
 
-/// By the votes themselves; that a replica stops over its log is another matter.
+/// Detects the bug from the votes themselves. A replica that stops because of its log does not
+/// count.
 fn forgotten_vote(run: &Run) -> Option<String> {
     let of_votes = |broken: &&String| broken.contains(votes::BROKEN);
     run.broken.iter().find(of_votes).cloned()

@@ -18,7 +18,7 @@ use crate::consensus::{Body, Message};
 use crate::raft::wire::{Ask, Hello, Request, Response, Tell};
 use crate::transport::Stream;
 
-/// What is said of every broken vote.
+/// The prefix of every message about a vote violation.
 pub(crate) const BROKEN: &str = "a vote was forgotten";
 
 thread_local! {
@@ -31,14 +31,14 @@ struct Cast(BTreeMap<(u64, u32), Voter>);
 #[derive(Default)]
 struct Voter {
     process: Option<Arc<Process>>,
-    /// Highest term in which an earlier process of the replica voted.
+    /// The highest term in which an earlier process of this replica voted.
     before: u64,
-    /// For whom, by term.
+    /// The candidate that it voted for in each term.
     votes: BTreeMap<u64, u64>,
 }
 
 impl Cast {
-    /// Without a candidate it only says which term it is in.
+    /// Records a vote and returns any violation. Without a candidate, it only checks the term.
     fn vote(
         &mut self,
         process: &Arc<Process>,
@@ -68,12 +68,12 @@ impl Cast {
     }
 }
 
-/// Forgets the run before.
+/// Clears the state of the previous run.
 pub(crate) fn reset() {
     CAST.with_borrow_mut(|cast| cast.0.clear());
 }
 
-/// One direction of a connection between replicas, as far as it has passed.
+/// Decodes the bytes sent in one direction of a connection between replicas.
 #[derive(Default)]
 struct Passed {
     bytes: Vec<u8>,
@@ -81,7 +81,7 @@ struct Passed {
 }
 
 impl Passed {
-    /// The messages that `more` makes whole.
+    /// Appends `more`, and returns the messages that are now complete.
     fn messages<T: DeserializeOwned>(&mut self, more: &[u8]) -> Vec<T> {
         self.bytes.extend_from_slice(more);
         let (mut messages, mut at) = (Vec::new(), 0);
@@ -100,7 +100,7 @@ impl Passed {
     }
 }
 
-/// A replica's end of a connection to another: notes the votes that it sends.
+/// A replica's end of a peer connection, which records the votes that the replica sends.
 pub(crate) struct Watched {
     stream: Box<dyn Stream>,
     process: Option<Arc<Process>>,
@@ -109,7 +109,7 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// Watches this end; `dialled` is set at the one that asks.
+    /// Wraps a stream. `dialled` is true at the end that opened the connection.
     pub(crate) fn new(stream: Box<dyn Stream>, dialled: bool) -> Self {
         Watched {
             stream,
@@ -141,7 +141,7 @@ impl Watched {
         };
         let term = message.term;
         let candidate = match message.body {
-            // Who asks for votes has given itself its own.
+            // A candidate that requests votes has voted for itself.
             Body::Vote(_) => Some(hello.from),
             Body::Voted => Some(hello.to),
             Body::PreVote(_) => None,

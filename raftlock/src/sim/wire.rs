@@ -16,7 +16,7 @@ struct Open {
     writer: WriteHalf<SimStream>,
 }
 
-/// The connection, if there is one, and whom it goes to.
+/// The current connection, if any, and its target replica.
 pub(crate) struct Wire {
     open: Option<Open>,
     node: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    /// Not connected; begins with this replica.
+    /// Creates an unconnected wire that will try this replica first.
     pub(crate) fn new(node: u64) -> Self {
         Wire {
             open: None,
@@ -33,25 +33,25 @@ impl Wire {
         }
     }
 
-    /// Connections left so far: what was asked on one of them is not answered any more.
+    /// The number of connections abandoned so far. Requests sent on them will get no response.
     pub(crate) fn turns(&self) -> u64 {
         self.turns
     }
 
-    /// Leaves this replica for another.
+    /// Drops the connection and switches to this replica.
     pub(crate) fn turn_to(&mut self, node: u64) {
         self.open = None;
         self.node = node;
         self.turns += 1;
     }
 
-    /// Leaves this replica for the next.
+    /// Drops the connection and switches to the next replica.
     pub(crate) fn turn(&mut self) {
         self.turn_to(self.node % MACHINES + 1);
     }
 
-    /// Sends a line; false if that did not work and surely did nothing, in which case another
-    /// replica is next.
+    /// Sends a line. If the line was provably not sent, it switches to the next replica and returns
+    /// false.
     pub(crate) async fn send(&mut self, line: &Value) -> bool {
         if self.open.is_none() {
             let Ok(Ok(stream)) =
@@ -79,7 +79,8 @@ impl Wire {
         true
     }
 
-    /// The next line that comes; `None` when the connection broke. Never resolves without one.
+    /// Returns the next line, or `None` if the connection breaks. Without a connection, it never
+    /// resolves.
     pub(crate) async fn next(&mut self) -> Option<Value> {
         let Some(open) = &mut self.open else {
             return std::future::pending().await;

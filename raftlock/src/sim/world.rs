@@ -24,13 +24,13 @@ use crate::http::Change;
 
 /// Number of the first client's machine.
 pub(crate) const FIRST_CLIENT: u16 = 11;
-/// By then every replica knows that the sessions of dead clients have ended.
+/// The time after which every replica knows that the sessions of dead clients have ended.
 const LEASES_OVER: Duration = Duration::from_millis(TTL_MS * 3 / 2);
 
 struct Replica {
-    /// Its number: at first that of its machine, and another after each replacement.
+    /// The replica number. It starts as the machine's number, and changes with each replacement.
     id: u64,
-    /// It is a member, or is to become one.
+    /// It is a member, or is about to become one.
     wanted: bool,
     /// The newest format of the release that it runs.
     format: u32,
@@ -39,7 +39,7 @@ struct Replica {
     stall: watch::Sender<Duration>,
     process: Option<Arc<Process>>,
     stop: Option<oneshot::Sender<()>>,
-    /// It was removed or wiped, or its disk was told to fail.
+    /// It is expected to stop, because it was removed or wiped or its disk was made to fail.
     doomed: Arc<Mutex<bool>>,
 }
 
@@ -54,13 +54,13 @@ pub(crate) struct World {
     pub calm: watch::Sender<bool>,
     next_worker: u32,
     next_replica: u64,
-    /// The last change of the replicas, and who asks for it.
+    /// The latest membership change, and the task that requests it.
     change: Option<(Change, AbortHandle)>,
     /// The format of the release that is being rolled out.
     release: u32,
     backup: Option<Backup>,
     restores: u16,
-    /// What new directories begin with after a restore.
+    /// The backup that new directories start from after a restore.
     beginning: Option<Backup>,
 }
 
@@ -125,7 +125,7 @@ impl World {
         &mut self.replicas[machine as usize - 1]
     }
 
-    /// Starts a machine's replica on what its disk has.
+    /// Starts a machine's replica from the contents of its disk.
     pub(crate) fn start_replica(&mut self, machine: u64) {
         let (start, lock_delay) = (self.start, self.shape.lock_delay);
         let (calm, groups) = (self.calm.subscribe(), self.shape.groups);
@@ -160,7 +160,7 @@ impl World {
         replica.stop = Some(stop);
     }
 
-    /// Ends a replica at once; with `dark`, as a power cut does.
+    /// Kills a replica. With `dark`, it simulates a power cut.
     pub(crate) fn kill_replica(&mut self, id: u64, dark: bool, rng: &mut SmallRng) {
         if dark {
             net::dark(id as u16, true);
@@ -174,7 +174,7 @@ impl World {
         replica.disk.fail(false);
     }
 
-    /// The machines whose replicas are members, or are to become some.
+    /// The machines whose replicas are members or are about to be.
     pub(crate) fn machines(&self) -> Vec<u64> {
         let all = (1..).zip(&self.replicas);
         all.filter(|(_, replica)| replica.wanted)
@@ -182,7 +182,7 @@ impl World {
             .collect()
     }
 
-    /// The machines that have a replica, also one that is on its way out.
+    /// The machines that have a replica, including one that is being removed.
     pub(crate) fn started(&self) -> Vec<u64> {
         let all = (1..).zip(&self.replicas);
         all.filter(|(_, replica)| replica.wanted || replica.process.is_some())
@@ -190,7 +190,7 @@ impl World {
             .collect()
     }
 
-    /// Does every group have all replicas, after the last change?
+    /// Returns true if every group has completed the latest membership change.
     pub(crate) fn is_whole(&self) -> bool {
         self.change
             .as_ref()
@@ -202,14 +202,15 @@ impl World {
         self.next_replica - REPLICAS - 1
     }
 
-    /// It begins anew under its old number, and must stop by itself once it is told.
+    /// Restarts a replica on an empty disk under its old number. It must stop once a peer reveals
+    /// the wipe.
     pub(crate) fn start_wiped(&mut self, machine: u64) {
         self.wipe_disk(machine);
         self.start_replica(machine);
         *self.replica(machine).doomed.lock() = true;
     }
 
-    /// Its disk is another one, with the latest release and nothing of the cluster's history.
+    /// Gives a machine a new disk and the latest release, with none of the cluster's history.
     fn wipe_disk(&mut self, machine: u64) {
         let (disk, format) = (SimDisk::default(), self.release);
         if let Some(backup) = &self.beginning {
@@ -219,8 +220,8 @@ impl World {
         (replica.disk, replica.format) = (disk, format);
     }
 
-    /// The replicas of some machines are to go; others, or the same, get new ones with disks of
-    /// their own.
+    /// Removes the replicas on the `old` machines, and adds replicas with new disks on the `new`
+    /// ones. A machine can be in both lists.
     pub(crate) fn change_replicas(&mut self, old: &[u64], new: &[u64], rng: &mut SmallRng) {
         let mut change = Change::default();
         for machine in old {
@@ -268,7 +269,8 @@ impl World {
             .find(|at| self.replicas[*at as usize - 1].format < self.release)
     }
 
-    /// Has its directory come to the format that the next release goes on with?
+    /// Returns true if the machine's directory has reached the format that the next release
+    /// requires.
     pub(crate) fn may_upgrade(&mut self, machine: u64) -> bool {
         matches!(
             format::marked(&self.replica(machine).disk),
@@ -276,7 +278,8 @@ impl World {
         )
     }
 
-    /// The machine runs the next release from its next start on, and so does every new one.
+    /// Installs the next release, which this machine runs after its next start. New machines run it
+    /// too.
     pub(crate) fn install_next(&mut self, machine: u64) {
         if self.release == FORMAT {
             self.release += 1;
@@ -285,18 +288,17 @@ impl World {
         self.replica(machine).format = self.release;
     }
 
-    /// Fetches a backup from a machine, if it has one to give.
+    /// Fetches a backup from a machine, if it can provide one.
     pub(crate) fn back_up(&mut self, machine: u64) {
         self.backup = operator::backup(machine).or(self.backup.take());
     }
 
-    /// Is there anything to restore?
     pub(crate) fn has_backup(&self) -> bool {
         self.backup.is_some()
     }
 
-    /// All replicas are dead; a new cluster begins with the last backup. Without its sessions: the
-    /// checks would rightly object to a lock that is held again after it was given back.
+    /// Starts a new cluster from the last backup, after all replicas have died. Sessions are not
+    /// restored, because the checks would rightly flag a released lock that is held again.
     pub(crate) fn restore(&mut self) {
         self.restores += 1;
         let tool = Process::new(0, 0, self.start, self.replicas[0].clock);
@@ -311,7 +313,7 @@ impl World {
             Err(error) => record::broken(format!("the backup cannot be restored: {error}")),
         }
         self.end_change();
-        // Terms and versions begin anew.
+        // Terms and map versions restart.
         leads::reset();
         votes::reset();
         maps::reset();
@@ -331,14 +333,14 @@ impl World {
         }
     }
 
-    /// Its disk fails from now on: it must stop by itself.
+    /// Makes a replica's disk fail. The replica must then stop on its own.
     pub(crate) fn break_disk(&mut self, id: u64) {
         let replica = self.replica(id);
         *replica.doomed.lock() = true;
         replica.disk.fail(true);
     }
 
-    /// Syncs take longer by so much.
+    /// Makes each sync take `by` longer.
     pub(crate) fn stall_disk(&mut self, id: u64, by: Duration) {
         let _ = self.replica(id).stall.send_replace(by);
     }
@@ -361,7 +363,7 @@ impl World {
         }
     }
 
-    /// Sets a replica's monotonic clock back, for good.
+    /// Permanently sets a replica's monotonic clock back.
     pub(crate) fn step_back(&mut self, id: u64, by: Duration) {
         let replica = self.replica(id);
         replica.clock.behind += by;
@@ -370,7 +372,7 @@ impl World {
         }
     }
 
-    /// The worker that runs on a client's machine dies; another takes its place.
+    /// Kills the worker on a client machine and starts a new one.
     pub(crate) fn replace_client(&mut self, machine: u16, rng: &mut SmallRng) {
         let at = usize::from(machine - FIRST_CLIENT);
         self.clients[at].kill();
@@ -389,7 +391,8 @@ impl World {
         self.clients[at] = self.start_client(machine, clock);
     }
 
-    /// Ends everything: the clients first, of whom nothing may be left once their leases are over.
+    /// Ends the run. It kills the clients first, and checks that they leave nothing behind once
+    /// their leases expire.
     pub(crate) async fn end(self) {
         if !self.is_whole() {
             record::broken("a change of the replicas did not come to an end".to_owned());

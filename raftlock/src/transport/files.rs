@@ -2,10 +2,11 @@
 //! Connections must not use up the file descriptors that the write-ahead log needs, because a node
 //! that cannot write stops.
 
-/// Open files that clients leave to the log, snapshots, peers and strangers; half of all at most.
+/// File descriptors reserved for the log, snapshots, peers and handshakes. At most half of the
+/// limit is reserved.
 const RESERVED: u64 = 1024;
 
-/// Raises the process's limit of open files as far as it may, and says what it is then.
+/// Raises the process's limit of open files to the maximum allowed, and returns the new limit.
 fn limit() -> u64 {
     let mut limit = libc::rlimit {
         rlim_cur: u64::MAX,
@@ -26,14 +27,15 @@ fn limit() -> u64 {
     limit.rlim_cur
 }
 
-/// So many connections of clients, or as many as there is room for.
+/// Returns the client connection limit: `wanted`, or fewer if file descriptors are scarce.
 pub(crate) fn room_for_clients(wanted: usize) -> usize {
     let limit = limit();
     within(wanted, limit - RESERVED.min(limit / 2))
 }
 
-/// The same for one kind of strangers. There are three: in handshakes at the clients' port and at
-/// the peers', and before a peer's greeting.
+/// Returns the limit for one pool of unidentified connections. There are three pools: TLS
+/// handshakes on the client port, TLS handshakes on the peer port, and peers that have not sent
+/// their `Hello`.
 pub(super) fn room_for_strangers(wanted: usize) -> usize {
     within(wanted, limit() / 16)
 }

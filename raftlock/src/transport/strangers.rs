@@ -9,19 +9,19 @@ use tokio::task::AbortHandle;
 
 use super::files::room_for_strangers;
 
-/// So many at once. The oldest gives way to one more, so that those who open connections and say
-/// nothing keep nobody out: to show who one is takes milliseconds.
+/// A bounded pool of unidentified connections. A new one evicts the oldest, so silent connections
+/// cannot keep others out. A real handshake takes only milliseconds.
 pub(crate) struct Strangers {
     room: Arc<Semaphore>,
-    /// By age.
+    /// Oldest first.
     waiting: VecDeque<(Weak<OwnedSemaphorePermit>, AbortHandle)>,
 }
 
-/// Who has this is a stranger until it is dropped.
+/// A guard that counts a connection as unidentified until it is dropped.
 pub(crate) struct Stranger(#[allow(dead_code)] Arc<OwnedSemaphorePermit>);
 
 impl Strangers {
-    /// None yet; fewer than `limit` at once where open files are scarce.
+    /// Creates an empty pool. Its size is below `limit` if file descriptors are scarce.
     pub(crate) fn new(limit: usize) -> Self {
         Strangers {
             room: Arc::new(Semaphore::new(room_for_strangers(limit))),
@@ -29,8 +29,8 @@ impl Strangers {
         }
     }
 
-    /// Starts a stranger's task, once whoever gives way to it is gone: else a burst is accepted
-    /// faster than it is closed.
+    /// Starts a connection's task. If that evicts another, it first waits for that one to close.
+    /// Otherwise a burst would be accepted faster than it is closed.
     pub(crate) async fn enter(&mut self, start: impl FnOnce(Stranger) -> AbortHandle) {
         self.waiting.retain(|(one, _)| one.strong_count() > 0);
         let permit = match Arc::clone(&self.room).try_acquire_owned() {

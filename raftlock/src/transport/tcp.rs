@@ -13,7 +13,7 @@ use crate::host;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Tcp;
 
-/// A peer that does not answer a SYN is tried again, not waited for.
+/// The connect timeout. It is short, because retrying is better than waiting for an unanswered SYN.
 pub(super) const DIAL: Duration = Duration::from_millis(500);
 
 #[async_trait]

@@ -24,15 +24,16 @@ use super::tcp::DIAL;
 use crate::config::{ClientTls, PeerTls};
 use crate::host::{self, sleep, timeout};
 
-/// Longest a handshake may take.
+/// The TLS handshake timeout.
 const HANDSHAKE: Duration = Duration::from_secs(5);
-/// When a peer's failed handshake is told of again, and of how many at most until then.
+/// How long before the same failed handshake is logged again, and how many are logged in that time.
 const TOLD_AGAIN: Duration = Duration::from_secs(60);
 const MOST_TOLD: usize = 64;
-/// Handshakes at once.
+/// The maximum number of concurrent handshakes.
 const HANDSHAKES: usize = 256;
 
-/// What can be replaced while it is in use; connections that there are keep what they began with.
+/// A value that can be replaced while in use. Existing connections keep the value that they started
+/// with.
 pub(crate) struct Live<T>(Arc<RwLock<T>>);
 
 impl<T> Clone for Live<T> {
@@ -42,17 +43,16 @@ impl<T> Clone for Live<T> {
 }
 
 impl<T: Clone> Live<T> {
-    /// Begins with this one.
     pub(crate) fn new(value: T) -> Self {
         Live(Arc::new(RwLock::new(value)))
     }
 
-    /// The present one.
+    /// Returns a clone of the current value.
     pub(crate) fn get(&self) -> T {
         self.0.read().clone()
     }
 
-    /// Another one from now on.
+    /// Replaces the value.
     pub(crate) fn set(&self, value: T) {
         *self.0.write() = value;
     }
@@ -62,7 +62,7 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Accepts clients; who they are is said by their tokens.
+/// Builds the TLS acceptor for clients. They authenticate with access tokens, not certificates.
 pub(crate) fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -73,8 +73,8 @@ pub(crate) fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// TLS between replicas: each end shows a certificate of the peers' authority, and the one that
-/// answers must be certified for the host that was dialled.
+/// TLS between replicas. Each side presents a certificate from the peers' CA. The accepting side's
+/// certificate must also match the host that was dialled.
 #[derive(Clone)]
 pub(crate) struct MutualTls {
     ends: Live<(TlsAcceptor, TlsConnector)>,
@@ -87,8 +87,8 @@ impl MutualTls {
         Ok(MutualTls { ends })
     }
 
-    /// Reads them anew; both ends of later connections use them. What cannot be read changes
-    /// nothing.
+    /// Reloads the certificates for later incoming and outgoing connections. If they cannot be
+    /// read, nothing changes.
     pub(crate) fn reload(&self, files: &PeerTls) -> io::Result<()> {
         self.ends.set(Self::ends(files)?);
         Ok(())
@@ -139,14 +139,15 @@ impl Transport for MutualTls {
     }
 }
 
-/// Accepts connections whose handshake is done; a slow one holds up no other.
+/// Yields connections that have completed their handshake. A slow handshake does not block the
+/// others.
 pub(crate) struct TlsListener {
     addr: SocketAddr,
     ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
 }
 
 impl TlsListener {
-    /// Accepts on `listener` until this is dropped, by the acceptor of the moment.
+    /// Accepts on `listener` until this is dropped. It calls `acceptor` for each connection.
     pub(crate) fn new(
         listener: TcpListener,
         acceptor: impl Fn() -> TlsAcceptor + Send + 'static,
@@ -163,7 +164,8 @@ impl TlsListener {
         failed: Failed,
     ) -> io::Result<Self> {
         let addr = listener.local_addr()?;
-        // Who waits to be taken from here still counts among the handshakes.
+        // A connection that is waiting to be received from this channel still counts as a
+        // handshake.
         let (tx, ready) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut handshakes = Strangers::new(HANDSHAKES);
@@ -192,10 +194,10 @@ impl TlsListener {
     }
 }
 
-/// What is told of a handshake that came to nothing.
+/// A callback that logs a failed handshake.
 type Failed = Arc<dyn Fn(SocketAddr, &io::Error) + Send + Sync>;
 
-/// Peers dial sixteen times a second: each address and reason is told of once a minute.
+/// Logs each address and reason once a minute, because peers retry sixteen times a second.
 fn failed_peers() -> Failed {
     let told: Mutex<HashMap<(IpAddr, String), Instant>> = Mutex::default();
     Arc::new(move |from, error| {

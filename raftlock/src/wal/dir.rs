@@ -12,26 +12,26 @@ use tokio_util::sync::CancellationToken;
 
 use super::spare::{Spare, zeros};
 
-/// A directory of the node.
+/// A node's data directory.
 pub trait Dir: Send + Sync {
     /// Names of the files, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
-    /// A whole file.
+    /// Reads a whole file.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
-    /// Opens a file for writing, creating it with `size` bytes of zeros; durable as a name when
-    /// this returns.
+    /// Opens a file for writing. A new file is filled with `size` zero bytes. Its directory entry
+    /// is durable on return.
     fn open(&self, name: &str, size: u64) -> io::Result<Box<dyn LogFile>>;
-    /// Replaces a file's content; all or nothing, durable when this returns.
+    /// Atomically and durably replaces a file's content.
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
-    /// Is this a simulated disk, whose users must not leave the simulation's thread?
+    /// Returns true for a simulated disk, which must only be used from the simulation's thread.
     fn simulated(&self) -> bool {
         false
     }
-    /// Removes a file, durably when this returns; no error where it does not exist.
+    /// Durably removes a file. A missing file is not an error.
     fn remove(&self, name: &str) -> io::Result<()>;
 }
 
-/// The JSON of a small file; nothing where there is none. What is wrong with it is said with its
+/// Reads a small JSON file, or returns `None` if it is missing. A parse error includes the file
 /// name.
 pub fn read_json<T: DeserializeOwned>(dir: &dyn Dir, name: &str) -> io::Result<Option<T>> {
     match dir.read(name) {
@@ -66,8 +66,8 @@ struct Lock {
 }
 
 impl Drop for Lock {
-    /// To close it is not enough: a child that another thread is starting has the file until its
-    /// exec.
+    /// Unlocks explicitly. Closing is not enough, because a child that another thread is spawning
+    /// shares the file until its exec.
     fn drop(&mut self) {
         let _ = self.file.unlock();
         self.freed.cancel();
@@ -75,8 +75,9 @@ impl Drop for Lock {
 }
 
 impl RealDir {
-    /// Opens (creating it, for its owner only) a directory and takes its lock, which is held until
-    /// it and its clones are dropped: two replicas on one directory would destroy it.
+    /// Opens a directory, creating it with owner-only permissions if needed. It stays locked until
+    /// this value and its clones are dropped, because two replicas on one directory would corrupt
+    /// it.
     pub fn open(path: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let file = File::create(path.join("LOCK"))?;
@@ -94,7 +95,7 @@ impl RealDir {
         })
     }
 
-    /// Cancelled when nobody has the directory any more, and it can be opened again.
+    /// A token that is cancelled once the directory is unlocked and can be opened again.
     pub(crate) fn freed(&self) -> CancellationToken {
         self.lock.freed.clone()
     }
@@ -133,7 +134,7 @@ impl Dir for RealDir {
             .create(true)
             .truncate(false)
             .open(&path)?;
-        // Shorter where a crash came before all zeros were written.
+        // The file is shorter if a crash interrupted the zero fill.
         let length = file.metadata()?.len();
         if length < size {
             zeros(&file, length..size, |_| Ok(()))?;
@@ -158,7 +159,8 @@ impl Dir for RealDir {
         match fs::remove_file(self.path.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Err(_) => Ok(()),
-            // Of two segments the later one must not go alone: the log would have a hole.
+            // Sync each removal. If only the later of two removals persisted, the log would have a
+            // gap.
             Ok(()) => self.sync_names(),
         }
     }

@@ -1,27 +1,27 @@
 //! The errors of the write-ahead log.
 
-/// What is to be done about a directory that is of no use any more.
+/// The advice shown for a data directory that can no longer be used.
 pub const RESTORE: &str = "replace this replica (`raftlock member replace --help`) or restore all replicas from a backup (`raftlock restore --help`)";
 
 /// Why the log cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
-    /// The system refused a file operation.
+    /// A file operation failed.
     #[error("cannot {what} {name}: {source}; the replica must stop")]
     Io {
         /// The operation.
         what: &'static str,
         /// The file.
         name: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Bytes that are not what was written.
+    /// The data on disk is corrupt.
     #[error("corrupt log: {name} at offset {offset}: {what}; {}", RESTORE)]
     Corrupt {
         /// The segment.
         name: String,
-        /// Where in it.
+        /// The byte offset in the segment.
         offset: u64,
         /// What is wrong there.
         what: &'static str,

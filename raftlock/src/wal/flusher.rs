@@ -17,12 +17,13 @@ use super::{LogSize, Record, Wal, WalError};
 use crate::host;
 use crate::meter::Times;
 
-/// Syncs that take longer on average are not waited for by the node's thread.
+/// If syncs take longer than this on average, they run on the background thread.
 const QUICK: Duration = Duration::from_micros(500);
-/// Nor are those of more bytes: many clients are at work then.
+/// Writes larger than this many bytes also run on the background thread, since they mean that many
+/// clients are active.
 const SMALL: usize = 1 << 10;
 
-/// Records to be made durable together and what to call afterwards.
+/// Records to write atomically, and a callback for the result.
 pub struct Job {
     /// The records, in order.
     pub records: Vec<Record>,
@@ -30,7 +31,7 @@ pub struct Job {
     pub done: Box<dyn FnOnce(Result<(), String>) + Send>,
 }
 
-/// Counts of the flusher.
+/// The flusher's statistics.
 #[derive(Debug, Default)]
 pub struct FlushStats {
     /// Syncs done.
@@ -39,7 +40,7 @@ pub struct FlushStats {
     pub records: AtomicU64,
     /// Nanoseconds spent writing and syncing.
     pub nanos: AtomicU64,
-    /// The same of each sync.
+    /// A histogram of the time for each write and sync.
     pub times: Times,
     /// Sequence of the last durable frame.
     pub sequence: AtomicU64,
@@ -50,7 +51,7 @@ pub struct FlushStats {
 }
 
 impl FlushStats {
-    /// Of a log that was opened.
+    /// Creates the statistics for a newly opened log.
     pub fn of(wal: &Wal) -> Arc<Self> {
         Arc::new(FlushStats {
             sequence: AtomicU64::new(wal.sequence()),
@@ -59,7 +60,7 @@ impl FlushStats {
         })
     }
 
-    /// Sequence of the last durable frame; only ever rises, also across restarts.
+    /// The sequence number of the last durable frame. It never decreases, even across restarts.
     pub(crate) fn sequence(&self) -> u64 {
         self.sequence.load(Ordering::Acquire)
     }
@@ -77,7 +78,8 @@ pub struct Flusher {
 }
 
 impl Flusher {
-    /// Starts the thread. `failed` is called once if the disk fails: the node must stop, loudly.
+    /// Starts the thread. `failed` is called once if the disk fails, and the node must then stop
+    /// with an error.
     ///
     /// The receiver resolves when the thread has ended and the log is closed.
     pub fn start(
@@ -115,7 +117,7 @@ impl Flusher {
         ))
     }
 
-    /// A flusher whose jobs are done elsewhere, in a simulation.
+    /// Creates a flusher that passes its jobs to `jobs`, for the simulation.
     #[cfg(test)]
     pub fn custom(
         jobs: impl Fn(Job) -> Result<(), Job> + Send + Sync + 'static,
@@ -134,7 +136,6 @@ impl Flusher {
         }
     }
 
-    /// Counts so far.
     pub(crate) fn stats(&self) -> Arc<FlushStats> {
         Arc::clone(&self.stats)
     }
@@ -143,10 +144,10 @@ impl Flusher {
 #[derive(Default)]
 struct Queue {
     jobs: Vec<Job>,
-    /// A thread was told to flush, and has not yet found the queue empty. So only one does at a
-    /// time.
+    /// A thread has been asked to flush and has not yet found the queue empty. This ensures that
+    /// only one thread flushes at a time.
     busy: bool,
-    /// Moving average of a flush.
+    /// The moving average of the flush time.
     usual: Duration,
 }
 
@@ -215,12 +216,13 @@ impl Writer {
             stats.set_sequence(wal.sequence());
         }
         let mut queue = self.queue.lock();
-        // One stall says little about the next syncs.
+        // Cap the sample, because one stall does not predict later syncs.
         queue.usual = (queue.usual * 15 + took.min(8 * QUICK)) / 16;
         (jobs, result)
     }
 
-    /// True if more waits, which the caller must have flushed.
+    /// Calls the jobs' callbacks. Returns true if more jobs are queued, which the caller must then
+    /// flush.
     fn call_back(&self, (jobs, result): Flushed) -> bool {
         if let Err(error) = &result
             && let Some(failed) = self.failed.lock().take()

@@ -4,18 +4,18 @@
 //! Frame: magic u32, body length u32, sequence u64, CRC-32 of (length, sequence, body) u32, body.
 //! Record in a body: group u32, kind u8, index u64, payload length u32, payload. All little endian.
 
-/// Bytes of a frame before its body.
+/// The size of a frame's header, in bytes.
 pub(crate) const HEAD: usize = 20;
 const MAGIC: u32 = 0x314C_4652;
 const RECORD_HEAD: usize = 17;
 
-/// What a record says about its group.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum RecordKind {
     /// A log entry at `index`.
     Entry = 1,
-    /// Entries at `index` and above are void.
+    /// Entries at `index` and above are discarded.
     Truncate = 2,
     /// Entries up to `index` are covered by a snapshot.
     Purge = 3,
@@ -44,11 +44,11 @@ impl RecordKind {
 pub struct Record {
     /// The group.
     pub group: u32,
-    /// What it says.
+    /// The record's type.
     pub kind: RecordKind,
     /// Log index, where the kind has one.
     pub index: u64,
-    /// The rest, encoded by the owner of the group.
+    /// The data, encoded by the group's Raft code.
     pub payload: Vec<u8>,
 }
 
@@ -79,9 +79,9 @@ fn checksum(length: u32, sequence: u64, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// What stands at an offset of a segment.
+/// What is found at an offset in a segment.
 pub(crate) enum Found<'a> {
-    /// A good frame.
+    /// A valid frame.
     Frame {
         /// Its sequence number.
         sequence: u64,
@@ -92,11 +92,11 @@ pub(crate) enum Found<'a> {
     },
     /// Zeros to the end: nothing was written here.
     Blank,
-    /// Bytes that are no good frame.
+    /// Bytes that are not a valid frame.
     Broken,
 }
 
-/// Looks at `bytes[offset..]`.
+/// Parses what is at `bytes[offset..]`.
 pub(crate) fn look(bytes: &[u8], offset: usize) -> Found<'_> {
     match parse(bytes, offset) {
         Some((sequence, body)) => Found::Frame {
@@ -121,7 +121,7 @@ fn parse(bytes: &[u8], offset: usize) -> Option<(u64, &[u8])> {
     (checksum(length, sequence, body) == u32_at(head, 16)?).then_some((sequence, body))
 }
 
-/// Is there a good frame of a higher sequence anywhere after `offset`?
+/// Returns true if there is a valid frame with a higher sequence number anywhere after `offset`.
 pub(crate) fn good_frame_after(bytes: &[u8], offset: usize, sequence: u64) -> bool {
     let magic = MAGIC.to_le_bytes();
     let tail = bytes.get(offset + 1..).unwrap_or_default();
@@ -131,7 +131,7 @@ pub(crate) fn good_frame_after(bytes: &[u8], offset: usize, sequence: u64) -> bo
         .any(|(at, _)| parse(bytes, offset + 1 + at).is_some_and(|(found, _)| found > sequence))
 }
 
-/// Splits a frame's body into records; `None` if it does not add up.
+/// Splits a frame's body into records. Returns `None` if the body is malformed.
 pub(crate) fn records(mut body: &[u8]) -> Option<Vec<Record>> {
     let mut out = Vec::new();
     while !body.is_empty() {

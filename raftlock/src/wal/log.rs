@@ -9,13 +9,13 @@ use super::scan::Scan;
 use super::segments::{GroupMeta, Segment, note, note_entries};
 use super::{Dir, LogFile, LogSize, Record, RecordKind, WalError, frame};
 
-/// Sizes of the log.
+/// Settings of the log.
 #[derive(Debug, Clone, Copy)]
 pub struct WalOptions {
-    /// Bytes of a segment, which are written as zeros before it is used.
+    /// The size of a segment in bytes. Each segment is filled with zeros before use.
     pub segment_bytes: u64,
-    /// False loses acknowledged grants at a power cut: for measuring what the sync costs, and for
-    /// the simulation's seeded bug.
+    /// Whether to sync writes. Without syncs, a power cut loses acknowledged grants. Turn it off
+    /// only to measure their cost, or for the simulation's seeded bug.
     pub sync: bool,
 }
 
@@ -54,8 +54,8 @@ fn segment_number(name: &str) -> Option<u64> {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, cutting a torn tail. Returns it with every record in order of
-    /// writing.
+    /// Opens the log in `dir` and discards a torn final write. Also returns all records in the
+    /// order written.
     pub fn open(dir: Arc<dyn Dir>, options: WalOptions) -> Result<(Self, Vec<Record>), WalError> {
         let names = dir
             .list()
@@ -75,13 +75,13 @@ impl Wal {
             scan.forget_void();
         }
         let mut wal = Wal::begin(dir, options, &mut scan)?;
-        // Before there must be room for anything: the disk may be full, and much of it covered.
+        // Delete covered segments before allocating space, because they may be filling the disk.
         wal.drop_covered()?;
         wal.make_room(scan.before)?;
         Ok((wal, scan.records))
     }
 
-    /// The log as it was found, after a torn tail is cut.
+    /// Builds the log from the scan, and erases a torn final write.
     fn begin(dir: Arc<dyn Dir>, options: WalOptions, scan: &mut Scan) -> Result<Self, WalError> {
         if scan.segments.is_empty() {
             scan.segments.push(Segment {
@@ -94,7 +94,7 @@ impl Wal {
             .open(&name, 0)
             .map_err(|error| WalError::io("open", &name, error))?;
         if let Some(torn) = scan.torn {
-            // Blank the torn bytes, or a later scan could take them for corruption.
+            // Zero the torn bytes, or a later scan could mistake them for corruption.
             let zeros = vec![0; torn];
             file.write_at(scan.offset, &zeros)
                 .map_err(|error| WalError::io("cut", &name, error))?;
@@ -105,8 +105,8 @@ impl Wal {
                 "cut a torn tail off the log"
             );
         }
-        // The last frame may be of a process that was killed before its sync; what was read counts
-        // as durable from now on.
+        // The process that wrote the last frame may have been killed before its sync. Everything
+        // that was read counts as durable from now on, so sync it.
         file.sync()
             .map_err(|error| WalError::io("sync", &name, error))?;
         Ok(Wal {
@@ -123,8 +123,8 @@ impl Wal {
         })
     }
 
-    /// Opens the present segment with all its room. Where the disk has none for one that is still
-    /// empty, the one before it is gone on with.
+    /// Opens the current segment at its full size. If the segment is empty and the disk is full,
+    /// writing continues in the previous segment.
     fn make_room(&mut self, before: u64) -> Result<(), WalError> {
         let open = |number, size| {
             let name = segment_name(number);
@@ -153,7 +153,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The log's size, as it changes.
+    /// A shared handle that tracks the log's size.
     pub fn size(&self) -> LogSize {
         self.size.clone()
     }
@@ -163,9 +163,9 @@ impl Wal {
         self.sequence
     }
 
-    /// Appends records as one frame and makes them durable. After an error nothing more is
-    /// accepted: what the disk holds is unknown, and a second sync could report success for
-    /// lost pages.
+    /// Appends records as one frame and makes them durable. After an error, all further appends
+    /// fail. The disk's contents are then unknown, and a second sync could report success for lost
+    /// pages.
     pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
         if self.poisoned {
             return Err(WalError::Poisoned);
@@ -187,7 +187,7 @@ impl Wal {
         if self.offset > 0 && self.offset + buffer.len() as u64 > self.options.segment_bytes {
             self.roll()?;
         }
-        // Not only after a roll: it may have been cut short by a crash.
+        // Check on every append, because a crash may have interrupted the start of this segment.
         if self.offset == 0 && self.segments.len() > 1 {
             self.repeat()?;
             frame::encode(&mut buffer, self.sequence, records);
@@ -232,7 +232,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Begins a segment with each group's vote and positions, so that older ones can go.
+    /// Writes each group's vote and positions at the start of a segment, so that older segments can
+    /// be deleted.
     fn repeat(&mut self) -> Result<(), WalError> {
         let kept: Vec<Record> = self
             .groups
@@ -248,8 +249,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes the oldest segments while snapshots, or entries written again, cover all their
-    /// entries.
+    /// Deletes the oldest segments as long as all their entries are covered by snapshots or have
+    /// been rewritten.
     fn drop_covered(&mut self) -> Result<(), WalError> {
         while self.segments.len() > 1 && self.keepers(&self.segments[0]).next().is_none() {
             let name = segment_name(self.segments.remove(0).number);

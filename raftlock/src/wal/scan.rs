@@ -6,7 +6,7 @@ use super::frame::{self, Found};
 use super::segments::{GroupMeta, Segment, note, note_entries};
 use super::{Record, RecordKind, WalError};
 
-/// Reading all segments at the start.
+/// The state of the startup scan over all segments.
 #[derive(Default)]
 pub(super) struct Scan {
     pub(super) segments: Vec<Segment>,
@@ -14,13 +14,13 @@ pub(super) struct Scan {
     pub(super) groups: BTreeMap<u32, GroupMeta>,
     pub(super) sequence: u64,
     pub(super) offset: u64,
-    /// Where the segment before the last one ends.
+    /// The end offset of the second-to-last segment.
     pub(super) before: u64,
     pub(super) torn: Option<usize>,
 }
 
 impl Scan {
-    /// Takes one more.
+    /// Reads the next segment.
     pub(super) fn segment(
         &mut self,
         number: u64,
@@ -76,7 +76,7 @@ impl Scan {
         Ok(())
     }
 
-    /// Gives back the memory of entries that are void or covered by what came later.
+    /// Frees the entries that later records have truncated or purged.
     pub(super) fn forget_void(&mut self) {
         let mut void: BTreeMap<u32, u64> = BTreeMap::new();
         let mut kept: Vec<Record> = Vec::with_capacity(self.records.len());

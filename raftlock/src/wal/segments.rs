@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{Record, RecordKind};
 
-/// What is known of one group across segments.
+/// A group's latest vote, commit and purge records, across all segments.
 #[derive(Debug, Default, Clone)]
 pub(super) struct GroupMeta {
     pub(super) vote: Option<Record>,
@@ -17,14 +17,14 @@ pub(super) struct GroupMeta {
     pub(super) purge: Option<Record>,
 }
 
-/// A sealed or current segment and the highest entry of each group in it that is not void.
+/// A segment, with each group's highest entry in it that has not been truncated.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) number: u64,
     pub(super) highest: BTreeMap<u32, u64>,
 }
 
-/// Notes a record that says something of its whole group.
+/// Updates a group's metadata from a vote, commit or purge record.
 pub(super) fn note(groups: &mut BTreeMap<u32, GroupMeta>, record: &Record) {
     let meta = groups.entry(record.group).or_default();
     match record.kind {
@@ -35,7 +35,7 @@ pub(super) fn note(groups: &mut BTreeMap<u32, GroupMeta>, record: &Record) {
     }
 }
 
-/// Notes what is in the last segment now, and what is void in all.
+/// Records new entries in the last segment, and applies truncations to all segments.
 pub(super) fn note_entries(segments: &mut [Segment], records: &[Record]) {
     for record in records {
         let group = record.group;

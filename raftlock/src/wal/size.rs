@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Segments beyond what the groups need, before those that keep the oldest must let them go.
+/// How many segments the log may have beyond what the groups need. Above that, groups must release
+/// the oldest ones.
 pub(crate) const SPARE_SEGMENTS: u64 = 4;
 
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ struct Shape {
     keeping: BTreeMap<u32, u64>,
     /// Bytes that each group needs.
     needed: BTreeMap<u32, u64>,
-    /// Segments below this one shall go, as far as they can.
+    /// Segments numbered below this should be deleted if possible.
     unwanted: u64,
 }
 
@@ -34,7 +35,7 @@ impl Shape {
     }
 }
 
-/// The log's size as its writer tells it and its readers ask. Clones share it.
+/// The log's size, updated by its writer and read by the groups. Clones share the same state.
 #[derive(Debug, Default, Clone)]
 pub struct LogSize {
     shape: Arc<Mutex<Shape>>,
@@ -58,13 +59,14 @@ impl LogSize {
         (shape.segment_bytes, shape.keeping) = (segment_bytes, keeping);
     }
 
-    /// A group says how many bytes of the log it needs.
+    /// Records how many bytes of the log a group needs.
     pub fn need(&self, group: u32, bytes: u64) {
         self.shape().needed.insert(group, bytes);
     }
 
-    /// Does this group keep a segment that is one too many? All that do are told at once: if each
-    /// waited until its own was the oldest, the log would shrink by one group at a time.
+    /// Returns true if this group keeps an excess segment from being deleted. It is true for all
+    /// such groups at once. If each waited until its segment was the oldest, the log would shrink
+    /// by one group at a time.
     pub(crate) fn must_let_go(&self, group: u32) -> bool {
         let shape = self.shape();
         let end = shape.first + shape.segments;
@@ -73,7 +75,7 @@ impl LogSize {
         oldest.is_some_and(|oldest| *oldest < stays)
     }
 
-    /// All segments before the present one shall go.
+    /// Requests the deletion of all segments before the current one.
     pub fn trim(&self) {
         let mut shape = self.shape();
         shape.unwanted = shape.first + shape.segments.saturating_sub(1);
@@ -84,20 +86,20 @@ impl LogSize {
         self.shape().segments
     }
 
-    /// Bytes of the disk that they take.
+    /// The disk space that the segments use, in bytes.
     pub fn bytes(&self) -> u64 {
         let shape = self.shape();
         shape.segments * shape.segment_bytes
     }
 
-    /// Segments beyond what is allowed for now.
+    /// The number of segments above the current allowance.
     #[cfg(test)]
     pub(crate) fn excess(&self) -> u64 {
         let shape = self.shape();
         shape.segments.saturating_sub(shape.allowed())
     }
 
-    /// Entries that were written again.
+    /// The number of entries that were rewritten to free old segments.
     pub(crate) fn rewritten(&self) -> u64 {
         self.rewritten.load(Ordering::Relaxed)
     }

@@ -19,20 +19,19 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 const PIECE: usize = 256 << 10;
-/// Between two pieces, for the log's own syncs.
+/// The pause between two pieces, which leaves time for the log's own syncs.
 const PAUSE: Duration = Duration::from_millis(4);
-/// Room that is left on the disk: what the replica has to write meanwhile must not fail for what it
-/// may want later.
+/// The free disk space to leave. Preparing a future segment must not make current writes fail.
 const LEFT: u64 = 4 << 20;
 
-/// A file in the making, or made.
+/// The next segment file, which is ready or being prepared.
 #[derive(Debug)]
 pub(crate) struct Spare {
     path: PathBuf,
     making: Mutex<Option<Making>>,
-    /// Bytes of the disk that it does not take.
+    /// How many bytes of disk space to leave free.
     left: u64,
-    /// Nobody wants it any more.
+    /// Set to cancel the preparation.
     over: Arc<AtomicBool>,
 }
 
@@ -43,7 +42,8 @@ struct Making {
 }
 
 impl Spare {
-    /// None yet. What an earlier process left is of no use: it may be half made.
+    /// Starts without a spare file. One left by an earlier process is deleted, because it may be
+    /// incomplete.
     pub(crate) fn new(path: PathBuf) -> io::Result<Self> {
         remove(&path)?;
         Ok(Spare {
@@ -54,7 +54,7 @@ impl Spare {
         })
     }
 
-    /// Begins to make a file of `size` zeros, unless there is one.
+    /// Starts preparing a file of `size` zero bytes, unless there already is one.
     pub(crate) fn prepare(&self, size: u64) {
         let mut making = self.making();
         if making.is_some() {
@@ -63,7 +63,7 @@ impl Spare {
         let (path, left, over) = (self.path.clone(), self.left, Arc::clone(&self.over));
         let make = move || {
             let slowly = |file: &File| {
-                // Not all at the end, where a sync of the log would wait behind it.
+                // Sync each piece. One large sync at the end would delay the log's syncs.
                 file.sync_data()?;
                 if free(file)? < left {
                     return Err(io::Error::from(io::ErrorKind::StorageFull));
@@ -76,7 +76,7 @@ impl Spare {
             };
             let made = File::create(&path).and_then(|file| zeros(&file, 0..size, slowly));
             if let Err(error) = &made {
-                // The disk may be full: the room is wanted elsewhere.
+                // The disk may be full, so free the space.
                 let _ = remove(&path);
                 if error.kind() != io::ErrorKind::Interrupted {
                     tracing::warn!(%error, "cannot make room for the log ahead; this node stops when it has no more");
@@ -85,14 +85,15 @@ impl Spare {
             made
         };
         let thread = std::thread::Builder::new().name("raftlock-spare".to_owned());
-        // Without a thread the next segment is made when it is wanted.
+        // If the thread cannot start, the next segment is created on demand.
         *making = thread
             .spawn(make)
             .ok()
             .map(|thread| Making { size, thread });
     }
 
-    /// Moves the file to `target`, waiting until it is made; false if there is none.
+    /// Waits until the file is ready, and renames it to `target`. Returns false if there is no
+    /// usable file.
     pub(crate) fn take(&self, target: &Path, size: u64) -> io::Result<bool> {
         let Some(made) = self.making().take() else {
             return Ok(false);
@@ -119,8 +120,8 @@ impl Drop for Spare {
     }
 }
 
-/// Writes zeros to these offsets and makes them durable; `between` is called after each piece, and
-/// ends it by an error.
+/// Durably writes zeros to these offsets. `between` is called after each piece, and can abort by
+/// returning an error.
 pub(crate) fn zeros(
     file: &File,
     offsets: Range<u64>,
@@ -137,7 +138,7 @@ pub(crate) fn zeros(
     file.sync_all()
 }
 
-/// Bytes that may still be written to the file's disk.
+/// The free space on the file's disk, in bytes.
 fn free(file: &File) -> io::Result<u64> {
     // SAFETY: all zeros are a valid statvfs.
     let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };

@@ -171,7 +171,7 @@ fn flip(path: &Path, offset: u64) {
     file.write_all_at(&[byte[0] ^ 0xFF], offset).unwrap();
 }
 
-/// A disk whose syncs fail once it is told to.
+/// A disk whose syncs fail while the flag is set.
 struct Failing(RealDir, Arc<std::sync::atomic::AtomicBool>);
 
 struct FailingFile(Box<dyn LogFile>, Arc<std::sync::atomic::AtomicBool>);
@@ -248,7 +248,7 @@ fn after_a_failed_sync_nothing_is_acknowledged_and_the_node_is_told_once() {
     assert_eq!(flusher.stats().sequence(), 1);
     failing.store(true, std::sync::atomic::Ordering::Relaxed);
     assert!(write(2).unwrap_err().contains("sync"));
-    // The disk is well again, but what it holds is unknown.
+    // The disk works again, but its contents are unknown.
     failing.store(false, std::sync::atomic::Ordering::Relaxed);
     assert!(write(3).unwrap_err().contains("failed earlier"));
     assert_eq!(

@@ -29,7 +29,7 @@ fn of(group: u32, kind: RecordKind, index: u64) -> Record {
     }
 }
 
-/// One group is busy and covered by snapshots; group 1 wrote two entries, once.
+/// Writes and purges entries of group 0. Group 1 stays idle after its two earlier entries.
 fn one_idle(wal: &mut Wal, indexes: std::ops::RangeInclusive<u64>) {
     for index in indexes {
         wal.append(&[
@@ -105,7 +105,7 @@ fn what_is_covered_goes_before_there_must_be_room() {
     let before = wal.size().segments();
     assert!(before > 3);
     drop(wal);
-    // The process ended before it could remove them.
+    // Simulate a process that exited before it could delete the segments.
     let keep = dir.path().join("kept");
     std::fs::create_dir(&keep).unwrap();
     for entry in std::fs::read_dir(dir.path()).unwrap() {

@@ -16,15 +16,15 @@ use crate::cli::family;
 /// How a cluster is started.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// Replicas.
+    /// The number of replicas.
     pub replicas: u64,
-    /// Groups.
+    /// The number of Raft groups.
     pub groups: u32,
-    /// Further arguments of each replica.
+    /// Extra arguments for each replica.
     pub args: Vec<String>,
 }
 
-/// A cluster on this machine. Its processes end with it.
+/// A cluster on this machine. Dropping it kills its processes.
 pub struct Cluster {
     children: Vec<Child>,
     commands: Vec<Vec<std::ffi::OsString>>,
@@ -34,7 +34,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts replicas of this very program, their data under `dir`.
+    /// Starts the replicas from this binary, with their data under `dir`.
     pub async fn start(setup: &Setup, dir: &Path) -> anyhow::Result<Self> {
         let ids = 1..=setup.replicas;
         let mut listen = free_addrs(2 * setup.replicas)?;
@@ -69,7 +69,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills all.
+    /// Kills all replicas.
     pub fn stop(&mut self) -> anyhow::Result<()> {
         (0..self.children.len()).try_for_each(|index| self.kill(index))
     }
@@ -80,7 +80,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node is ready; the base URLs of the groups' leaders.
+    /// Waits until every node is ready, and returns the base URL of each group's leader.
     pub async fn leaders(&self) -> anyhow::Result<Vec<String>> {
         let until = Instant::now() + Duration::from_secs(20);
         let http = Security::default().http(Some(Duration::from_secs(1)))?;
@@ -116,14 +116,14 @@ impl Cluster {
         bail!("the replicas elected no leaders within 20 s")
     }
 
-    /// CPU time of all replicas so far and their largest resident size, from /proc.
+    /// The total CPU time of all replicas and their largest resident size, from /proc.
     pub fn usage(&self) -> (Duration, u64) {
         let each = self.usage_each();
         let cpu = each.iter().map(|(cpu, _)| *cpu).sum();
         (cpu, each.iter().map(|(_, rss)| *rss).max().unwrap_or(0))
     }
 
-    /// The same of each replica.
+    /// The CPU time and resident size of each replica.
     pub fn usage_each(&self) -> Vec<(Duration, u64)> {
         let one = |child: &Child| {
             let stat = Process::new(child.id().cast_signed()).and_then(|process| process.stat());
@@ -155,14 +155,14 @@ fn spawn(args: &[std::ffi::OsString]) -> anyhow::Result<Child> {
         .env("RUST_LOG", "error")
         .stdout(Stdio::null());
     let parent = std::process::id();
-    // SAFETY: what runs between fork and exec makes two system calls and touches no memory that a
-    // thread could hold.
+    // SAFETY: between fork and exec, this makes two system calls and touches no memory that another
+    // thread could have locked.
     unsafe { command.pre_exec(move || family::die_with(parent)) };
     command.spawn().context("cannot start a replica")
 }
 
-/// Loopback addresses that were free a moment ago. All are held at once, or the system might give
-/// one twice.
+/// Finds free loopback addresses. All are bound at once, so that the system cannot return one
+/// twice.
 fn free_addrs(count: u64) -> std::io::Result<Vec<String>> {
     let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
     let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;

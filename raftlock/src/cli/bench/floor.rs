@@ -18,14 +18,14 @@ use serde_json::{Value, json};
 use super::load::{WARM, histogram, round};
 
 const ROUNDS: u64 = 3_000;
-/// Bytes of a log's frame with one release and one acquire.
+/// The size in bytes of a log frame with one release and one acquire.
 const FRAME: usize = 320;
-/// Bytes of a request; of an answer.
+/// The sizes in bytes of a request and a response.
 const REQUEST: usize = 128;
 const ANSWER: usize = 64;
 const FILE: u64 = 16 << 20;
 
-/// A file of our log, with room made ahead.
+/// A preallocated log file, like raftlock's own.
 struct Log {
     file: Box<dyn LogFile>,
     at: u64,
@@ -53,14 +53,14 @@ fn pair() -> io::Result<(TcpStream, TcpStream)> {
     Ok((one, other))
 }
 
-/// Ends when the leader hangs up.
+/// Runs a follower until the leader disconnects.
 fn follow(mut from: TcpStream, mut acks: TcpStream, mut log: Log) -> io::Result<()> {
     let mut frame = [0; FRAME];
     let mut round: u64 = 0;
     while from.read_exact(&mut frame).is_ok() {
         log.append()?;
         round += 1;
-        // The leader does not wait for the slower one at the end.
+        // At the end, the leader may disconnect before the slower follower has acknowledged.
         if acks.write_all(&round.to_le_bytes()).is_err() {
             break;
         }
@@ -68,7 +68,7 @@ fn follow(mut from: TcpStream, mut acks: TcpStream, mut log: Log) -> io::Result<
     Ok(())
 }
 
-/// Ends when the client hangs up.
+/// Runs the leader until the client disconnects.
 fn lead(
     mut client: TcpStream,
     mut followers: [TcpStream; 2],
@@ -83,7 +83,7 @@ fn lead(
             follower.write_all(&[7; FRAME])?;
         }
         log.append()?;
-        // The first follower to come so far makes it a majority.
+        // The first follower to acknowledge this round completes the majority.
         while u64::from_le_bytes(ack) < round {
             acks.read_exact(&mut ack)?;
         }
@@ -93,7 +93,8 @@ fn lead(
 }
 
 fn timed(mut step: impl FnMut() -> io::Result<()>) -> io::Result<(Histogram<u64>, Duration)> {
-    // As the loads are: at first the logs fill their next segments beside it, which slows syncs.
+    // Warm up as the other benchmarks do. At first the logs preallocate their next segments, which
+    // slows down syncs.
     let warm = Instant::now() + WARM;
     while Instant::now() < warm {
         step()?;
@@ -108,7 +109,7 @@ fn timed(mut step: impl FnMut() -> io::Result<()>) -> io::Result<(Histogram<u64>
     Ok((times, begun.elapsed()))
 }
 
-/// Measures under `dir`: one sync, one message and its answer, and the whole chain.
+/// Measures one disk sync under `dir`, one round trip, and the whole handoff.
 pub fn floor(dir: &Path) -> anyhow::Result<Value> {
     let mut log = Log::create(dir, "floor-0")?;
     let (syncs, _) = timed(|| log.append())?;

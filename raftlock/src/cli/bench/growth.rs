@@ -10,26 +10,26 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::load::round;
 
-/// A run is shown as so many equal parts, the largest of each.
+/// A run is summarised as this many equal parts, with the maximum of each.
 const PARTS: usize = 20;
 
-/// Of the replica that has most.
+/// One sample of the cluster's size, taken from the largest replica.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
-    /// Segments of its log.
+    /// The number of log segments.
     pub segments: u64,
-    /// Bytes of its log.
+    /// The size of the log in bytes.
     pub log: u64,
-    /// Since the watch began.
+    /// The time since sampling began.
     pub at: Duration,
     /// Resident memory, bytes.
     pub resident: u64,
-    /// The terms of all groups together: each election adds at least one.
+    /// The sum of all groups' terms. Each election adds at least one.
     pub terms: u64,
 }
 
-/// Notes the sizes twice a second for as long as it is polled: seldom enough to take nothing from
-/// the load.
+/// Samples the sizes twice per second for as long as it is polled. That is too seldom to affect the
+/// load.
 pub async fn watch(cluster: &Cluster, sizes: &mut Vec<Size>) -> anyhow::Result<Infallible> {
     let (asks, began) = (asks(cluster)?, Instant::now());
     loop {
@@ -41,13 +41,12 @@ pub async fn watch(cluster: &Cluster, sizes: &mut Vec<Size>) -> anyhow::Result<I
     }
 }
 
-/// The sizes now.
+/// Takes one sample.
 pub async fn look(cluster: &Cluster) -> anyhow::Result<Size> {
     look_by(&asks(cluster)?, cluster).await
 }
 
-/// Requests for the nodes' states. To make them takes as long as many operations: certificates are
-/// read.
+/// Builds the status requests for all nodes. This is slow, because it reads certificates.
 fn asks(cluster: &Cluster) -> anyhow::Result<Vec<RequestBuilder>> {
     let http = Security::default().http(Some(Duration::from_secs(5)))?;
     let ask = |url: &String| http.get(format!("{url}/v1/status"));
@@ -78,8 +77,8 @@ async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<S
     })
 }
 
-/// MiB an hour by least squares, over the second half of a run: the first is for the log to reach
-/// its size.
+/// The least-squares growth in MiB per hour over the second half of a run. The first half lets the
+/// log reach its steady size.
 fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
     let half = &sizes[sizes.len() / 2..];
     let hours = |size: &Size| size.at.as_secs_f64() / 3600.0;
@@ -92,7 +91,8 @@ fn slope(sizes: &[Size], bytes: fn(&Size) -> u64) -> Option<f64> {
     (spread > 0.0).then(|| round(rise / spread / f64::from(1 << 20)))
 }
 
-/// The largest of each part of the run, the slopes, and the terms begun: none without an election.
+/// Summarises the samples: the maximum of each part, the growth rates, and the number of new terms,
+/// which is 0 without an election.
 pub fn figures(sizes: &[Size]) -> Value {
     let parts = sizes.chunks(sizes.len().div_ceil(PARTS).max(1));
     let most = |of: fn(&Size) -> u64| -> Vec<u64> {

@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use super::stream::name_in;
 
 const KILLS: usize = 20;
-/// Clients that take and give back locks all the while, in each group.
+/// The number of clients per group that acquire and release locks continuously.
 const CLIENTS: usize = 8;
 const TTL: Duration = Duration::from_secs(10);
 
@@ -25,9 +25,9 @@ struct Seen {
     errors: AtomicU64,
 }
 
-/// Kills the leader of each group in turn, twenty kills in all, and starts it again. Measured: from
-/// the kill to the first grant of a request made after it in each group that the killed replica
-/// led. A lock held throughout must keep its token; tokens of the others must rise.
+/// Kills and restarts the leader of each group in turn, twenty times in all. It measures the time
+/// from a kill until every group that the replica led has granted a new request. A lock that is
+/// held throughout must keep its token, and the other locks' tokens must increase.
 pub async fn leader_kill(cluster: &mut Cluster) -> anyhow::Result<Value> {
     let groups = cluster.leaders().await?.len() as u32;
     let map = BucketMap::even(groups);
@@ -86,7 +86,7 @@ pub async fn leader_kill(cluster: &mut Cluster) -> anyhow::Result<Value> {
     }))
 }
 
-/// Kills a replica; ms until there were new grants in all groups that it led.
+/// Kills a replica, and returns the milliseconds until all groups that it led grant locks again.
 async fn again_after(
     cluster: &mut Cluster,
     victim: usize,
@@ -111,7 +111,7 @@ async fn again_after(
     Ok(begun.elapsed().as_millis() as u64)
 }
 
-/// A new session and a grant, tried until they succeed.
+/// Retries until it has opened a session and acquired the lock.
 async fn first_grant(urls: Vec<String>, lock: String) -> anyhow::Result<()> {
     let api = Api::new(&urls, Duration::from_millis(200))?;
     let begun = Instant::now();
@@ -128,7 +128,7 @@ async fn first_grant(urls: Vec<String>, lock: String) -> anyhow::Result<()> {
     bail!("no grant within 30 s of the kill")
 }
 
-/// The session is alive and its grant is still the current one.
+/// Checks that the session is alive and its grant is still current.
 async fn check_kept(api: &Api, lock: &str, session: &str, token: u64) -> anyhow::Result<()> {
     let begun = Instant::now();
     loop {
@@ -148,7 +148,7 @@ async fn check_kept(api: &Api, lock: &str, session: &str, token: u64) -> anyhow:
     }
 }
 
-/// Takes and gives back one lock for ever; its tokens must rise.
+/// Acquires and releases one lock until stopped, and checks that its tokens increase.
 async fn cycles(api: Api, lock: String, seen: Arc<Seen>) -> anyhow::Result<()> {
     let mut last = 0;
     let mut session: Option<(String, Instant)> = None;
@@ -179,7 +179,7 @@ async fn cycles(api: Api, lock: String, seen: Arc<Seen>) -> anyhow::Result<()> {
         let grant = match api.acquire(&lock, &id, &options).await {
             Outcome::Ok(grant) => grant,
             _ => {
-                // What it may hold ends with its session.
+                // Closing the session frees any lock that the failed acquire may have been granted.
                 let _ = api.close(&id).await;
                 session = None;
                 pause(&seen).await;

@@ -8,39 +8,40 @@ use tokio::sync::mpsc;
 
 use super::stream::{Caller, Work};
 
-/// Not measured, at the beginning.
+/// The warm-up time, which is not measured.
 pub const WARM: Duration = Duration::from_secs(2);
-/// How often each client keeps its session alive, beside what is measured.
+/// How often each client sends a keepalive. These are not measured.
 const KEEP: Duration = Duration::from_secs(15);
 
-/// How long and how fast.
+/// The kind, length and rate of a load.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// What is done.
+    /// The operations that the clients perform.
     pub work: Work,
-    /// Measured.
+    /// The measured time.
     pub seconds: Duration,
-    /// Measured until so many were answered instead, each client doing its part.
+    /// If set, the load ends after this many responses instead, divided evenly among the clients.
     pub operations: Option<u64>,
-    /// Cycles a second of all clients together; as fast as answers come without.
+    /// The total cycles per second of all clients. By default they go as fast as the responses
+    /// allow.
     pub rate: Option<f64>,
 }
 
-/// What came out.
+/// The measurements of a load.
 pub struct Outcome {
-    /// Requests answered ok.
+    /// The number of successful requests.
     pub operations: u64,
-    /// Acquire + release cycles.
+    /// The number of acquire-release cycles.
     pub cycles: u64,
-    /// Requests that failed.
+    /// The number of failed requests.
     pub failures: u64,
-    /// The first failure's words.
+    /// The error of the first failure.
     pub why: Option<String>,
-    /// Time measured.
+    /// The measured time.
     pub elapsed: Duration,
-    /// Acquires, microseconds.
+    /// The latencies of acquires, in microseconds.
     pub acquire: Histogram<u64>,
-    /// All operations, microseconds.
+    /// The latencies of all operations, in microseconds.
     pub all: Histogram<u64>,
 }
 
@@ -66,25 +67,25 @@ impl Outcome {
         let _ = self.all.add(&part.all);
     }
 
-    /// Acquire + release cycles a second.
+    /// Acquire-release cycles per second.
     pub fn cycles_per_s(&self) -> f64 {
         self.cycles as f64 / self.elapsed.as_secs_f64()
     }
 
-    /// A quantile of the acquires, ms.
+    /// A quantile of the acquire latency, in milliseconds.
     pub fn acquire_ms(&self, quantile: f64) -> f64 {
         self.acquire.value_at_quantile(quantile) as f64 / 1000.0
     }
 }
 
-/// Microseconds, three digits, as long as need be.
+/// Creates an auto-resizing histogram for microseconds, with three significant digits.
 pub fn histogram() -> Histogram<u64> {
     let mut histogram = Histogram::new(3).expect("three digits are allowed");
     histogram.auto(true);
     histogram
 }
 
-/// Runs each client in a closed loop by the plan.
+/// Runs each client in a closed loop, as the plan says.
 pub async fn drive(clients: Vec<Caller>, plan: Plan) -> Outcome {
     let count = clients.len();
     let part = plan.operations.map(|all| all.div_ceil(count as u64));
@@ -118,7 +119,7 @@ pub async fn drive(clients: Vec<Caller>, plan: Plan) -> Outcome {
 
 struct Meter {
     begin: Instant,
-    /// Operations of this client, where they are counted and not the time.
+    /// This client's number of operations, if the load is limited by count rather than by time.
     part: Option<u64>,
     outcome: Box<Outcome>,
 }
@@ -131,7 +132,7 @@ impl Meter {
         }
     }
 
-    /// Counts an operation that was due at `due`; false if it failed.
+    /// Records an operation that was due at `due`. Returns false if it failed.
     fn count(&mut self, acquire: bool, due: Instant, done: anyhow::Result<()>) -> bool {
         let ok = done.is_ok();
         if due < self.begin {
@@ -167,11 +168,12 @@ async fn one_client(
     while !meter.is_over(end) {
         if kept.elapsed() > KEEP {
             kept = Instant::now();
-            // One that fails shows in the requests that follow.
+            // A failed keepalive shows up as failures of the following requests.
             let _ = client.keepalive().await;
         }
         match gap {
-            // Stamped when it was due, so that a slow answer does not hide the requests behind it.
+            // Measure from the due time, so that a slow response does not hide the delay of later
+            // requests.
             Some(gap) => {
                 tokio::time::sleep_until(due.into()).await;
                 let taken = client.acquire().await;
@@ -195,7 +197,8 @@ async fn one_client(
         let ok = meter.count(false, sent, released);
         meter.outcome.cycles += u64::from(ok && sent >= meter.begin);
         turn += 1;
-        // Of ten cycles two are followed by a keepalive and three by a read: 20:20:4:6.
+        // Of every ten cycles, two are followed by a keepalive and three by a read, for a mix of
+        // 20:20:4:6.
         let sent = Instant::now();
         if plan.work == Work::Mix && turn % 10 < 2 {
             let kept = client.keepalive().await;
@@ -208,7 +211,7 @@ async fn one_client(
     meter.outcome
 }
 
-/// To a hundredth, for people.
+/// Rounds to two decimals for display.
 pub(super) fn round(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }

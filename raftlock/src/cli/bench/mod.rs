@@ -22,7 +22,7 @@ use self::compare::{Comparison, Peer};
 use self::load::{Outcome, Plan, drive, round};
 use self::stream::Work;
 
-/// `--connections each`.
+/// The value that stands for `--connections each`.
 const EACH: usize = usize::MAX;
 
 /// Start a cluster on this machine and measure its performance
@@ -80,8 +80,8 @@ pub struct BenchArgs {
 }
 
 impl BenchArgs {
-    /// For the load. Of clients that wait for one lock only one acts at a time, as the floor's
-    /// does: a second thread would only be woken for nothing.
+    /// Builds the runtime for the load. On a contended lock only one client acts at a time, as in
+    /// the `floor` scenario, so a second thread would only add wake-ups.
     pub fn runtime(&self) -> std::io::Result<Runtime> {
         match self.work {
             Work::Contended => Builder::new_current_thread().enable_all().build(),
@@ -110,7 +110,8 @@ fn connections(text: &str) -> Result<usize, String> {
     }
 }
 
-/// Runs it and prints the figures. Its replicas and their data go when it ends, whatever ends it.
+/// Runs the benchmark and prints its figures. The replicas and their data are removed however it
+/// ends.
 pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
     let mut ended = signal(SignalKind::terminate()).context("signals")?;
     tokio::select! {

@@ -33,11 +33,11 @@ pub enum Scenario {
 
 const SESSIONS: usize = 20_000;
 const LOCKS: usize = 50;
-/// Requests on the way for one stream.
+/// The most requests in flight on one stream.
 const WINDOW: usize = 2_000;
 
 impl Scenario {
-    /// Arguments that its replicas need.
+    /// Extra arguments that the scenario's replicas need.
     pub fn arguments(self) -> Vec<String> {
         match self {
             Scenario::Waiters => vec!["--max-waiters=2000".to_owned()],
@@ -45,7 +45,7 @@ impl Scenario {
         }
     }
 
-    /// Runs it.
+    /// Runs the scenario and returns its figures.
     pub async fn run(self, cluster: &mut Cluster, dir: &Path) -> anyhow::Result<Value> {
         match self {
             Scenario::Million => million(cluster).await,
@@ -147,15 +147,15 @@ async fn keep_all(
     Ok(())
 }
 
-/// 4,000 keepalives a second for ten seconds, evenly: CPU of all replicas beyond idle, as a share
-/// of one core; p99, ms.
+/// Sends 4,000 evenly spaced keepalives per second. Returns each replica's CPU use above idle as a
+/// fraction of one core, and the p99 latency in milliseconds.
 async fn keepalive_cost(
     cluster: &Cluster,
     streams: &[Stream],
     sessions: &[(usize, String)],
 ) -> anyhow::Result<(Vec<f64>, f64)> {
     keep_all(streams, sessions, usize::MAX).await?;
-    // What filling left to do, such as snapshots, is done first.
+    // Let background work from the filling, such as snapshots, finish first.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let period = Duration::from_secs(8);
     let cpu = || -> Vec<Duration> { cluster.usage_each().iter().map(|(cpu, _)| *cpu).collect() };
@@ -188,8 +188,8 @@ async fn keepalive_cost(
     Ok(((0..busy.len()).map(share).collect(), round(p99)))
 }
 
-/// A session with 50 locks and a TTL of 2 s falls silent: ms until all are free, counted from its
-/// last request.
+/// Lets a session with 50 locks and a TTL of 2 s go silent. Returns the milliseconds from its last
+/// request until all its locks are free.
 async fn expiry(stream: &Stream, map: &BucketMap) -> anyhow::Result<u64> {
     let lock = name_in(map, 0, "expiry/own");
     let session = stream
@@ -236,9 +236,9 @@ async fn waiters(cluster: &mut Cluster) -> anyhow::Result<Value> {
     Ok(figures)
 }
 
-/// `count` sessions wait in turn, each gives the lock on as soon as it has it; the queue is
-/// refilled behind, so that it stays as long. p50 and p99 from one release to the next grant, ms.
-/// Fails if a release wakes more than one.
+/// Measures handoffs among `count` waiting sessions. Each releases the lock as soon as it is
+/// granted and queues again, so the queue keeps its length. Returns the p50 and p99 from a release
+/// to the next grant, in milliseconds. Fails if a release wakes more than one waiter.
 async fn hand_overs(stream: &Stream, lock: &str, count: usize) -> anyhow::Result<(f64, f64)> {
     let mut sessions = Vec::new();
     for _ in 0..count {
@@ -258,7 +258,7 @@ async fn hand_overs(stream: &Stream, lock: &str, count: usize) -> anyhow::Result
     };
     let mut waiting: FuturesUnordered<_> = sessions.into_iter().map(take).collect();
     let (mut holder, mut token) = waiting.next().await.context("nobody waits")??;
-    // The queue is complete once the last of them is in it.
+    // Wait until all sessions are in the queue.
     while stream.show(lock).await.result()?.1 + 1 < count as u64 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -278,7 +278,7 @@ async fn hand_overs(stream: &Stream, lock: &str, count: usize) -> anyhow::Result
         }
         waiting.push(take(std::mem::replace(&mut holder, session)));
         token = next;
-        // The one that gave it up is in the queue again before the next hand-over.
+        // Make sure that the previous holder is queued again before the next handoff.
         stream.show(lock).await.result()?;
     }
     let ms = |quantile| round(times.value_at_quantile(quantile) as f64 / 1000.0);

@@ -55,7 +55,7 @@ pub struct Caller {
     token: u64,
 }
 
-/// The lock of a client.
+/// The name of the lock that a client uses.
 fn lock_name(work: Work, number: usize) -> String {
     match work {
         Work::Contended => "bench/one".to_owned(),
@@ -63,7 +63,7 @@ fn lock_name(work: Work, number: usize) -> String {
     }
 }
 
-/// A name that group `group` keeps: `stem`, made longer until it fits.
+/// Finds a lock name in this group by appending a number to `stem`.
 pub fn name_in(map: &BucketMap, group: u32, stem: &str) -> String {
     (0..)
         .map(|n| format!("{stem}-{n}"))
@@ -71,8 +71,9 @@ pub fn name_in(map: &BucketMap, group: u32, stem: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Opens connections and sessions for `clients`, each at the leader of its lock's group, which is
-/// one of the first `busy`. They share so many `connections` to each node.
+/// Opens the connections and sessions for `clients` clients. Each connects to the leader of its
+/// lock's group, which is one of the first `busy` groups. They share `connections` connections per
+/// node.
 pub async fn callers(
     leaders: &[String],
     busy: u32,
@@ -84,11 +85,11 @@ pub async fn callers(
     let map = BucketMap::even(leaders.len() as u32);
     let mut links: HashMap<(String, usize), Link> = HashMap::new();
     let mut sessions: HashMap<(u32, usize), String> = HashMap::new();
-    // Who waits for a lock, or has a connection of its own, has a session of its own.
+    // A client that contends for a lock, or has its own connection, also gets its own session.
     let is_own = work == Work::Contended || connections >= clients;
     let shared = if is_own { 1 } else { 16 };
     let mut out = Vec::new();
-    // One lock for all is of one group anyway.
+    // A single contended lock is in one group anyway.
     let of_busy = |lock: &String| work == Work::Contended || map.group_of(lock) < busy;
     let locks = (0..).map(|number| lock_name(work, number)).filter(of_busy);
     for (number, lock) in locks.take(clients).enumerate() {
@@ -122,7 +123,7 @@ pub async fn callers(
 }
 
 impl Caller {
-    /// Takes the lock, in turn with the others that want it.
+    /// Acquires the lock, waiting if it is contended.
     pub async fn acquire(&mut self) -> anyhow::Result<()> {
         let (lock, session) = (&self.lock, &self.session);
         let taken = match &self.link {
@@ -133,7 +134,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Releases the lock.
     pub async fn release(&mut self) -> anyhow::Result<()> {
         let (lock, session) = (&self.lock, &self.session);
         let released = match &self.link {
@@ -154,7 +155,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Looks at the lock, linearizably.
+    /// Reads the lock's state linearizably.
     pub async fn read(&mut self) -> anyhow::Result<()> {
         let shown = match &self.link {
             Link::Stream(stream) => stream.show(&self.lock).await.result().map(drop),
