@@ -11,21 +11,21 @@ use serde::de::DeserializeOwned;
 
 use crate::protocol::{Fence, Mode, Params, SystemConf};
 
-/// What an acquire asks for.
+/// The parameters of an acquire.
 #[derive(Clone, Debug)]
 pub struct Want {
     pub key: Arc<str>,
     pub mode: Mode,
-    /// Lease asked for; `None` for locks without one.
+    /// The requested lease, or `None` for locks without one.
     pub ttl: Option<Duration>,
     /// How long to wait while the lock is busy; zero tries once.
     pub wait: Duration,
     pub permits: Option<u32>,
-    /// Id of the request, to be named in [`Signals::queued`].
+    /// The request id, which the client passes to [`Signals::queued`].
     pub request: u64,
 }
 
-/// A grant as the service gave it.
+/// A grant as the service returned it.
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub key: Arc<str>,
@@ -33,19 +33,19 @@ pub struct Grant {
     /// Unique among all grants of all clients.
     pub owner: Arc<str>,
     pub fence: Option<Fence>,
-    /// Lease as granted; `None` where the hold ends otherwise.
+    /// The lease as granted, or `None` for a lock without a lease.
     pub ttl: Option<Duration>,
-    /// When the call was sent that began or last extended the lease.
+    /// When the request that started or last extended the lease was sent.
     pub sent: Instant,
 }
 
 /// How a call to a service or store went wrong.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It surely had no effect, and never will.
+    /// The call provably had no effect, and never will.
     #[error("{0}")]
     Definite(Arc<str>),
-    /// It may have had an effect, or may have one yet. Every timeout is this.
+    /// The call may have had an effect, or may still have one. Every timeout is of this kind.
     #[error("unknown: {0}")]
     Unknown(Arc<str>),
 }
@@ -59,18 +59,19 @@ impl CallError {
         CallError::Unknown(why.as_ref().into())
     }
 
-    /// The same error for an operation of which an earlier step may have had an effect.
+    /// Converts the error to `Unknown`, for an operation in which an earlier step may have had an
+    /// effect.
     pub(crate) fn into_unknown(self) -> Self {
         let (CallError::Definite(why) | CallError::Unknown(why)) = self;
         CallError::Unknown(why)
     }
 
-    /// The lock is held by another.
+    /// Another client holds the lock.
     pub fn busy() -> Self {
         Self::definite(Refusal::Busy.name())
     }
 
-    /// The grant is no longer ours.
+    /// This client no longer holds the grant.
     pub fn not_held() -> Self {
         Self::definite(Refusal::NotHeld.name())
     }
@@ -78,28 +79,30 @@ impl CallError {
 
 /// One sequential caller of a lock service.
 ///
-/// The watchdog may call `renew` while another call is under way, hence `&self`.
+/// The methods take `&self` because the watchdog may call `renew` while another call is in
+/// progress.
 #[async_trait]
 pub trait LockClient: Send + Sync {
     /// Takes the lock, waiting up to `want.wait` while it is busy.
     ///
     /// # Errors
-    /// Definite `busy` when it stayed busy; unknown when the answer was lost.
+    /// Returns the definite error `busy` if the lock stayed busy, and an unknown error if the
+    /// response was lost.
     async fn acquire(&self, want: &Want) -> Result<Grant, CallError>;
 
-    /// Extends the lease of a grant; answers the lease as now granted.
+    /// Extends a grant's lease, and returns the new lease as granted.
     ///
     /// # Errors
-    /// Definite `not-held` when the service says that the grant is over.
+    /// Returns the definite error `not-held` if the service reports that the grant has ended.
     async fn renew(&self, grant: &Grant, ttl: Duration) -> Result<Duration, CallError>;
 
-    /// Gives the lock back; answers whether it was still held.
+    /// Releases the lock, and returns whether it was still held.
     ///
     /// # Errors
-    /// Unknown when the answer was lost.
+    /// Returns an unknown error if the response was lost.
     async fn release(&self, grant: &Grant) -> Result<bool, CallError>;
 
-    /// Ends the session, where the service has one.
+    /// Ends the session, if the service has sessions.
     async fn close(&self) {}
 }
 
@@ -108,13 +111,13 @@ pub trait LockClient: Send + Sync {
 pub enum Signal {
     /// The acquire of this request id is in the service's queue.
     Queued(u64),
-    /// A message of the service about this request's place in the queue came.
+    /// The service sent a message about this queued request.
     Woken(u64),
-    /// The grant of this owner is over.
+    /// This owner's grant has ended.
     Lost { owner: Arc<str>, reason: Arc<str> },
 }
 
-/// Where a client reports what it learns between calls.
+/// The sink through which a client reports what it learns between calls.
 #[derive(Clone)]
 pub struct Signals(Arc<dyn Fn(Signal) + Send + Sync>);
 
@@ -127,7 +130,8 @@ impl Signals {
         (self.0)(Signal::Queued(request));
     }
 
-    /// Once for every such message, whatever it leads to: a herd shows in their number.
+    /// Reports a wake-up. Call it for every such message, even one that leads to no grant, because
+    /// the count reveals a thundering herd.
     pub fn woken(&self, request: u64) {
         (self.0)(Signal::Woken(request));
     }
@@ -140,39 +144,39 @@ impl Signals {
     }
 }
 
-/// What a lock client is made from.
+/// The inputs for creating a lock client.
 #[derive(Clone)]
 pub struct LockContext {
     pub system: SystemConf,
     pub worker: u32,
     pub client: u32,
-    /// Seeds the client's own choices (retry delays); owners are random anyway.
+    /// The seed for the client's own choices, such as retry delays. Owner ids do not depend on it.
     pub seed: u64,
-    /// Bound of one call to the service.
+    /// The timeout for one call to the service.
     pub timeout: Duration,
     pub signals: Signals,
-    /// What this client gets wrong, by its name; filled in by [`open`](super::open).
+    /// The name of this client's seeded bug, if any. [`open`](super::open) fills it in.
     pub mistake: Option<&'static str>,
 }
 
 impl LockContext {
-    /// Whether this client is to make that mistake.
+    /// Returns true if this client must have that seeded bug.
     pub fn errs(&self, mistake: &str) -> bool {
         self.mistake == Some(mistake)
     }
 
-    /// One parameter, with a default where it is absent.
+    /// Reads a parameter, or returns `default` if it is absent.
     ///
     /// # Errors
-    /// A value of the wrong kind.
+    /// Fails if the value has the wrong type.
     pub fn param<T: DeserializeOwned>(&self, name: &str, default: T) -> Result<T, ConfError> {
         param(&self.system.params, name, default)
     }
 
-    /// The same, as a length of time in milliseconds.
+    /// Reads a parameter as a duration in milliseconds.
     ///
     /// # Errors
-    /// A value of the wrong kind.
+    /// Fails if the value has the wrong type.
     pub fn millis(&self, name: &str, default: u64) -> Result<Duration, ConfError> {
         self.param(name, default).map(Duration::from_millis)
     }
@@ -183,11 +187,10 @@ impl LockContext {
 #[error("{0}")]
 pub struct ConfError(pub String);
 
-/// A boxed client, as the registry makes it.
 pub type BoxedLock = Box<dyn LockClient>;
 
-/// One kind of lock client. Connections are made on first use, so that a
-/// service that is down fails calls and not the start.
+/// One kind of lock client. Clients connect on first use, so a service that is down makes calls
+/// fail but does not prevent startup.
 pub struct LockKind {
     pub name: &'static str,
     /// One line for `fencepost list`.
@@ -197,22 +200,24 @@ pub struct LockKind {
     pub new: fn(LockContext) -> Result<BoxedLock, ConfError>,
 }
 
-/// Makes a client with a mistake.
+/// Creates a client that has a seeded bug.
 pub type Open = fn(&LockContext) -> Result<BoxedLock, ConfError>;
 
-/// A seeded mistake, from a public report: all in which a lock client, or whoever holds a lock,
-/// differs from a correct one.
+/// A seeded bug, modelled on a public report. It is the only difference between the buggy client or
+/// holder and a correct one.
 pub struct Mistake {
-    /// What `system.params.bug` calls it.
+    /// The value of `system.params.bug` that selects it.
     pub name: &'static str,
-    /// Its rows in the list of known bugs, by which it is found as well.
+    /// Its ids in the list of known bugs, which also select it.
     pub ids: &'static [&'static str],
-    /// The lock client that has it; `None`: whoever holds a lock of any.
+    /// The lock client that has the bug. `None` means that the bug is in the worker and applies to
+    /// any client.
     pub of: Option<&'static str>,
     pub about: &'static str,
-    /// Parameters that only this mistake has.
+    /// Parameters that only this bug has.
     pub params: &'static [&'static str],
-    /// A client of its own; `None` where it is a few words of the correct one or of the worker.
+    /// The bug's own client, or `None` if the bug is a small switch in the ordinary client or the
+    /// worker.
     pub client: Option<Open>,
 }
 
@@ -226,10 +231,10 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Reads one parameter, with a default where it is absent.
+/// Reads a parameter, or returns `default` if it is absent.
 ///
 /// # Errors
-/// A value of the wrong kind.
+/// Fails if the value has the wrong type.
 pub fn param<T: DeserializeOwned>(params: &Params, name: &str, default: T) -> Result<T, ConfError> {
     match params.get(name) {
         None => Ok(default),

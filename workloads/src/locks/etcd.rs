@@ -28,10 +28,10 @@ pub(crate) const KIND: LockKind = LockKind {
     new,
 };
 
-/// How long an acquire that is not to wait stays in the queue.
+/// How long an acquire with no wait time stays in the queue.
 const TRY: Duration = Duration::from_millis(100);
 
-/// After this long without an answer the lock is looked for in the queue.
+/// After this long without a response, the client checks whether its key is in the queue.
 const LOOK: Duration = Duration::from_millis(10);
 
 type Lease = Session<i64>;
@@ -69,7 +69,7 @@ fn name_of(key: &str) -> String {
     format!("fencepost/lock/{key}")
 }
 
-/// Key and create revision of a grant, as its owner names them.
+/// Splits an owner id into the grant's key and create revision.
 fn parts(owner: &str) -> Result<(&str, i64), CallError> {
     owner
         .rsplit_once('#')
@@ -81,7 +81,8 @@ impl Etcd {
     async fn open(&self, ttl: Duration) -> Result<Lease, CallError> {
         let seconds = ttl.as_millis().div_ceil(1000) as i64;
         let sent = Instant::now();
-        // A lease whose grant was lost holds nothing, and ends by itself.
+        // If the response is lost, the lease has no keys and simply expires, so the error is
+        // definite.
         let (id, granted) = self
             .link
             .grant(seconds)
@@ -94,7 +95,7 @@ impl Etcd {
         })
     }
 
-    /// A lease without a key and with at least half of its TTL left.
+    /// Returns a lease that has no key and at least half of its TTL left.
     async fn lease(&self, ttl: Duration) -> Result<Lease, CallError> {
         let spare = self.spare.lock().take();
         if let Some(spare) = spare {
@@ -120,7 +121,7 @@ impl Etcd {
         }
     }
 
-    /// Whether the first key in the queue of lock `name` is another than `own`.
+    /// Returns true if the first key in the queue of lock `name` is not `own`.
     async fn is_held_by_another(&self, name: &str, own: &str) -> Result<bool, CallError> {
         let request = pb::RangeRequest {
             key: format!("{name}/").into(),
@@ -134,7 +135,7 @@ impl Etcd {
         Ok(first.iter().any(|kv| kv.key != own.as_bytes()))
     }
 
-    /// The key's create revision; `None` when it is gone.
+    /// Returns the key's create revision, or `None` if the key is gone.
     async fn created(&self, key: &str) -> Result<Option<i64>, CallError> {
         let request = pb::RangeRequest {
             key: key.into(),
@@ -149,7 +150,8 @@ impl Etcd {
             .map(|kv| kv.create_revision))
     }
 
-    /// Waits in the queue, keeping the lease alive; `None`: still busy.
+    /// Waits in the queue and keeps the lease alive. Returns `None` if the lock is still busy at
+    /// the end.
     async fn queue(&self, want: &Want, lease: &mut Lease) -> Result<Option<String>, CallError> {
         let name = name_of(&want.key);
         let lock = self
@@ -165,7 +167,8 @@ impl Etcd {
             tokio::select! {
                 biased;
                 key = &mut lock => {
-                    // The answer to the call is the one message that a waiter gets.
+                    // The response is the only message that a waiter gets, so it counts as the
+                    // wake-up.
                     if waits && key.is_ok() {
                         self.signals.woken(want.request);
                     }
@@ -203,7 +206,8 @@ impl Etcd {
         }
     }
 
-    /// Leaves the queue for good: with the lease goes all that it holds or would.
+    /// Leaves the queue by revoking the lease, which deletes its current key and prevents a late
+    /// one.
     async fn leave(&self, lease: &Lease) -> CallError {
         match self.link.revoke(lease.id).await {
             Ok(()) => CallError::busy(),
@@ -212,7 +216,7 @@ impl Etcd {
     }
 }
 
-/// Deletes a key under one condition; it succeeds if that was met.
+/// Builds a transaction that deletes a key if `condition` holds.
 fn delete_if(key: &str, condition: pb::Compare) -> pb::TxnRequest {
     let delete = pb::DeleteRangeRequest { key: key.into() };
     pb::TxnRequest {
@@ -223,9 +227,9 @@ fn delete_if(key: &str, condition: pb::Compare) -> pb::TxnRequest {
 }
 
 impl Etcd {
-    /// The mistake `repeated-unlock` (etcd#22082): whatever key has the name now is deleted, and
-    /// once more, later, where the answer was lost: by then the client may have locked again
-    /// under the same lease and name.
+    /// The seeded bug `repeated-unlock` (etcd#22082). It deletes the key by name, and retries later
+    /// if the response was lost. By then the client may have locked again with the same lease and
+    /// name.
     async fn release_by_name(&self, key: &str) -> Result<bool, CallError> {
         let txn = delete_if(key, exists(key));
         let answer = self.link.txn(txn.clone()).await;
@@ -233,7 +237,7 @@ impl Etcd {
             let (link, pause) = (self.link.clone(), self.timeout);
             tokio::spawn(async move {
                 tokio::time::sleep(pause).await;
-                // Nobody waits for it.
+                // The result of the retry is ignored.
                 let _ = link.txn(txn).await;
             });
         }

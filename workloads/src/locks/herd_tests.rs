@@ -13,7 +13,7 @@ use crate::testing::{etcd, lock_context, want, zookeeper};
 
 const WAITERS: u32 = 12;
 
-/// A holder and its waiters take their turns; what the check `herd` says.
+/// Runs a holder and its waiters through the lock, and returns the result of the `herd` check.
 async fn turns(system: &'static str, addr: &str, params: Value) -> CheckResult {
     let facts = json!({"system": {"lease": true, "fence": true, "fifo": true}, "lease": {"ttl_ms": 20_000}});
     let record = Arc::new(Record::new(&facts));
@@ -35,7 +35,7 @@ async fn turns(system: &'static str, addr: &str, params: Value) -> CheckResult {
             })
         })
         .collect();
-    // All of them stand in the queue by then, or the counts below are too low.
+    // All waiters must be queued by then, or the counts below will be too low.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     record.release(0, &*first, &held.unwrap()).await.unwrap();
     for task in tasks {
@@ -57,7 +57,7 @@ async fn zookeeper_wakes_one_waiter_and_a_watch_on_the_whole_queue_wakes_all() {
     assert_eq!(herd.verdict, Verdict::Violated, "{}", herd.reason);
 }
 
-/// etcd's lock service waits on the server: its own watch events are counted there.
+/// etcd's lock service waits inside the server, so the test counts the server's watch events.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn etcd_wakes_one_waiter_inside_the_server_too() {
@@ -66,14 +66,14 @@ async fn etcd_wakes_one_waiter_inside_the_server_too() {
     let right = turns("etcd", &server.addr, json!({})).await;
     assert_eq!(right.verdict, Verdict::Holds, "{}", right.reason);
     let sent = events_sent(&server.addr).await - before;
-    // A herd of twelve is 78.
+    // A thundering herd of 12 waiters would cause 78 events.
     assert!(
         (1..=u64::from(WAITERS) + 1).contains(&sent),
         "{sent} watch events for {WAITERS} hand-overs"
     );
 }
 
-/// Watch events that an etcd server has sent since it began.
+/// The number of watch events that an etcd server has sent since it started.
 async fn events_sent(addr: &str) -> u64 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut socket = tokio::net::TcpStream::connect(addr).await.unwrap();

@@ -32,28 +32,27 @@ pub const LOCKS: &[LockKind] = &[
     noop::KIND,
 ];
 
-/// Parameters of the worker that carries a client, whichever that is
-/// (docs/reference/worker-protocol.md).
+/// The worker's own parameters, which apply with any client (docs/reference/worker-protocol.md).
 const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
-/// Every parameter that goes to the clients of this name: the worker's, their own, those of their
-/// mistakes.
+/// All parameters that this client accepts: the worker's, its own, and those of its seeded bugs.
 pub fn params_of(name: &str) -> impl Iterator<Item = &'static str> {
     let own = find(name).map_or(&[][..], |kind| kind.params);
     let all = OF_THE_WORKER.iter().chain(own);
     all.chain(seeded::params_of(name)).copied()
 }
 
-/// Whether a parameter says how a worker treats its grants, which is the same on every system.
+/// Returns true if a parameter controls how a worker treats its grants, and so means the same for
+/// every system.
 #[must_use]
 pub fn is_system_independent(param: &str) -> bool {
     param != "bug" && OF_THE_WORKER.contains(&param)
 }
 
-/// The lock client of this name.
+/// Looks up a lock client by name.
 ///
 /// # Errors
-/// An unknown name; the message lists the known ones.
+/// Fails if the name is unknown. The message lists the known ones.
 pub fn find(name: &str) -> Result<&'static LockKind, ConfError> {
     LOCKS.iter().find(|k| k.name == name).ok_or_else(|| {
         let known: Vec<&str> = LOCKS.iter().map(|k| k.name).collect();
@@ -64,10 +63,10 @@ pub fn find(name: &str) -> Result<&'static LockKind, ConfError> {
     })
 }
 
-/// A client of this name, with the mistake that `bug` asks for, if any.
+/// Creates the named client, with the seeded bug that the parameter `bug` selects, if any.
 ///
 /// # Errors
-/// An unknown name or mistake, or a parameter of the wrong kind.
+/// Fails if the name or the bug is unknown, or if a parameter has the wrong type.
 pub fn open(name: &str, mut cx: LockContext) -> Result<BoxedLock, ConfError> {
     let kind = find(name)?;
     let mistake = seeded::asked(name, &cx.system.params)?;

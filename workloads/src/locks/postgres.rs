@@ -31,7 +31,7 @@ pub(crate) const KIND: LockKind = LockKind {
     new,
 };
 
-/// Everybody may run it at once: it takes a lock of its own.
+/// The setup script. It takes its own advisory lock, so all clients can run it concurrently.
 pub(super) const SETUP: &str = "
 BEGIN;
 SELECT pg_advisory_xact_lock(4711);
@@ -72,7 +72,7 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     }))
 }
 
-/// The number that stands for a name (64-bit FNV-1a).
+/// Maps a lock name to an advisory lock number (64-bit FNV-1a).
 pub(super) fn number(key: &str) -> i64 {
     let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |h, b| {
         (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3)
@@ -96,9 +96,9 @@ impl Postgres {
         matches!(self.variant, Variant::Transaction | Variant::Row)
     }
 
-    /// Waits for the lock on `conn`; what is held afterwards ends with it.
+    /// Waits for the lock on `conn`. The lock ends with that connection.
     async fn take(&self, conn: &PgConn, want: &Want) -> Result<Fence, CallError> {
-        // Zero would mean to wait for ever.
+        // A `lock_timeout` of zero would wait forever.
         let wait = want.wait.max(Duration::from_millis(1));
         let set = if self.in_transaction() {
             "BEGIN; SET LOCAL"
@@ -106,7 +106,8 @@ impl Postgres {
             "SET"
         };
         if self.variant == Variant::Row {
-            // Before the transaction: a row that it made others could not see, nor share.
+            // Insert before the transaction starts. Other clients could not see or share a row that
+            // an open transaction created.
             let insert = "INSERT INTO fencepost_lock VALUES ($1) ON CONFLICT DO NOTHING";
             let key: &str = &want.key;
             conn.many(insert, &[(&key, Type::TEXT)]).await?;
@@ -133,7 +134,7 @@ impl Postgres {
         let row = conn
             .one("SELECT nextval('fencepost_fence')", &[], Duration::ZERO)
             .await;
-        // Whatever went wrong, the lock may be held as long as the connection lasts.
+        // Whatever the error, the lock may stay held as long as the connection is open.
         let row = row.map_err(CallError::into_unknown)?;
         Ok(Fence(row.get::<_, i64>(0).unsigned_abs()))
     }
@@ -213,7 +214,7 @@ impl LockClient for Postgres {
         if self.variant == Variant::None {
             return Ok(true);
         }
-        // Without its connection nothing is held any more.
+        // If the connection is gone, so is the lock.
         let Some(conn) = self.held.lock().remove(&grant.owner) else {
             return Ok(false);
         };

@@ -33,12 +33,12 @@ pub(crate) const KIND: LockKind = LockKind {
     new,
 };
 
-/// Pause before a release is sent again whose lock is between two groups.
+/// The delay before retrying a release whose lock is moving between groups.
 const MOVING: Duration = Duration::from_millis(20);
 
 type Session = super::session::Session<Arc<str>>;
 
-/// A session's namespace and group: its locks are of both.
+/// A session's namespace and group. All of its locks belong to both.
 type Place = (Arc<str>, u32);
 
 type KeyAndOwner = (Arc<str>, Arc<str>);
@@ -63,7 +63,7 @@ struct Raftlock {
 fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     let endpoints: Vec<String> = cx.system.endpoints.iter().map(|e| e.addr.clone()).collect();
     let api = Api::new(&endpoints, cx.timeout).map_err(|e| ConfError(e.to_string()))?;
-    // Clients start at different nodes, as a fleet would.
+    // Start each client at a different node, as in a real deployment.
     for _ in 0..cx.client as usize % endpoints.len() {
         api.next_node();
     }
@@ -101,7 +101,7 @@ fn is_refused<T>(outcome: &Outcome<T>, code: &str) -> bool {
     matches!(outcome, Outcome::DefiniteFail(e) if e.code == code)
 }
 
-/// Session and token of a grant, as its owner names them.
+/// Splits an owner id into the grant's session and token.
 fn parts(owner: &str) -> Result<(&str, u64), CallError> {
     owner
         .rsplit_once('#')
@@ -109,7 +109,7 @@ fn parts(owner: &str) -> Result<(&str, u64), CallError> {
         .ok_or_else(|| CallError::definite(format!("not an owner of raftlock: {owner}")))
 }
 
-/// What stands before the first `/` of a lock's name.
+/// Returns the part of a lock's name before the first `/`.
 fn namespace_of(key: &str) -> &str {
     key.split_once('/').map_or("default", |(first, _)| first)
 }
@@ -137,7 +137,7 @@ impl Raftlock {
         }
         let sent = Instant::now();
         let ttl_ms = ttl.as_millis() as u64;
-        // What an unknown opening leaves behind holds nothing and expires: no effect on locks.
+        // A session whose creation is unknown holds no locks and expires, so the error is definite.
         let info = failed(
             self.api
                 .create_session(ttl_ms, &self.label, Some(key))
@@ -208,7 +208,7 @@ impl Raftlock {
             }
             let mut waits = false;
             let queued = |_| {
-                // Told once; what the service pushes after that is a wake-up.
+                // The first message confirms queueing. Each later one is a wake-up.
                 match std::mem::replace(&mut waits, true) {
                     false => self.signals.queued(want.request),
                     true => self.signals.woken(want.request),
@@ -241,7 +241,7 @@ impl Raftlock {
                     next = fresh.due();
                     *session = fresh;
                 }
-                // A dead session ends the wait by itself.
+                // If the session has died, the acquire fails on its own.
                 Err(_) => next = Instant::now() + session.ttl / 20,
             }
         }
@@ -258,7 +258,8 @@ impl LockClient for Raftlock {
         let began = Instant::now();
         let mut session = self.session(&want.key, ttl).await?;
         let mut outcome = self.wait(want, &mut session).await;
-        // The lock has moved. As with a node that names the leader, nothing was done.
+        // The lock has moved to another group. Like a redirect to the leader, this refusal had no
+        // effect.
         if is_refused(&outcome, "wrong_group") {
             self.sessions.lock().await.group_of.remove(&want.key);
             session = self.session(&want.key, ttl).await?;
@@ -356,7 +357,7 @@ impl LockClient for Raftlock {
             .map(|(_, s)| s)
             .collect();
         for session in sessions {
-            // What cannot be closed expires by itself.
+            // A session that cannot be closed expires.
             let _ = self.api.close(&session.id).await;
         }
     }

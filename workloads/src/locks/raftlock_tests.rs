@@ -2,7 +2,8 @@
 use super::*;
 use crate::testing::{lock, mock, want};
 
-/// A node on which session `s` is alive for ever. It loses the response to an acquire of `lost`.
+/// Starts a mock node on which session `s` never expires. It drops the response to an acquire of
+/// `lost`.
 async fn node() -> String {
     mock::serve(|request| {
         let path = request.split(' ').nth(1)?;

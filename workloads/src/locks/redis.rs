@@ -42,7 +42,7 @@ if redis.call('GET', KEYS[1]) == ARGV[1] then
 end
 return 0";
 
-/// The names under which a lock lives in Redis.
+/// The Redis keys of one lock.
 pub(super) struct Keys {
     pub lock: String,
     pub fence: String,
@@ -61,10 +61,10 @@ pub(crate) fn random_owner() -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// The lease that a lock with leases was asked for; exclusive mode only.
+/// Returns the requested TTL, for a lock that requires a lease and only has the exclusive mode.
 ///
 /// # Errors
-/// Definite where it is missing, zero, or another mode is asked for.
+/// Returns a definite error if the TTL is missing or zero, or if another mode is requested.
 pub(crate) fn exclusive_ttl(want: &Want) -> Result<Duration, CallError> {
     if want.mode != Mode::Exclusive {
         return Err(CallError::definite("this lock has the exclusive mode only"));
@@ -78,7 +78,7 @@ pub(super) fn ms(d: Duration) -> String {
     d.as_millis().to_string()
 }
 
-/// One try of an acquire.
+/// One attempt of an acquire.
 pub(super) struct Ask<'a> {
     pub want: &'a Want,
     pub ttl: Duration,
@@ -96,14 +96,14 @@ impl<'a> Ask<'a> {
         }
     }
 
-    /// A script that acquires. ARGV: owner, TTL, `extra`.
+    /// Builds the call of an acquire script. ARGV: owner, TTL, `extra`.
     pub(crate) fn script(&self, script: &str, extra: &[&str]) -> Cmd {
         let ttl = ms(self.ttl);
         let args = [&[self.owner.as_str(), &ttl][..], extra].concat();
         eval(script, &[&self.names.lock, &self.names.fence], &args)
     }
 
-    /// What it came to, where it was granted; `sent`: when it was sent.
+    /// Builds the grant for a successful attempt that was sent at `sent`.
     pub(crate) fn grant(&self, fence: Option<u64>, sent: Instant) -> Grant {
         Grant {
             key: self.want.key.clone(),
@@ -116,14 +116,14 @@ impl<'a> Ask<'a> {
     }
 }
 
-/// One client's way to its server.
+/// One client's connection to its server, and its retry delays.
 pub(super) struct Server {
     pub link: RedisLink,
     pub retry: Retry,
 }
 
 impl Server {
-    /// Runs a script that answers a fence, or false where the lock is busy. ARGV: owner, TTL,
+    /// Runs a script that returns a fencing token, or false if the lock is busy. ARGV: owner, TTL,
     /// `extra`.
     pub(crate) async fn granted(
         &self,
@@ -137,12 +137,13 @@ impl Server {
         Ok(fence.map(|f| ask.grant(Some(f), sent)))
     }
 
-    /// The next fence, in a call of its own.
+    /// Takes the next fencing token in a separate call.
     pub(crate) async fn next_fence(&self, names: &Keys) -> Result<u64, CallError> {
         self.link.call(redis::cmd("INCR").arg(&names.fence)).await
     }
 
-    /// Runs one of the owner-checked scripts; false: not the owner. ARGV: owner, `extra`.
+    /// Runs a script that checks the owner. Returns false if the caller is not the owner. ARGV:
+    /// owner, `extra`.
     pub(crate) async fn checked(
         &self,
         script: &str,
@@ -154,7 +155,7 @@ impl Server {
         self.link.call(&cmd).await
     }
 
-    /// Runs an owner-checked script as the renewal for `ttl`. ARGV: owner, TTL, `extra`.
+    /// Runs a renewal script that checks the owner. ARGV: owner, TTL, `extra`.
     pub(crate) async fn renewed(
         &self,
         script: &str,
@@ -171,14 +172,14 @@ impl Server {
     }
 }
 
-/// The steps of the lock, done right unless they are replaced.
+/// The steps of the lock. The defaults are correct, and seeded bugs override them.
 #[async_trait]
 pub(super) trait Steps: Send + Sync + 'static {
     const ACQUIRE: &str = ACQUIRE;
     const RENEW: &str = RENEW;
     const RELEASE: &str = RELEASE;
 
-    /// The third argument of the scripts that acquire and renew, if they have one.
+    /// The third argument of the acquire and renew scripts, if they take one.
     fn argument(&self) -> Option<String> {
         None
     }
@@ -191,7 +192,7 @@ pub(super) trait Steps: Send + Sync + 'static {
         Ok(Ask::new(want, exclusive_ttl(want)?, self.owner(want)))
     }
 
-    /// Tries once; `None`: busy.
+    /// Makes one attempt. Returns `None` if the lock is busy.
     async fn attempt(
         &self,
         server: &Arc<Server>,
@@ -225,7 +226,7 @@ pub(super) trait Steps: Send + Sync + 'static {
     }
 }
 
-/// No step is replaced.
+/// The correct lock, which overrides no step.
 pub(super) struct Right;
 
 impl Steps for Right {}
@@ -235,10 +236,10 @@ struct RedisLock<S> {
     steps: S,
 }
 
-/// A client of one server that locks by these steps.
+/// Creates a single-server client that uses these steps.
 ///
 /// # Errors
-/// No server is named, or a parameter is of the wrong kind.
+/// Fails if there is no endpoint, or if a parameter has the wrong type.
 pub(super) fn open(cx: &LockContext, steps: impl Steps) -> Result<BoxedLock, ConfError> {
     let Some(first) = cx.system.endpoints.first() else {
         return Err(ConfError(format!(

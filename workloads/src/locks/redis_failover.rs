@@ -67,10 +67,10 @@ impl Failover {
         *self.primary.lock() = link;
     }
 
-    /// The primary as known, or as the first sentinel that answers tells.
+    /// Returns the cached primary, or queries the sentinels in turn to find it.
     ///
     /// # Errors
-    /// Definite: asking changes nothing.
+    /// Errors are definite, because the lookup changes nothing.
     async fn primary(&self) -> Result<Arc<RedisLink>, CallError> {
         if let Some(link) = self.known() {
             return Ok(link);
@@ -98,7 +98,7 @@ impl Failover {
         Err(CallError::definite(format!("no primary: {why}")))
     }
 
-    /// One call to the primary; after any error the sentinels are asked anew.
+    /// Makes one call to the primary. After any error, the next call queries the sentinels again.
     async fn call<T: redis::FromRedisValue>(&self, cmd: &redis::Cmd) -> Result<T, CallError> {
         let link = self.primary().await?;
         let answer = link.call(cmd).await;
@@ -108,8 +108,8 @@ impl Failover {
         answer
     }
 
-    /// A call and, if asked for, WAIT on the same connection: the answer of the
-    /// call and whether enough replicas have it.
+    /// Makes a call, followed by WAIT on the same connection if it is configured. Returns the
+    /// call's response, and whether enough replicas have the change.
     async fn replicated(&self, cmd: &redis::Cmd) -> Result<(Value, bool), CallError> {
         let link = self.primary().await?;
         let both = async {
@@ -124,7 +124,7 @@ impl Failover {
             let mut wait = redis::cmd("WAIT");
             wait.arg(self.replicas)
                 .arg(self.timeout.as_millis() as u64 / 2);
-            // The call took effect: whatever goes wrong from here on is unknown.
+            // The call took effect, so any error from here on is unknown.
             let unknown = |e: CallError| CallError::unknown(e.to_string());
             let acks = conn
                 .exchange(wait.get_packed_command(), self.timeout)
@@ -163,7 +163,7 @@ impl Failover {
     }
 }
 
-/// Whether an answer to ROLE is a primary's.
+/// Returns true if a response to ROLE comes from a primary.
 fn is_primary(role: &[Value]) -> bool {
     matches!(role.first(), Some(Value::BulkString(name)) if name == b"master")
 }

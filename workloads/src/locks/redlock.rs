@@ -41,7 +41,8 @@ struct Redlock {
     counter: bool,
     drift_factor: f64,
     drift: Duration,
-    /// The mistake `elapsed-ignored`: the time that the acquire took is not taken off.
+    /// Enables the seeded bug `elapsed-ignored`, which does not subtract the acquire's duration
+    /// from the lease.
     ignores_elapsed: bool,
 }
 

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 pub(crate) struct Session<Id> {
     pub id: Id,
     pub ttl: Duration,
-    /// When the last answered keepalive, or the opening, was sent.
+    /// When the last successful keepalive, or the request that opened the session, was sent.
     pub sent: Instant,
 }
 
 impl<Id> Session<Id> {
-    /// Whether a new grant can rest on it without a keepalive first.
+    /// Returns true if a new grant can use the session without a keepalive first.
     pub(crate) fn is_fresh(&self) -> bool {
         self.sent.elapsed() < self.ttl / 2
     }
@@ -24,9 +24,9 @@ impl<Id> Session<Id> {
         self.sent + self.ttl / 3
     }
 
-    /// `ttl` and `sent` of a grant whose acquire began at `began`: what was left
-    /// of the session then. The service counts from the last keepalive, not from
-    /// the grant, and a controller counts from the acquire's invocation.
+    /// Returns the `ttl` and `sent` of a grant whose acquire started at `began`. The TTL is what
+    /// was left of the session then. The service counts from the last keepalive, but the controller
+    /// counts from the acquire's invocation.
     pub(crate) fn lease(&self, began: Instant) -> (Duration, Instant) {
         let end = self.sent + self.ttl;
         let left = end.saturating_duration_since(began);

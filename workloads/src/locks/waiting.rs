@@ -15,11 +15,11 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    /// `retry_ms` (default 20) is the mean; delays are uniform from half of it
-    /// to one and a half.
+    /// Reads the mean delay from `retry_ms` (default 20). Delays are uniform between 0.5 and 1.5
+    /// times the mean.
     ///
     /// # Errors
-    /// A parameter of the wrong kind.
+    /// Fails if the parameter has the wrong type.
     pub(crate) fn from(cx: &LockContext) -> Result<Self, ConfError> {
         let mean = cx.millis("retry_ms", 20)?;
         let own = (u64::from(cx.worker) << 32) | u64::from(cx.client);
@@ -30,7 +30,7 @@ impl Retry {
         })
     }
 
-    /// Begins to wait for at most `wait`.
+    /// Starts a wait of at most `wait`.
     pub(crate) fn within(&self, wait: Duration) -> Waiting<'_> {
         Waiting {
             retry: self,
@@ -38,10 +38,10 @@ impl Retry {
         }
     }
 
-    /// Tries until one try grants, or `wait` is over: busy.
+    /// Calls `once` repeatedly until it returns a grant.
     ///
     /// # Errors
-    /// That, or what a try says.
+    /// Returns `busy` once `wait` has passed, or the first error from `once`.
     pub(crate) async fn until_granted<F>(
         &self,
         wait: Duration,
@@ -70,14 +70,14 @@ impl Retry {
     }
 }
 
-/// One wait.
+/// A wait in progress, with its deadline.
 pub(crate) struct Waiting<'a> {
     retry: &'a Retry,
     until: Instant,
 }
 
 impl Waiting<'_> {
-    /// Sleeps until the next try; false when the time is up.
+    /// Sleeps until the next attempt. Returns false if the time is up.
     pub(crate) async fn again(&self) -> bool {
         let left = self.until.saturating_duration_since(Instant::now());
         if left.is_zero() {

@@ -30,7 +30,7 @@ pub(crate) const KIND: LockKind = LockKind {
     new,
 };
 
-/// How long an acquire that is not to wait stays in the queue at most.
+/// The longest time that an acquire with no wait time stays in the queue.
 const TRY: Duration = Duration::from_millis(100);
 
 struct ZooKeeper {
@@ -40,7 +40,7 @@ struct ZooKeeper {
     leader_ping: Option<Duration>,
     signals: Signals,
     mistake: Option<&'static str>,
-    /// What a client with the mistake `any-sessions-node` calls its nodes.
+    /// The fixed node name that a client with the seeded bug `any-sessions-node` uses.
     name: String,
 }
 
@@ -73,7 +73,7 @@ fn dir_of(key: &str) -> String {
     format!("/fencepost/lock/{}", key.replace('/', "%2F"))
 }
 
-/// A node of the queue: the word before its sequence number tells what it waits for.
+/// A node in the queue. The word before its sequence number is the mode that it waits for.
 #[derive(Debug, PartialEq, Eq)]
 struct Node {
     sequence: i32,
@@ -82,8 +82,8 @@ struct Node {
 }
 
 impl Node {
-    /// Reads `{guid}-read-0000000012`. The sequence is a signed 32-bit counter that wraps: it is
-    /// compared by its distance, neither as text nor as a number.
+    /// Parses a name such as `{guid}-read-0000000012`. The sequence is a signed 32-bit counter that
+    /// wraps, so sequences are compared by their wrapping difference, not as text or plain numbers.
     fn parse(name: &str) -> Option<Node> {
         let at = name.find("-read-").map(|i| (i + 6, true));
         let (from, shared) = at.or_else(|| name.find("-write-").map(|i| (i + 7, false)))?;
@@ -95,7 +95,7 @@ impl Node {
     }
 }
 
-/// Where `own` stands: `Err` when it is gone, else the node to wait for.
+/// Returns the node that `own` must wait for, if any. Returns `Err` if `own` is gone.
 fn predecessor(children: &[String], own: &str) -> Result<Option<String>, ()> {
     let nodes: Vec<Node> = children.iter().filter_map(|c| Node::parse(c)).collect();
     let me = nodes.iter().find(|n| n.name == own).ok_or(())?;
@@ -119,10 +119,10 @@ impl ZooKeeper {
         }
     }
 
-    /// The client's session, or a new one that asks for `ttl`.
+    /// Returns the client's session, or opens one that requests `ttl`.
     ///
     /// # Errors
-    /// Definite: a session alone holds nothing.
+    /// Errors are definite, because a new session holds no locks.
     async fn session(&self, ttl: Option<Duration>) -> Result<Arc<Session>, CallError> {
         let mut slot = self.session.lock().await;
         if let Some(known) = slot.as_ref().filter(|s| !has_ended(s.client.state()))
@@ -159,7 +159,7 @@ impl ZooKeeper {
         Ok(session)
     }
 
-    /// Ends a session of which it is unknown what it holds.
+    /// Ends a session that may hold locks that the client does not know about.
     async fn give_up(&self, session: &Arc<Session>) {
         self.session
             .lock()
@@ -168,7 +168,7 @@ impl ZooKeeper {
         session.end(&self.signals, "session given up");
     }
 
-    /// Creates the own node; its name.
+    /// Creates this client's queue node, and returns its name.
     async fn enqueue(&self, session: &Session, dir: &str, mode: Mode) -> Result<String, CallError> {
         let everyone = Acls::anyone_all();
         let word = if mode == Mode::Shared {
@@ -204,7 +204,7 @@ impl ZooKeeper {
             Err(Error::ConnectionLoss) if self.mistake == Some("no-guid") => {
                 self.bounded(create()).await
             }
-            // The answer was lost, the session was not: the node is known by its GUID.
+            // The response was lost but the session survives, so look for the node by its GUID.
             Err(Error::ConnectionLoss) => {
                 let names = self.bounded(session.client.list_children(dir)).await;
                 names
@@ -217,7 +217,7 @@ impl ZooKeeper {
         }
     }
 
-    /// Waits until the own node is first; false when `until` came before.
+    /// Waits until this client's node has no predecessor. Returns false if `until` passes first.
     async fn wait(
         &self,
         session: &Session,
@@ -258,7 +258,8 @@ impl ZooKeeper {
         }
     }
 
-    /// The fencing token of the node that is first in the queue, with a fresh lease.
+    /// Refreshes the lease, and returns the fencing token of a node that has reached the front of
+    /// the queue.
     async fn claim(&self, session: &Session, path: &str) -> Result<Fence, CallError> {
         session.refresh().await?;
         let stat = self.bounded(session.client.check_stat(path)).await?;
@@ -266,7 +267,7 @@ impl ZooKeeper {
         Ok(Fence(stat.czxid.unsigned_abs()))
     }
 
-    /// Watches the node ahead; `None` when it is gone.
+    /// Watches the predecessor node. Returns `None` if it is gone.
     async fn watch(
         &self,
         session: &Session,
@@ -317,7 +318,8 @@ impl LockClient for ZooKeeper {
         let until = Instant::now() + want.wait.max(TRY);
         let session = self.session(Some(ttl)).await?;
         let dir = dir_of(&want.key);
-        // An idle session is refreshed first, so that nobody waits for that behind the node.
+        // Refresh an idle session before queueing, so that the refresh does not delay other
+        // waiters.
         if let Err(e) = session.refresh().await {
             return Err(CallError::definite(format!("no session: {e}")));
         }

@@ -128,7 +128,7 @@ impl Session {
         self.extend().await
     }
 
-    /// Reports all that was held under it as lost.
+    /// Reports all of the session's grants as lost.
     pub(super) fn end(&self, signals: &Signals, reason: &str) {
         let owners = std::mem::take(&mut *self.owners.lock());
         for owner in owners {

@@ -39,7 +39,7 @@ fn sequences_are_no_text_and_wrap_at_32_bits() {
         predecessor(&queue, "y-write-0000000010"),
         Ok(Some("x-write-0000000009".into()))
     );
-    // The counter's last number, and the one that follows.
+    // The counter's maximum value, and the value that follows it.
     let queue = names(&["z-write--2147483648", "x-write-2147483647"]);
     assert_eq!(predecessor(&queue, "x-write-2147483647"), Ok(None));
     assert_eq!(

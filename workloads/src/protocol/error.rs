@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Longest line in bytes, its newline not counted.
+/// The maximum length of a line in bytes, excluding the newline.
 pub const MAX_LINE: usize = 1 << 20;
 
-/// Why a line does not keep to the protocol.
+/// Why a line violates the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ProtocolError(pub String);
@@ -16,7 +16,7 @@ impl From<serde_json::Error> for ProtocolError {
     }
 }
 
-/// Decodes one object. Serde would also read an array as a struct.
+/// Decodes one JSON object. It rejects arrays, which serde would also accept as a struct.
 pub(super) fn object<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, ProtocolError> {
     if line.trim_ascii_end().len() > MAX_LINE {
         return Err(ProtocolError(format!("longer than {MAX_LINE} bytes")));
@@ -28,7 +28,7 @@ pub(super) fn object<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, Protoc
         )));
     }
     match str::from_utf8(line) {
-        // One look at the line is quicker than one at each of its strings.
+        // Validating UTF-8 once for the whole line is faster than doing so for each string.
         Ok(text) => Ok(serde_json::from_str(text)?),
         Err(_) => Ok(serde_json::from_slice(line)?),
     }

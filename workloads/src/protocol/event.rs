@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::error::put;
 use super::scalar::Fence;
 
-/// A line that answers no request.
+/// A line from the worker that is not a response.
 ///
-/// `after` is the id of the last request that it had read before it sent the
-/// renewal, or before it noticed the loss.
+/// `after` is the id of the last request that the worker had read before it sent the renewal or
+/// noticed the loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase", deny_unknown_fields)]
 pub enum WorkerEvent {
@@ -19,7 +19,7 @@ pub enum WorkerEvent {
         key: Arc<str>,
         owner: Arc<str>,
         fence: Option<Fence>,
-        /// `None`: the answer is unknown.
+        /// `None` if the outcome is unknown.
         ok: Option<bool>,
         ttl_ms: Option<u64>,
         after: u64,
@@ -32,11 +32,12 @@ pub enum WorkerEvent {
         reason: Arc<str>,
         after: u64,
     },
-    /// The acquire of this id waits in the service's queue.
+    /// The acquire with this id is waiting in the service's queue.
     Queued { id: u64 },
-    /// A message of the service about the queued acquire of this id came: one for each message.
+    /// The service sent a message about the queued acquire with this id. There is one event per
+    /// message.
     Woken { id: u64 },
-    /// The operation of this id stopped at a point and waits for `go`.
+    /// The operation with this id has stopped at a named point and is waiting for `go`.
     Point { name: Arc<str>, id: u64 },
 }
 

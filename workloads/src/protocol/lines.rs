@@ -15,7 +15,7 @@ use super::request::{InOrder, OpName, Request};
 #[derive(Clone, Debug, PartialEq)]
 pub enum ToWorker {
     Request(Request),
-    /// Goes on with the operation of this id, stopped at a point.
+    /// Resumes the operation with this id, which is stopped at a point.
     Go(u64),
 }
 
@@ -26,10 +26,10 @@ struct Go {
 }
 
 impl ToWorker {
-    /// Reads one line, without or with its newline.
+    /// Parses one line, with or without its newline.
     ///
     /// # Errors
-    /// Anything that is not a request or `go` of the protocol.
+    /// Fails if the line is not a valid request or `go`.
     pub fn parse(line: &[u8]) -> Result<ToWorker, ProtocolError> {
         if let Ok(InOrder(request)) = object(line) {
             return Ok(ToWorker::Request(request));
@@ -54,16 +54,16 @@ impl ToWorker {
 pub enum FromWorker {
     Reply(Reply),
     Event(WorkerEvent),
-    /// An answer to a request that does not wait for one.
+    /// A response whose id matches no pending request.
     Unasked(u64),
 }
 
 impl FromWorker {
-    /// Reads one line, without or with its newline. What an answer may carry depends on the
-    /// request: `op_of` names the op of the one with this id, if it waits for its answer.
+    /// Parses one line, with or without its newline. A response's fields depend on its request, so
+    /// `op_of` must return the op of the pending request with the given id.
     ///
     /// # Errors
-    /// Anything that is not a reply or event of the protocol.
+    /// Fails if the line is not a valid response or event.
     pub fn parse(
         line: &[u8],
         op_of: impl Fn(u64) -> Option<OpName>,
@@ -73,7 +73,7 @@ impl FromWorker {
             id: Option<u64>,
             event: Option<IgnoredAny>,
         }
-        // Most lines are answers that begin with their id: those are read once.
+        // Fast path: most lines are responses that start with their id, and need only one parse.
         let answer = |id| Reply::parse(line, op_of(id)?).ok();
         if let Some(reply) = leading_id(line).and_then(answer) {
             return Ok(FromWorker::Reply(reply));

@@ -22,8 +22,8 @@ pub use self::request::{
 };
 pub use self::scalar::{Fence, Item};
 
-/// Version of the protocol that this crate speaks.
+/// The protocol version that this crate implements.
 pub const VERSION: u32 = 1;
 
-/// The point inside a write or add at which a worker can be asked to stop.
+/// The point in a write or add at which a worker can be asked to stop.
 pub const BEFORE_STORE_WRITE: &str = "before-store-write";

@@ -8,54 +8,54 @@ use fencepost_history::units::optional_duration;
 use humantime_serde::serialize;
 use serde::{Deserialize, Serialize};
 
-/// Each may be left out: then it is as the facts had it that these are laid over.
+/// Every field is optional. An omitted one keeps the value of the facts that these override.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Promises {
-    /// A grant ends by itself after a time, unless it is renewed.
+    /// A grant expires after a time unless it is renewed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<bool>,
-    /// Each grant of a lock has a number above that of the one before.
+    /// Each grant of a lock has a higher fencing token than the previous one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<bool>,
-    /// Who asked first is granted first.
+    /// Waiters are granted the lock in the order of their requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fifo: Option<bool>,
-    /// There are locks that many may hold for reading.
+    /// The service supports shared (read) locks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared: Option<bool>,
-    /// There are locks that so many may hold as their permits say.
+    /// The service supports semaphores, which allow as many holders as they have permits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<bool>,
-    /// Who holds a lock may take it once more.
+    /// A holder may acquire its lock again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reentrant: Option<bool>,
-    /// How much too early the service's clock may end a lease.
+    /// How early the service may end a lease because of its clock's resolution.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub granularity: Option<Duration>,
-    /// The shortest lease that it grants.
+    /// The shortest lease that the service grants.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_ttl: Option<Duration>,
-    /// How long a lock whose holder vanished stays taken beyond its lease.
+    /// How long a lock stays unavailable after the lease of a failed holder has expired.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock_delay: Option<Duration>,
     /// A hold ends with the connection that took it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ends_with_connection: Option<bool>,
-    /// The server ends a session that says nothing for so long.
+    /// The server ends a session that is idle for this long.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_limit: Option<Duration>,
-    /// What was acknowledged outlives the death of a server.
+    /// Acknowledged operations survive a server crash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durable: Option<bool>,
-    /// A failover may put a server in charge that has not heard of what was acknowledged.
+    /// A failover may promote a server that lacks acknowledged operations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asynchronous: Option<bool>,
-    /// No server leads the others.
+    /// The servers have no leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaderless: Option<bool>,
     /// The library renews its lease by itself, and the worker reports only what it believes.
@@ -67,13 +67,13 @@ pub struct Promises {
 }
 
 impl Promises {
-    /// Whether nothing is said.
+    /// Returns true if no guarantee is declared.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The facts, but for what is said here.
+    /// Returns `facts` with the declared guarantees applied on top.
     #[must_use]
     pub fn over(&self, facts: Facts) -> Facts {
         let ms = |said: Option<Duration>, known: u64| {

@@ -11,21 +11,21 @@ use super::promises::Promises;
 use super::request::OpName;
 use super::scalar::{Fence, Item};
 
-/// Answer to `init`.
+/// The response to `init`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hello {
     pub protocol: u32,
     pub name: Arc<str>,
-    /// How many clients the worker can carry.
+    /// How many clients the worker can run.
     pub clients: u32,
-    /// Points at which it can stop.
+    /// The named points at which it can stop an operation.
     #[serde(default)]
     pub points: Vec<Arc<str>>,
     /// Whether it checks its own deadline before it writes.
     #[serde(default)]
     pub deadline: bool,
-    /// What its lock promises otherwise than the service does.
+    /// The guarantees in which its lock differs from the service's.
     #[serde(default, skip_serializing_if = "Promises::is_empty")]
     pub promises: Promises,
 }
@@ -38,8 +38,8 @@ pub struct Granted {
     pub fence: Option<Fence>,
     /// Lease as granted, in ms; `None` without a lease.
     pub ttl_ms: Option<u64>,
-    /// Id of the last request that the worker had read before it sent the try that was granted;
-    /// `None`: not said.
+    /// The id of the last request that the worker had read before it sent the successful attempt,
+    /// if it reports one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
 }
@@ -53,15 +53,15 @@ pub struct Claim {
     pub fence: Option<Fence>,
 }
 
-/// What a request came to. Written as the `value` of an ok.
+/// The outcome of a request. For `ok`, it is written as the `value` field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Answer {
     Value(Option<Item>),
     Claims(Vec<Claim>),
-    /// Surely no effect, now and later.
+    /// The request provably had no effect, and never will.
     Fail(Arc<str>),
-    /// Unknown: may have taken effect, or may yet.
+    /// The outcome is unknown. The request may have taken effect, or may do so later.
     Info(Arc<str>),
     #[serde(untagged)]
     Hello(Hello),
@@ -71,7 +71,7 @@ pub enum Answer {
     Renewed {
         ttl_ms: Option<u64>,
     },
-    /// Given back; whether it was still held, where the lock says so.
+    /// The lock was released. `held` is whether it was still held, if the service reports that.
     #[serde(untagged)]
     Released {
         held: Option<bool>,
@@ -81,7 +81,7 @@ pub enum Answer {
     Done,
 }
 
-/// A worker's answer to request `id`.
+/// A worker's response to request `id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     pub id: u64,
@@ -96,7 +96,7 @@ enum Kind {
     Info,
 }
 
-/// The whole line; `T` is what an ok carries.
+/// A complete response line. `T` is the value of an `ok`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line<T> {
@@ -138,10 +138,10 @@ struct Claims {
 struct Nothing {}
 
 impl Reply {
-    /// Reads the answer to a request of this op.
+    /// Parses the response to a request of this op.
     ///
     /// # Errors
-    /// Anything else; the message names the op.
+    /// Fails if the line is not such a response. The message names the op.
     pub fn parse(line: &[u8], op: OpName) -> Result<Reply, ProtocolError> {
         let read = match op {
             OpName::Init => read(line, |v| v.map(Answer::Hello)),

@@ -54,7 +54,7 @@ pub struct SystemConf {
 #[serde(deny_unknown_fields)]
 pub struct StoreConf {
     pub kind: String,
-    /// `host:port`; empty where the kind needs none.
+    /// The address as `host:port`. It is empty if this kind of store needs none.
     #[serde(default)]
     pub addr: String,
     #[serde(default = "yes")]
@@ -77,9 +77,9 @@ pub struct Init {
     pub seed: u64,
     pub system: SystemConf,
     pub store: StoreConf,
-    /// Lease asked for by default, in ms; `None` for locks without a lease.
+    /// The default lease to request, in milliseconds. It is `None` for locks without a lease.
     pub ttl_ms: Option<u64>,
-    /// Bound of one call to the service or store, in ms.
+    /// The timeout for one call to the service or store, in milliseconds.
     pub timeout_ms: u64,
 }
 
@@ -99,7 +99,7 @@ pub struct Acquire {
     pub permits: Option<u32>,
 }
 
-/// A grant as the caller names it. Fields of `release` and `read`.
+/// Identifies a grant in a request. These are all the fields of `release` and `read`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hold {
@@ -157,7 +157,7 @@ pub enum Op {
     Close,
 }
 
-/// Serde itself would pass over whatever else is there.
+/// Rejects extra fields, which serde would otherwise ignore.
 fn nothing<'de, D: Deserializer<'de>>(d: D) -> Result<(), D::Error> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -181,8 +181,8 @@ impl Op {
     }
 }
 
-/// What an operation has and may be null (`fence`, `ttl_ms`, `prev`) is written as null, not left
-/// out.
+/// A request. Its nullable fields (`fence`, `ttl_ms`, `prev`) are written as null rather than
+/// omitted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Request {
     pub id: u64,
@@ -190,8 +190,8 @@ pub struct Request {
     pub op: Op,
 }
 
-/// A request of a cycle that begins with `id` and `op`, as the controller writes it, read as it
-/// comes. [`Request`] takes any order, and for that copies all members twice before it reads one.
+/// A fast parser for the frequent requests, if they start with `id` and `op` as the controller
+/// writes them. [`Request`] accepts any field order, but copies all fields twice to do so.
 pub(super) struct InOrder(pub Request);
 
 impl<'de> Deserialize<'de> for InOrder {

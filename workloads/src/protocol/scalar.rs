@@ -60,7 +60,7 @@ impl Item {
         Item::Str(s.into())
     }
 
-    /// The same item as a history value; `None` is null.
+    /// Converts an item to a history value. `None` becomes null.
     pub fn to_history(item: Option<&Item>) -> Value {
         match item {
             None => Value::Null,

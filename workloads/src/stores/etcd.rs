@@ -35,7 +35,7 @@ pub(crate) const KIND: StoreKind = StoreKind {
 
 const ROOT: &str = "fencepost/store";
 
-/// Log lines that are fetched at a time.
+/// How many log lines are fetched per request.
 const PAGE: i64 = 2_000;
 
 struct Inner {
@@ -43,7 +43,7 @@ struct Inner {
     fenced: bool,
     raise_on_read: bool,
     guarded: bool,
-    /// Keys whose highest fence is known to exist.
+    /// The keys whose highest-token entry is known to exist.
     ready: Mutex<Vec<Arc<str>>>,
 }
 
@@ -90,7 +90,7 @@ fn range(key: String) -> pb::RequestOp {
     op(pb::request_op::Request::RequestRange(request))
 }
 
-/// The value that a transaction's first answer, a range, found.
+/// Returns the value from a transaction's first response, which is a range.
 fn found(answer: &pb::TxnResponse) -> Option<&[u8]> {
     match answer.responses.first()?.response.as_ref()? {
         pb::response_op::Response::ResponseRange(r) => r.kvs.first().map(|kv| kv.value.as_slice()),
@@ -99,7 +99,8 @@ fn found(answer: &pb::TxnResponse) -> Option<&[u8]> {
 }
 
 impl Inner {
-    /// Makes sure that the key has a highest fence to compare with.
+    /// Creates the key's highest-token entry if it is missing, so that there is something to
+    /// compare with.
     async fn prepare(&self, key: &Arc<str>) -> Result<(), CallError> {
         let known = |ready: &Mutex<Vec<Arc<str>>>| ready.lock().contains(key);
         if known(&self.ready) {
@@ -111,7 +112,7 @@ impl Inner {
             success: vec![put(highest, digits(Fence(0)))],
             failure: vec![],
         };
-        // Whether it got through or not, nothing of the operation itself was sent.
+        // The error is definite, because the operation itself has not been sent.
         self.link
             .txn(txn)
             .await
@@ -136,7 +137,7 @@ impl Inner {
         }
         match at.fence.filter(|_| self.fenced) {
             None => vec![],
-            // "highest <= fence": less than the shortest text above it.
+            // etcd has no `<=`, so compare with `<` against the smallest string above the token.
             Some(fence) => vec![pb::Compare {
                 result: pb::compare::CompareResult::Less as i32,
                 target: pb::compare::CompareTarget::Value as i32,
@@ -148,7 +149,7 @@ impl Inner {
         }
     }
 
-    /// The transaction of one operation; `apply` is what it does where accepted.
+    /// Builds the transaction for one operation. `apply` runs if the operation is accepted.
     fn txn(&self, word: &str, at: &Hold, apply: pb::RequestOp, more: Json) -> pb::TxnRequest {
         let is_read = word == "read";
         let mut line = json!({"op": word, "key": at.key, "fence": at.fence, "owner": at.owner});
@@ -258,7 +259,7 @@ impl Armed for Shot {
     }
 }
 
-/// Gives log lines, in serial order, what only their order tells.
+/// Replays log lines in order, to add the fields that depend on earlier lines.
 #[derive(Default)]
 struct Replay {
     seq: u64,
@@ -302,7 +303,7 @@ impl StoreAdmin for EtcdStore {
         })
     }
 
-    /// `time` is the revision: etcd tells no time.
+    /// The `time` field holds the revision, because etcd provides no timestamps.
     async fn export_log(&self) -> Result<Option<Vec<String>>, CallError> {
         let (mut lines, mut replay, mut from) = (Vec::new(), Replay::default(), 0);
         loop {

@@ -25,10 +25,10 @@ pub const STORES: &[StoreKind] = &[
     none::KIND,
 ];
 
-/// The store of this name.
+/// Looks up a store by name.
 ///
 /// # Errors
-/// An unknown name; the message lists the known ones.
+/// Fails if the name is unknown. The message lists the known ones.
 pub fn find(name: &str) -> Result<&'static StoreKind, ConfError> {
     STORES.iter().find(|k| k.name == name).ok_or_else(|| {
         let known: Vec<&str> = STORES.iter().map(|k| k.name).collect();

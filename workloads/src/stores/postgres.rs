@@ -31,8 +31,8 @@ pub(crate) const KIND: StoreKind = StoreKind {
     admin,
 };
 
-/// `fence` is numeric: it holds all of 64 bits unsigned. Log numbers are drawn
-/// under the row's lock, so they follow the serial order of each key.
+/// Tokens use the type `numeric`, which holds any unsigned 64-bit value. Log sequence numbers are
+/// taken under the row's lock, so they follow each key's serial order.
 const SETUP: &str = r#"
 BEGIN;
 SELECT pg_advisory_xact_lock(4712);
@@ -96,7 +96,7 @@ fn admin(cx: StoreContext) -> Result<Box<dyn StoreAdmin>, ConfError> {
     Ok(Box::new(open(cx)?))
 }
 
-/// One call of the function.
+/// The arguments of one call to `fencepost_apply`.
 struct Call {
     op: &'static str,
     key: Arc<str>,

@@ -30,8 +30,8 @@ pub(crate) const KIND: StoreKind = StoreKind {
     admin,
 };
 
-/// KEYS: slot (a hash), log. ARGV: op, fence or "", fenced, raises, field or
-/// "", new contents, log head. Answers {accepted, contents}.
+/// KEYS: slot (a hash), log. ARGV: op, token or "", fenced, raises, field or "", new contents,
+/// start of the log line. Returns {accepted, contents}.
 const APPLY: &str = r#"
 local op, fence, fenced, raises, field, new, head = unpack(ARGV)
 local high = redis.call('HGET', KEYS[1], 'highest')
@@ -56,7 +56,7 @@ return {ok and 1 or 0, old}"#;
 
 const LOG: &str = "fencepost:store:log";
 
-/// Lines of the log that are fetched at a time.
+/// How many log lines are fetched per request.
 const PAGE: isize = 10_000;
 
 struct Inner {

@@ -13,13 +13,13 @@ use crate::protocol::{Hold, Item, StoreConf};
 pub enum Change {
     /// Replaces the register; `prev` is what the writer read.
     Write { value: Item, prev: Option<Item> },
-    /// Replaces the whole set by `set`, which is what the writer read and `element`.
+    /// Replaces the whole set with `set`, which is the set that the writer read plus `element`.
     Add { element: Item, set: Vec<Item> },
 }
 
-/// One client's way to a store. Calls come one after another.
+/// One client's connection to a store. Its calls are sequential.
 ///
-/// A refused fence is the definite error `stale-fence`.
+/// A rejected fencing token causes the definite error `stale-fence`.
 #[async_trait]
 pub trait Store: Send + Sync {
     /// The register's value.
@@ -28,17 +28,17 @@ pub trait Store: Send + Sync {
     /// The set's elements.
     async fn read_set(&self, at: &Hold) -> Result<Vec<Item>, CallError>;
 
-    /// Makes a change ready to be sent: connection open, request encoded.
+    /// Prepares a change by opening the connection and encoding the request, but does not send it.
     async fn arm(&self, at: &Hold, change: Change) -> Result<Box<dyn Armed>, CallError>;
 }
 
-/// A change of which only the sending is left.
+/// A prepared change that only needs to be sent.
 #[async_trait]
 pub trait Armed: Send {
     async fn fire(self: Box<Self>) -> Result<(), CallError>;
 }
 
-/// What a store client is made from.
+/// The inputs for creating a store client.
 #[derive(Clone, Debug)]
 pub struct StoreContext {
     pub conf: StoreConf,
@@ -47,14 +47,14 @@ pub struct StoreContext {
     pub timeout: Duration,
 }
 
-/// What the controller asks of a store, outside of any grant.
+/// The controller's access to a store, which needs no grant.
 #[async_trait]
 pub trait StoreAdmin: Send + Sync {
-    /// What a key holds at the end; not logged, no fence looked at.
+    /// Returns a key's final contents. The read is not logged and checks no token.
     async fn final_state(&self, key: &str) -> Result<FinalState, CallError>;
 
-    /// The store's serial log as lines of `store.jsonl`, without newlines.
-    /// `None`: the store writes that file by itself, or has no order to tell.
+    /// Returns the store's serial log as lines of `store.jsonl`, without newlines. Returns `None`
+    /// if the store writes that file itself or has no log.
     async fn export_log(&self) -> Result<Option<Vec<String>>, CallError>;
 }
 
@@ -65,7 +65,7 @@ pub struct FinalState {
     pub set: Vec<Item>,
 }
 
-/// For stores that keep nothing.
+/// Creates the admin of a store that keeps no data.
 pub(crate) fn no_admin(_: StoreContext) -> Result<Box<dyn StoreAdmin>, ConfError> {
     struct Nothing;
     #[async_trait]
@@ -80,19 +80,18 @@ pub(crate) fn no_admin(_: StoreContext) -> Result<Box<dyn StoreAdmin>, ConfError
     Ok(Box::new(Nothing))
 }
 
-/// A boxed store, as the registry makes it.
 pub type BoxedStore = Box<dyn Store>;
 
-/// Where a store lives, and with it what `StoreConf::addr` names.
+/// Where a store runs, which determines the meaning of `StoreConf::addr`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Home {
-    /// It keeps nothing.
+    /// The store keeps no data.
     Nowhere,
-    /// A process of the harness, which writes `store.jsonl` by itself.
+    /// A harness process, which writes `store.jsonl` itself.
     Witness,
-    /// The first server of the lock service under test, which must be of the store's name.
+    /// The first server of the lock service under test, which must have the same name as the store.
     Server,
-    /// All servers of such a service.
+    /// All servers of the lock service under test, which must have the same name as the store.
     Cluster,
 }
 

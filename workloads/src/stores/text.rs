@@ -11,11 +11,11 @@ pub(crate) fn text<T: serde::Serialize>(v: &T) -> String {
     serde_json::to_string(v).expect("invariant: items encode")
 }
 
-/// What a store holds, if anything.
+/// Parses a stored value, if there is one.
 ///
 /// # Errors
-/// The contents are not JSON of this type. This is unknown, because the read was applied and may
-/// have raised the highest fencing token.
+/// Fails if the contents are not JSON of this type. The error is unknown, because the read was
+/// applied and may have raised the highest fencing token.
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(
     contents: Option<impl AsRef<[u8]>>,
 ) -> Result<Option<T>, CallError> {
@@ -25,7 +25,8 @@ pub(crate) fn parse<T: serde::de::DeserializeOwned>(
         .map_err(|e| CallError::unknown(format!("the store holds an invalid value: {e}")))
 }
 
-/// The beginning of an operation's line in the log; the server knows how it ends, and closes it.
+/// Builds the start of an operation's log line. The server appends the outcome and closes the
+/// object.
 pub(crate) fn head(op: &str, at: &Hold, more: Json) -> String {
     let mut head = json!({"op": op, "key": at.key, "fence": at.fence, "owner": at.owner});
     if let (Some(head), Json::Object(more)) = (head.as_object_mut(), more) {
@@ -36,7 +37,7 @@ pub(crate) fn head(op: &str, at: &Hold, more: Json) -> String {
     head
 }
 
-/// The nth line of the log, counted from 0, with its place in it.
+/// Adds the field `seq` to log line `n`. `n` counts from 0, and `seq` from 1.
 pub(crate) fn numbered(n: usize, line: &str) -> String {
     let rest = line.strip_prefix('{').unwrap_or(line);
     format!("{{\"seq\":{},{rest}", n + 1)

@@ -18,7 +18,7 @@ use crate::locks::client::{BoxedLock, LockContext, Signals, Want};
 use crate::protocol::{Endpoint, Hold, Mode, Params, StoreConf, SystemConf};
 use crate::stores::store::StoreContext;
 
-/// A process that ends with its value.
+/// A server process that is killed when this value is dropped.
 pub(crate) struct Server {
     child: Child,
     pub addr: String,
@@ -121,7 +121,7 @@ pub(crate) fn lock_context(
     }
 }
 
-/// A lock client by name, without parameters.
+/// Creates the named lock client without parameters.
 pub(crate) fn lock(name: &str, addrs: &[&str], client: u32) -> BoxedLock {
     let cx = lock_context(name, addrs, serde_json::json!({}), client);
     crate::locks::open(name, cx).unwrap()
@@ -218,7 +218,8 @@ pub(crate) fn zookeeper() -> Server {
     server
 }
 
-/// PostgreSQL runs as another user where we are root, since it refuses to be root.
+/// Starts PostgreSQL. If the tests run as root, it runs as another user, because it refuses to run
+/// as root.
 pub(crate) fn postgres() -> Server {
     use std::os::unix::process::CommandExt;
     let bin = std::fs::read_dir("/usr/lib/postgresql")
@@ -255,7 +256,7 @@ pub(crate) fn postgres() -> Server {
         .arg("-D")
         .arg(&data)
         .args(["-F", "-h", "127.0.0.1", "-p", &port.to_string()]);
-    // It is killed, and would leave files in /dev/shm.
+    // The server gets killed, and would otherwise leave files in /dev/shm.
     server.arg("--dynamic_shared_memory_type=mmap");
     server.arg("-k").arg(dir.path());
     let server = run(server, port, dir);

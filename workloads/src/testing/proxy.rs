@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 const PASS: u8 = 0;
 /// The next bytes from the server are dropped and their connection is closed.
 const LOSE: u8 = 1;
-/// Nothing passes any more, and nothing is closed.
+/// All traffic is blocked, but connections stay open.
 const CUT: u8 = 2;
 /// Requests are discarded, so no response comes. Closing a connection still reaches the server.
 const DISCARD: u8 = 3;
@@ -39,7 +39,7 @@ impl Proxy {
         Proxy { addr, mode }
     }
 
-    /// Loses the answer to what is sent next, and with it the connection; later ones pass.
+    /// Drops the next response and closes its connection. Later responses pass.
     pub(crate) fn lose_next_answer(&self) {
         self.mode.store(LOSE, Ordering::SeqCst);
     }

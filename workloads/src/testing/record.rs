@@ -22,7 +22,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// A history under the facts of a `run.json`.
+    /// Starts a history with the facts of a `run.json`.
     pub(crate) fn new(facts: &Json) -> Self {
         let facts = RunFile::parse(&facts.to_string()).unwrap();
         Record {
@@ -33,13 +33,14 @@ impl Record {
         }
     }
 
-    /// One service with leases of `ttl` milliseconds and fences.
+    /// Starts a history for a service with fencing tokens and leases of `ttl` milliseconds.
     pub(crate) fn leased(ttl: u64) -> Self {
         let system = json!({"lease": true, "fence": true, "granularity_ms": 1});
         Self::new(&json!({"system": system, "lease": {"ttl_ms": ttl}}))
     }
 
-    /// Index and stamp together.
+    /// Records an event. The index and timestamp are assigned under one lock, so their orders
+    /// agree.
     fn push(
         &self,
         mut next: MutexGuard<'_, u64>,
@@ -64,7 +65,7 @@ impl Record {
         assert_eq!(seen.odd, None, "{event:?}");
     }
 
-    /// A new process for each operation: none has to wait for another.
+    /// Records an invocation. Each gets a new logical process, so that operations can overlap.
     fn invoke(&self, f: &str, key: &str, value: Json) -> u64 {
         let next = self.next.lock().unwrap();
         let process = *next;
@@ -140,7 +141,7 @@ impl Record {
         answer
     }
 
-    /// What a worker's client says of its place in the queue, as the worker passes it on.
+    /// Returns a sink that records a client's queue signals, as the worker would report them.
     pub(crate) fn signals(self: &Arc<Self>, worker: u32) -> Signals {
         let record = Arc::downgrade(self);
         Signals::new(move |signal| {
@@ -162,7 +163,7 @@ impl Record {
         })
     }
 
-    /// A worker died.
+    /// Records that a worker died.
     pub(crate) fn exit(&self, worker: u32) {
         let next = self.next.lock().unwrap();
         let who = Process::Named(format!("w{worker}").into());
@@ -170,12 +171,12 @@ impl Record {
         self.push(next, who, EventType::Info, "exit", None, (value, None));
     }
 
-    /// What every check answers.
+    /// Returns the results of all checks.
     pub(crate) fn results(self) -> Results {
         self.lineup.into_inner().unwrap().finish()
     }
 
-    /// Every entry that is violated.
+    /// Returns the names of the violated checks.
     pub(crate) fn violated(self) -> Vec<String> {
         let violated = self
             .results()

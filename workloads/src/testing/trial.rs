@@ -32,9 +32,10 @@ async fn log(admin: &dyn StoreAdmin, key: &str) -> Vec<Value> {
     mine
 }
 
-/// Fences are exact at 64 bits, reads count, and the log tells all.
+/// Tests that tokens are compared exactly at 64 bits, that reads are fenced, and that the log
+/// records everything.
 pub(crate) async fn fenced(store: &dyn Store, admin: &dyn StoreAdmin) {
-    // Equal as doubles, and different in their number of digits.
+    // These tokens would be misordered as doubles or as unpadded text.
     write(store, "fenced", 9, "a").await.unwrap();
     write(store, "fenced", u64::MAX, "b").await.unwrap();
     let stale = write(store, "fenced", u64::MAX - 1, "c").await.unwrap_err();
@@ -59,12 +60,12 @@ pub(crate) async fn fenced(store: &dyn Store, admin: &dyn StoreAdmin) {
     assert_eq!(log[4]["op"], "read");
     assert_eq!(log[4]["value"], "b");
     assert!(log[4]["time"].is_u64());
-    // A read of a later grant shuts out the delayed write of an earlier one.
+    // A read under a later grant blocks a delayed write from an earlier one.
     store.read(&access("raised", 34)).await.unwrap();
     write(store, "raised", 33, "late").await.unwrap_err();
 }
 
-/// A stale write gets through, and sets are replaced as a whole.
+/// Tests that a stale write is accepted, and that sets are replaced as a whole.
 pub(crate) async fn unfenced(store: &dyn Store, admin: &dyn StoreAdmin) {
     write(store, "unfenced", 34, "b").await.unwrap();
     write(store, "unfenced", 33, "a").await.unwrap();

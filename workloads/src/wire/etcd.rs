@@ -29,10 +29,10 @@ use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
 use v3lockpb::lock_client::LockClient;
 
-/// Largest answer: the exported log comes in pages well below it.
+/// The maximum response size. The exported log is fetched in much smaller pages.
 const MAX_ANSWER: usize = 64 << 20;
 
-/// One client's way to a cluster; it stays with a server until a call fails.
+/// One client's connection to a cluster. It uses one server until a call fails.
 pub(crate) struct EtcdLink {
     endpoints: Vec<Endpoint>,
     at: AtomicUsize,
@@ -41,10 +41,10 @@ pub(crate) struct EtcdLink {
 }
 
 impl EtcdLink {
-    /// `addrs` are `host:port`; `first` says with which of them to begin.
+    /// `addrs` are `host:port`, and `first` is the index of the one to try first.
     ///
     /// # Errors
-    /// No address, or one that is none.
+    /// Fails if `addrs` is empty or has an invalid address.
     pub(crate) fn new(addrs: &[&str], first: usize, timeout: Duration) -> Result<Self, ConfError> {
         let endpoints = addrs
             .iter()
@@ -65,10 +65,10 @@ impl EtcdLink {
         })
     }
 
-    /// The open channel, or a new one to the next server that can be reached.
+    /// Returns the open channel, or connects to the next reachable server.
     ///
     /// # Errors
-    /// Definite: nothing was sent.
+    /// Errors are definite, because nothing was sent.
     pub(crate) async fn channel(&self) -> Result<Channel, CallError> {
         if let Some(channel) = self.channel.lock().clone() {
             return Ok(channel);
@@ -89,11 +89,11 @@ impl EtcdLink {
         Err(CallError::definite(format!("connect: {why}")))
     }
 
-    /// Bounds one call and argues its error. After an unknown one, or where the server is gone, the
-    /// next call goes to another.
+    /// Runs one call with a timeout, and classifies its error. After an unknown error, or if the
+    /// server is gone, the next call goes to another server.
     ///
     /// # Errors
-    /// Definite where etcd says that it refused the request.
+    /// An error is definite if etcd reports that it rejected the request.
     pub(crate) async fn bounded<T>(
         &self,
         within: Duration,
@@ -125,7 +125,7 @@ impl EtcdLink {
         self.txn_on(channel, request).await
     }
 
-    /// The same on a channel that is open already.
+    /// Like `txn`, on a channel that is already open.
     pub(crate) async fn txn_on(
         &self,
         channel: Channel,
@@ -135,7 +135,7 @@ impl EtcdLink {
         self.bounded(self.timeout, kv.txn(request)).await
     }
 
-    /// A new lease: its id and its TTL in seconds as granted.
+    /// Creates a lease. Returns its id and its granted TTL in seconds.
     pub(crate) async fn grant(&self, ttl: i64) -> Result<(i64, u64), CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let request = pb::LeaseGrantRequest { ttl, id: 0 };
@@ -158,7 +158,7 @@ impl EtcdLink {
         }
     }
 
-    /// Prolongs a lease once; its TTL in seconds, 0 when it is gone.
+    /// Renews a lease once. Returns its TTL in seconds, or 0 if it has ended.
     pub(crate) async fn keepalive(&self, id: i64) -> Result<u64, CallError> {
         let mut lease = LeaseClient::new(self.channel().await?);
         let requests = futures_util::stream::iter([pb::LeaseKeepAliveRequest { id }]);
@@ -173,7 +173,7 @@ impl EtcdLink {
         Ok(u64::try_from(got.ttl).unwrap_or(0))
     }
 
-    /// Waits in the queue of lock `name` under a lease; the key that holds it.
+    /// Waits for lock `name` under a lease, and returns the key that holds it.
     pub(crate) async fn lock(
         &self,
         name: &str,
@@ -228,12 +228,12 @@ fn lease_not_found() -> CallError {
     CallError::definite(LEASE_NOT_FOUND)
 }
 
-/// Nothing listens at the server's address: nothing was sent.
+/// The error for a server that is not listening. Nothing was sent.
 fn not_there() -> CallError {
     CallError::definite("connect: connection refused")
 }
 
-/// Whether the channel had to connect anew for this call and could not.
+/// Returns true if the channel had to reconnect for this call, and the connection was refused.
 fn refused(status: &Status) -> bool {
     let mut next = std::error::Error::source(status);
     let mut connecting = false;
@@ -247,7 +247,7 @@ fn refused(status: &Status) -> bool {
     false
 }
 
-/// The innermost cause, which says more than "transport error".
+/// Returns the innermost cause, which is more informative than "transport error".
 fn source_of(e: &dyn std::error::Error) -> String {
     let mut at = e;
     while let Some(next) = at.source() {
@@ -256,7 +256,7 @@ fn source_of(e: &dyn std::error::Error) -> String {
     at.to_string()
 }
 
-/// `compare`: the key was created at this revision, and is the same key still.
+/// A condition that the key still has this create revision.
 pub(crate) fn created_at(key: &str, revision: i64) -> pb::Compare {
     pb::Compare {
         result: pb::compare::CompareResult::Equal as i32,
@@ -266,7 +266,7 @@ pub(crate) fn created_at(key: &str, revision: i64) -> pb::Compare {
     }
 }
 
-/// `compare`: there is a key of this name.
+/// A condition that the key exists.
 pub(crate) fn exists(key: &str) -> pb::Compare {
     pb::Compare {
         result: pb::compare::CompareResult::Greater as i32,

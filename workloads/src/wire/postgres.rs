@@ -20,8 +20,8 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// (class 08) and `40003` are left out, because they report that the outcome is unknown.
 const ROLLED_BACK: &[&str] = &["22", "23", "25", "40001", "40P01", "42", "53"];
 
-/// Where and as whom to connect. Params: `user` and `dbname` (default
-/// `postgres`), `password`.
+/// The connection settings. The parameters are `user` and `dbname` (both default to `postgres`) and
+/// `password`.
 #[derive(Clone)]
 pub(crate) struct PgAddr {
     config: Config,
@@ -30,7 +30,7 @@ pub(crate) struct PgAddr {
 
 impl PgAddr {
     /// # Errors
-    /// An address that is not `host:port`, or a parameter of the wrong kind.
+    /// Fails if the address is not `host:port`, or if a parameter has the wrong type.
     pub(crate) fn new(addr: &str, params: &Params, within: Duration) -> Result<Self, ConfError> {
         let parts = addr
             .rsplit_once(':')
@@ -48,7 +48,7 @@ impl PgAddr {
             .dbname(param(params, "dbname", "postgres".to_owned())?)
             .application_name("fencepost")
             .connect_timeout(within)
-            // A hold ends with its connection: notice a dead one within seconds.
+            // A lock ends with its connection, so detect a dead connection within seconds.
             .keepalives_idle(Duration::from_secs(1))
             .keepalives_interval(Duration::from_secs(1))
             .keepalives_retries(3);
@@ -64,7 +64,7 @@ impl PgAddr {
     /// Opens a connection and runs `setup` on it.
     ///
     /// # Errors
-    /// Definite: no lock and no data is touched yet.
+    /// Errors are definite, because no lock or data has been touched yet.
     pub(crate) async fn connect(&self, setup: &str) -> Result<PgConn, CallError> {
         let definite = |e: String| CallError::definite(format!("connect: {e}"));
         let (client, connection) = match timeout(self.timeout, self.config.connect(NoTls)).await {
@@ -108,16 +108,18 @@ impl PgConn {
     /// Runs statements without parameters.
     ///
     /// # Errors
-    /// Definite where the server refused them.
+    /// An error is definite if the server rejected the statements.
     pub(crate) async fn run(&self, sql: &str) -> Result<(), CallError> {
         self.bounded(self.timeout, self.client.batch_execute(sql))
             .await
     }
 
-    /// One statement, one row, one round trip; may take `extra` longer than other calls.
+    /// Runs one statement in one round trip, and returns its first row. `extra` is added to the
+    /// timeout.
     ///
     /// # Errors
-    /// Definite where the server refused it; `busy` where `lock_timeout` ended it.
+    /// An error is definite if the server rejected the statement. It is `busy` if `lock_timeout`
+    /// fired.
     pub(crate) async fn one(
         &self,
         sql: &str,
@@ -131,10 +133,10 @@ impl PgConn {
             .ok_or_else(|| CallError::unknown("no row came back"))
     }
 
-    /// Any number of rows.
+    /// Runs one statement and returns all rows.
     ///
     /// # Errors
-    /// As [`PgConn::one`].
+    /// See [`PgConn::one`].
     pub(crate) async fn many(
         &self,
         sql: &str,

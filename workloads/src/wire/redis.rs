@@ -31,11 +31,11 @@ impl FromSocket for RespConn {
 }
 
 impl RespConn {
-    /// Sends one encoded command and reads its answer. After an unknown error
+    /// Sends one encoded command and reads its response. After an unknown error, the caller must
     /// drop the connection.
     ///
     /// # Errors
-    /// Definite where the server says that it refused the command as a whole.
+    /// An error is definite if the server reports that it rejected the whole command.
     pub async fn exchange(&mut self, bytes: Vec<u8>, within: Duration) -> Result<Value, CallError> {
         let both = async {
             self.0.send(bytes).await?;
@@ -54,10 +54,10 @@ impl RespConn {
 }
 
 impl RespConn {
-    /// What the server sends next, unasked: for a connection that has subscribed.
+    /// Waits for the next message that the server pushes on a subscribed connection.
     ///
     /// # Errors
-    /// Unknown: nothing came in time, or the connection ended.
+    /// Returns an unknown error on a timeout, or if the connection ends.
     pub async fn hear(&mut self, within: Duration) -> Result<Value, CallError> {
         match timeout(within, self.0.next()).await {
             Ok(Some(Ok(message))) => Ok(message),
@@ -95,7 +95,7 @@ fn classify(e: &RedisError) -> CallError {
     }
 }
 
-/// One client's way to one server.
+/// One client's connections to one server.
 pub struct RedisLink {
     slot: Slot<RespConn>,
     password: Option<String>,
@@ -118,15 +118,15 @@ impl RedisLink {
         RedisLink { password, ..self }
     }
 
-    /// Bound of one call.
+    /// The timeout for one call.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// A connection on which only the sending of a command is left.
+    /// Returns a connection that is ready to send a command.
     ///
     /// # Errors
-    /// Definite: nothing was sent.
+    /// Errors are definite, because no command was sent.
     pub async fn take(&self) -> Result<RespConn, CallError> {
         let (mut conn, is_new) = self.slot.take_or_open().await?;
         if let Some(password) = self.password.as_ref().filter(|_| is_new) {
@@ -137,7 +137,7 @@ impl RedisLink {
         Ok(conn)
     }
 
-    /// Keeps a connection from [`RedisLink::take`] on which nothing is outstanding.
+    /// Returns a connection from [`RedisLink::take`] to the pool. It must have no pending response.
     pub fn put(&self, conn: RespConn) {
         self.slot.put(conn);
     }
@@ -154,10 +154,10 @@ impl RedisLink {
         answer
     }
 
-    /// One command and its answer.
+    /// Sends one command and returns its response.
     ///
     /// # Errors
-    /// See [`RespConn::exchange`]; unknown where the answer has another type.
+    /// See [`RespConn::exchange`]. A response of the wrong type is an unknown error.
     pub async fn call<T: FromRedisValue>(&self, cmd: &Cmd) -> Result<T, CallError> {
         let conn = self.take().await?;
         let value = self.send(conn, cmd.get_packed_command()).await?;
@@ -165,8 +165,8 @@ impl RedisLink {
     }
 }
 
-/// `EVAL script`, with keys and arguments. Not EVALSHA: its answer NOSCRIPT
-/// would make one operation two calls.
+/// Builds `EVAL script` with keys and arguments. EVALSHA is not used, because a NOSCRIPT response
+/// would turn one operation into two calls.
 pub(crate) fn eval(script: &str, keys: &[&str], args: &[&str]) -> Cmd {
     let mut cmd = redis::cmd("EVAL");
     cmd.arg(script).arg(keys.len());

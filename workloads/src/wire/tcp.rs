@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use crate::locks::client::CallError;
 
-/// What can be made from a fresh socket.
+/// A connection type that wraps a new socket.
 pub(crate) trait FromSocket: Sized {
     fn from_socket(socket: TcpStream) -> Self;
 
-    /// Whether the other side kept it open and sent nothing unasked.
+    /// Returns true if the peer has not closed the connection or sent unexpected data.
     fn is_open(&self) -> bool;
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn is_open(socket: &TcpStream) -> bool {
     socket.try_read(&mut [0]).is_err_and(blocked)
 }
 
-/// Idle connections kept: one for the client's calls, one for its watchdog's.
+/// How many idle connections to keep: one for the client's calls and one for its watchdog.
 const KEPT: usize = 2;
 
 /// Idle connections to one address.
@@ -43,15 +43,15 @@ impl<C: FromSocket> Slot<C> {
         }
     }
 
-    /// An idle connection that is still open, or a new one.
+    /// Returns an idle connection that is still open, or opens a new one.
     ///
     /// # Errors
-    /// Definite: without a connection nothing was sent.
+    /// Errors are definite, because nothing was sent.
     pub(crate) async fn take(&self) -> Result<C, CallError> {
         Ok(self.take_or_open().await?.0)
     }
 
-    /// As [`Slot::take`], and whether the connection is new.
+    /// Like [`Slot::take`], but also returns whether the connection is new.
     pub(crate) async fn take_or_open(&self) -> Result<(C, bool), CallError> {
         while let Some(conn) = self.idle.lock().pop() {
             if conn.is_open() {
@@ -62,7 +62,7 @@ impl<C: FromSocket> Slot<C> {
         Ok((C::from_socket(socket), true))
     }
 
-    /// Gives back a connection on which nothing is outstanding.
+    /// Returns a connection to the pool. It must have no pending response.
     pub(crate) fn put(&self, conn: C) {
         let mut idle = self.idle.lock();
         if idle.len() < KEPT {
@@ -74,7 +74,7 @@ impl<C: FromSocket> Slot<C> {
 /// Opens a connection.
 ///
 /// # Errors
-/// Definite: nothing was sent.
+/// Errors are definite, because nothing was sent.
 pub(crate) async fn connect(addr: &str, within: Duration) -> Result<TcpStream, CallError> {
     let socket = match timeout(within, TcpStream::connect(addr)).await {
         Ok(Ok(socket)) => socket,
@@ -87,7 +87,7 @@ pub(crate) async fn connect(addr: &str, within: Duration) -> Result<TcpStream, C
     Ok(socket)
 }
 
-/// A connection that answers each line by a line, in order.
+/// A connection on which each request line gets one response line, in order.
 pub(crate) struct LineConn {
     socket: TcpStream,
     buf: Vec<u8>,
@@ -107,10 +107,10 @@ impl FromSocket for LineConn {
 }
 
 impl LineConn {
-    /// Sends `bytes` and reads one line. After an error drop the connection.
+    /// Sends `bytes` and reads one line. After an error, the caller must drop the connection.
     ///
     /// # Errors
-    /// Unknown: from the first byte sent on, it may have had its effect.
+    /// Errors are unknown, because the request may have had an effect once its first byte was sent.
     pub(crate) async fn exchange(
         &mut self,
         bytes: &[u8],

@@ -12,29 +12,29 @@ use crate::protocol::Params;
 pub(crate) struct Behaviour {
     /// `watchdog`: renew at a third of the TTL. Default true.
     pub watchdog: bool,
-    /// `deadline_check`: refuse to write past the own deadline. Default true.
+    /// `deadline_check`: refuse to write after the worker's own deadline. Default true.
     pub deadline_check: bool,
     /// `margin_ms`: see [`Margin`].
     pub margin: Margin,
     /// `grace_ms`: how long past its deadline a grant is in jeopardy before it is lost. Default 0.
     pub grace: Duration,
-    /// Whether the own deadline ends a grant. Off in `dead-watchdog`, `hung-renewal`,
-    /// `told-losses`.
+    /// Whether the worker's own deadline ends a grant. The seeded bugs `dead-watchdog`,
+    /// `hung-renewal` and `told-losses` turn it off.
     pub own_deadline: bool,
-    /// The watchdog ends silently after so many renewals (`dead-watchdog`).
+    /// The watchdog stops silently after this many renewals (`dead-watchdog`).
     pub renewals: Option<u32>,
-    /// A write is answered at once and goes out after the release (`early-release`).
+    /// A write is acknowledged immediately but sent after the release (`early-release`).
     pub works_on: bool,
-    /// The watchdog hangs for ever in a renewal without an answer (`hung-renewal`).
+    /// The watchdog hangs forever if a renewal gets no response (`hung-renewal`).
     pub hangs: bool,
-    /// The answer to a renewal that was applied is lost, and the lease given up at once
-    /// (`gives-up`).
+    /// The response to a successful renewal is treated as lost, and the lease is abandoned
+    /// immediately (`gives-up`).
     pub gives_up: bool,
 }
 
 impl Behaviour {
     /// # Errors
-    /// A parameter of the wrong kind.
+    /// Fails if a parameter has the wrong type.
     pub(crate) fn from(params: &Params, mistake: Option<&Mistake>) -> Result<Self, ConfError> {
         let margin: Option<u64> = param(params, "margin_ms", None)?;
         let errs = |name| mistake.is_some_and(|m| m.name == name);

@@ -14,7 +14,7 @@ use crate::stores::witness::{Rules, Witness};
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
-/// What runs the worker, to be ended with the bench.
+/// The task or process that runs the worker. It ends with the fixture.
 pub(crate) enum Running {
     Task(tokio::task::JoinHandle<ExitCode>),
     Program(#[allow(dead_code)] tokio::process::Child),
@@ -30,7 +30,7 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Our own worker, in this process.
+    /// Starts the built-in worker in this process.
     pub(crate) async fn new(system: Value, fenced: bool) -> Bench {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         let (input, output) = tokio::io::split(theirs);
@@ -103,7 +103,7 @@ impl Bench {
             .unwrap();
     }
 
-    /// Reads on to the first line that `which` picks; the others are kept in `seen`.
+    /// Reads until a line matches `which`, and keeps the other lines in `seen`.
     pub(crate) async fn until(&mut self, which: impl Fn(&Value) -> bool) -> Value {
         let read = async {
             loop {
@@ -143,7 +143,7 @@ impl Bench {
         self.answer(id).await
     }
 
-    /// Acquires as client 0 and answers the fields that name the grant.
+    /// Acquires as client 0, and returns the fields that identify the grant.
     pub(crate) async fn grant(&mut self, id: u64, ttl_ms: u64) -> Value {
         let got = self
             .ask(json!({"id":id,"op":"acquire","client":0,"key":"L0","ttl_ms":ttl_ms,"wait_ms":0}))

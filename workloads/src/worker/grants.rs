@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use crate::locks::client::Grant;
 use crate::protocol::{Claim, WorkerEvent};
 
-/// Part of a lease that a client gives up at its end, so that it stops before
-/// the service does: 5 % of the TTL and 10 ms, unless configured otherwise.
+/// The safety margin that a client subtracts from its lease, so that it stops before the service
+/// expires the lease. The default is 5% of the TTL plus 10 ms.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Margin(pub Option<Duration>);
 
@@ -34,7 +34,7 @@ impl Margin {
 pub(crate) struct Held {
     pub grant: Grant,
     pub client: u32,
-    /// `None`: no lease, held until lost or released.
+    /// `None` for a grant without a lease, which is held until it is lost or released.
     pub deadline: Option<Instant>,
     pub live: bool,
     /// Ends the watchdog.
@@ -61,7 +61,7 @@ impl Grants {
         ttl.map(|ttl| sent + ttl.saturating_sub(self.margin.of(ttl)))
     }
 
-    /// Notes a new grant and answers the token that ends its watchdog.
+    /// Records a new grant, and returns the cancellation token that stops its watchdog.
     pub(crate) fn insert(&mut self, client: u32, grant: Grant) -> CancellationToken {
         let stop = CancellationToken::new();
         let deadline = self.deadline(grant.sent, grant.ttl);
@@ -108,15 +108,15 @@ impl Grants {
         held.deadline.is_some_and(|d| d <= now) && self.end(held).is_some_and(|end| now < end)
     }
 
-    /// Forgets a grant that is to be released. The caller still gets one that
-    /// was lost: the service may see it otherwise.
+    /// Removes a grant that is about to be released. It returns even a lost grant, because the
+    /// service may still consider it held.
     pub(crate) fn remove(&mut self, owner: &str) -> Option<Grant> {
         let held = self.held.remove(owner)?;
         held.stop.cancel();
         Some(held.grant)
     }
 
-    /// Gives up one grant; `None` if it was not believed held.
+    /// Marks a grant as lost and returns the event. Returns `None` if it was not believed held.
     pub(crate) fn lose(&mut self, owner: &str, reason: &str, after: u64) -> Option<WorkerEvent> {
         let held = self.held.get_mut(owner).filter(|h| h.live)?;
         held.live = false;
@@ -130,7 +130,7 @@ impl Grants {
         })
     }
 
-    /// Gives up every grant whose deadline and grace period have passed.
+    /// Marks every grant as lost whose deadline and grace period have passed.
     pub(crate) fn sweep(&mut self, now: Instant, after: u64) -> Vec<WorkerEvent> {
         let mut over: Vec<Arc<str>> = self
             .held
@@ -144,7 +144,8 @@ impl Grants {
             .collect()
     }
 
-    /// What is believed held and not in jeopardy, ends not looked at: sweep first.
+    /// The grants that are believed held and not in jeopardy. It does not check for expiry, so call
+    /// `sweep` first.
     pub(crate) fn claims(&self, now: Instant) -> Vec<Claim> {
         self.held
             .values()
@@ -157,7 +158,7 @@ impl Grants {
             .collect()
     }
 
-    /// Takes every grant out, live ones first to be released at `close`.
+    /// Removes all grants, and returns the live ones for `close` to release.
     pub(crate) fn drain(&mut self) -> Vec<Held> {
         self.held
             .drain()

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use crate::protocol::{Reply, WorkerEvent};
 
-/// Bytes asked for at a time: many requests in one read.
+/// The read buffer size, large enough for many requests per read.
 const CHUNK: usize = 64 * 1024;
 
 /// Incoming lines.
@@ -25,7 +25,7 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// Standard input: read without threads where it is a pipe.
+    /// Reads standard input. If it is a pipe, no extra thread is needed.
     pub(crate) fn stdin() -> io::Result<Input> {
         let fd = io::stdin().as_fd().try_clone_to_owned()?;
         let from: Pin<Box<dyn AsyncRead + Send>> = match pipe::Receiver::from_owned_fd(fd) {
@@ -43,13 +43,13 @@ impl Input {
         }
     }
 
-    /// Lines from anything.
+    /// Reads lines from any source.
     #[cfg(test)]
     pub(crate) fn over(from: impl AsyncRead + Send + 'static) -> Input {
         Input::from(Box::pin(from))
     }
 
-    /// Waits for more bytes; 0 at the end.
+    /// Waits for more bytes. Returns 0 at the end of input.
     pub(crate) async fn fill(&mut self) -> io::Result<usize> {
         self.buf.drain(..self.at);
         self.at = 0;
@@ -57,8 +57,7 @@ impl Input {
         self.from.read_buf(&mut self.buf).await
     }
 
-    /// The next complete line that was read, without its newline. Empty lines
-    /// are passed over.
+    /// Returns the next complete line, without its newline. Empty lines are skipped.
     pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
         loop {
             let rest = &self.buf[self.at..];
@@ -71,7 +70,7 @@ impl Input {
         }
     }
 
-    /// Bytes of a line that has not ended yet.
+    /// The length of the incomplete last line, in bytes.
     pub(crate) fn pending(&self) -> usize {
         self.buf.len() - self.at
     }
@@ -88,7 +87,7 @@ struct Shared {
 pub(crate) struct Out(Arc<Shared>);
 
 impl Out {
-    /// Standard output: written without threads where it is a pipe.
+    /// Writes to standard output. If it is a pipe, no extra thread is needed.
     pub(crate) fn stdout() -> Out {
         let pipe = io::stdout()
             .as_fd()
@@ -100,7 +99,7 @@ impl Out {
         }
     }
 
-    /// Lines go to `sink`; when it fails the process has no reader left and ends.
+    /// Writes to `sink`. If a write fails, the reader is gone and the process exits.
     pub(crate) fn to(sink: impl AsyncWrite + Send + Unpin + 'static) -> Out {
         let shared = Arc::new(Shared {
             buf: Mutex::new(Vec::new()),
@@ -124,7 +123,7 @@ impl Out {
         self.0.filled.notify_one();
     }
 
-    /// Waits until everything said so far was written.
+    /// Waits until all queued lines have been written.
     pub(crate) async fn flush(&self) {
         loop {
             let emptied = self.0.emptied.notified();
@@ -149,7 +148,8 @@ async fn pump(shared: Arc<Shared>, mut sink: impl AsyncWrite + Unpin) {
             if sink.write_all(&batch).await.is_err() || sink.flush().await.is_err() {
                 std::process::exit(0);
             }
-            // Removed only now, so that an empty buffer means that all is written.
+            // Remove the bytes only after the write, so that an empty buffer means that everything
+            // is written.
             shared.buf.lock().drain(..batch.len());
             shared.emptied.notify_waiters();
         }

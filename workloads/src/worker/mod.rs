@@ -18,12 +18,12 @@ use self::lines::{Input, Out};
 use self::session::Session;
 use crate::protocol::{MAX_LINE, ProtocolError, Request, ToWorker};
 
-/// Exit status after a line that does not keep to the protocol.
+/// The exit status after a line that violates the protocol.
 const EXIT_PROTOCOL: u8 = 3;
 
-/// Runs a worker until its input ends, on a runtime of its own (one thread:
-/// a worker is one small process among many). `system` is the lock client to use, whatever the
-/// controller's `init` names.
+/// Runs a worker until its input ends. It creates a single-threaded runtime, because a worker is
+/// one small process among many. `system` overrides the lock client that the controller's `init`
+/// names.
 pub fn worker_blocking(system: Option<String>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -41,8 +41,8 @@ pub fn worker_blocking(system: Option<String>) -> ExitCode {
     }
 }
 
-/// Runs a worker until its input ends. At the end of input without `close` it
-/// stops as if it had crashed: locks stay to their leases.
+/// Runs a worker until its input ends. If that happens without `close`, the worker stops as if it
+/// had crashed, and its locks stay held until their leases expire.
 pub(crate) async fn worker_main(system: Option<String>) -> ExitCode {
     match Input::stdin() {
         Ok(input) => serve(system, input, Out::stdout()).await,

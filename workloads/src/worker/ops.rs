@@ -13,7 +13,7 @@ use crate::protocol::{
 };
 use crate::stores::store::Change;
 
-/// How long a worker with the mistake `early-release` works on after its release.
+/// How long after its release a worker with the seeded bug `early-release` sends its write.
 const WORKS_ON: Duration = Duration::from_millis(50);
 
 /// The client that a request is for; `u32::MAX` for requests to the worker.
@@ -28,7 +28,7 @@ pub(crate) fn client_of(op: &Op) -> u32 {
     }
 }
 
-/// Carries out one request and answers it.
+/// Executes one request and sends its response.
 pub(crate) async fn run(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, op: Op) {
     let answer = match op {
         Op::Acquire(a) => return acquire(state, client, number, id, a).await,
@@ -53,7 +53,7 @@ fn millis(d: Duration) -> u64 {
     d.as_millis() as u64
 }
 
-/// The grant as this worker knows it, or as the request names it.
+/// Returns the worker's record of the grant, or builds one from the request's fields.
 fn known_or_named(state: &State, known: Option<Grant>, h: &Hold) -> Grant {
     known.unwrap_or_else(|| Grant {
         key: h.key.clone(),
@@ -112,7 +112,7 @@ async fn renew(state: &State, client: &Client, r: Renew) -> Result<Answer, CallE
 }
 
 async fn release(state: &State, client: &Client, h: Hold) -> Result<Answer, CallError> {
-    // No longer claimed from here on, whatever the service answers.
+    // Stop claiming the grant now, whatever the service responds.
     let known = state.remove(&h.owner);
     let grant = known_or_named(state, known, &h);
     client
@@ -122,8 +122,8 @@ async fn release(state: &State, client: &Client, h: Hold) -> Result<Answer, Call
         .map(|held| Answer::Released { held: Some(held) })
 }
 
-/// Nothing is read either under a grant that is known to be over: a fenced store would take it for
-/// an act of the holder.
+/// Reads from the store, unless the grant is known to have ended. A fenced store would treat the
+/// read as an action of the holder.
 async fn read(state: &State, client: &Client, h: &Hold) -> Result<Answer, CallError> {
     if !state.may_write(&h.owner).await {
         return Err(CallError::definite(Refusal::Deadline.name()));
@@ -140,7 +140,7 @@ async fn write(state: &State, client: &Client, id: u64, w: Write) -> Result<Answ
 }
 
 async fn add(state: &State, client: &Client, id: u64, a: Add) -> Result<Answer, CallError> {
-    // The read changes nothing: when it is unknown, the add surely did not happen.
+    // The read changes nothing, so even if its outcome is unknown, the add provably did not happen.
     let mut set = client.store.read_set(&a.hold).await.map_err(|e| match e {
         CallError::Unknown(why) | CallError::Definite(why) => CallError::Definite(why),
     })?;
@@ -172,7 +172,7 @@ async fn fire(
         tokio::spawn(async move {
             held.stop.cancelled().await;
             tokio::time::sleep(WORKS_ON).await;
-            // Nobody waits for it.
+            // The result is ignored, because the write was already acknowledged.
             let _ = armed.fire().await;
         });
         return Ok(Answer::Done);
@@ -185,7 +185,7 @@ async fn fire(
     armed.fire().await.map(|()| Answer::Done)
 }
 
-/// Frees what is still held and ends the sessions, then answers.
+/// Releases all remaining grants and ends the sessions, then responds.
 pub(crate) async fn close(state: Arc<State>, clients: Vec<Arc<Client>>, id: u64) {
     let mut worst = None;
     for held in state.drain() {

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 #[derive(Default)]
 struct State {
     waiting: HashMap<u64, oneshot::Sender<()>>,
-    /// `go` that came before its operation reached the point.
+    /// The ids whose `go` arrived before the operation reached its point.
     early: HashSet<u64>,
 }
 
@@ -19,12 +19,12 @@ struct State {
 pub(crate) struct Points(Mutex<State>);
 
 impl Points {
-    /// Resolves once `go` came for this id, even if it came already.
+    /// Resolves once `go` arrives for this id, or immediately if it already has.
     pub(crate) fn wait(&self, id: u64) -> impl Future<Output = ()> + use<> {
         let (tx, rx) = oneshot::channel();
         let mut state = self.0.lock();
         if state.early.remove(&id) {
-            // The receiver is at hand: sending cannot fail.
+            // The receiver is still in scope, so sending cannot fail.
             let _ = tx.send(());
         } else {
             state.waiting.insert(id, tx);
@@ -34,11 +34,11 @@ impl Points {
         }
     }
 
-    /// Lets the operation of this id go on.
+    /// Resumes the operation with this id.
     pub(crate) fn go(&self, id: u64) {
         let mut state = self.0.lock();
         match state.waiting.remove(&id) {
-            // An operation that was dropped meanwhile needs no go.
+            // The operation may have been dropped meanwhile, which is harmless.
             Some(tx) => drop(tx.send(())),
             None => {
                 state.early.insert(id);

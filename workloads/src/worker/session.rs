@@ -14,7 +14,7 @@ use crate::protocol::{Answer, BEFORE_STORE_WRITE, Hello, Init, Op, Promises, Rep
 use crate::stores;
 use crate::stores::store::StoreContext;
 
-/// Most clients that one worker carries.
+/// The maximum number of clients in one worker.
 const MAX_CLIENTS: u32 = 1024;
 
 struct Running {
@@ -44,7 +44,7 @@ impl Session {
         }
     }
 
-    /// Takes one request; its answer comes later unless it needs no service.
+    /// Handles one request. If it needs the service or the store, a task sends the response later.
     pub(crate) fn handle(&mut self, id: u64, op: Op) {
         if let Op::Init(init) = op {
             let answer = self

@@ -16,12 +16,13 @@ use crate::locks::client::{BoxedLock, Grant, Signal, Signals};
 use crate::protocol::{Answer, Claim, Reply, WorkerEvent};
 use crate::stores::store::BoxedStore;
 
-/// Requests whose reading is remembered: the tries of a wait may be as old.
+/// How many request read times are remembered. A waiting acquire's attempt may be that many
+/// requests old.
 const READS: usize = 4096;
-/// How often an operation looks whether its grant is still in jeopardy.
+/// How often an operation checks whether its grant is still in jeopardy.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// One client: its way to the lock service and to the store.
+/// One client's connections to the lock service and the store.
 pub(crate) struct Client {
     pub lock: BoxedLock,
     pub store: BoxedStore,
@@ -41,7 +42,6 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Nothing is held or read yet.
     pub(crate) fn new(out: Out, behaviour: Behaviour, ttl: Option<Duration>) -> Self {
         State {
             grants: Mutex::new(Grants::new(behaviour.margin, behaviour.grace)),
@@ -63,7 +63,7 @@ impl State {
         self.last_read.load(Ordering::Relaxed)
     }
 
-    /// Id of the last request that was surely read by then.
+    /// The id of the last request that was provably read by that time.
     pub(crate) fn read_before(&self, then: Instant) -> Option<u64> {
         let reads = self.reads.lock();
         reads.iter().rev().find(|(at, _)| *at <= then).map(|r| r.1)
@@ -94,7 +94,7 @@ impl State {
         self.grants.lock().extend(owner, sent, ttl);
     }
 
-    /// Deadline of a grant that is not lost and has one, with its grace period.
+    /// The grant's deadline plus its grace period, or `None` if it is lost or has no lease.
     pub(crate) fn deadline(&self, owner: &str) -> Option<Instant> {
         let grants = self.grants.lock();
         grants.end(grants.get(owner)?)
@@ -108,7 +108,7 @@ impl State {
         self.grants.lock().get(owner).cloned()
     }
 
-    /// What is believed held now.
+    /// The grants that are believed held now.
     pub(crate) fn claims(&self) -> Vec<Claim> {
         let now = Instant::now();
         self.sweep();
@@ -127,8 +127,8 @@ impl State {
             .is_some_and(|h| grants.in_jeopardy(h, Instant::now()))
     }
 
-    /// Whether a write may go out under this grant, by the client's own check. Waits while it is in
-    /// jeopardy.
+    /// Returns whether the client's own deadline check allows a write under this grant. It waits
+    /// while the grant is in jeopardy.
     pub(crate) async fn may_write(&self, owner: &str) -> bool {
         if !self.behaviour.deadline_check {
             return true;
@@ -163,7 +163,7 @@ impl State {
     }
 }
 
-/// Where a client reports what it learns between calls.
+/// Returns the sink through which a client reports what it learns between calls.
 pub(crate) fn signals(state: &Arc<State>) -> Signals {
     let state = Arc::downgrade(state);
     Signals::new(move |signal| {

@@ -10,9 +10,8 @@ use super::state::{Client, State};
 use crate::locks::client::{CallError, Grant};
 use crate::protocol::WorkerEvent;
 
-/// Watches over one grant until it is lost or `stop`ped: renews it at each
-/// third of its TTL (if `renew`) and reports the loss at its deadline, even
-/// while a renewal hangs.
+/// Watches one grant until it is lost or `stop` is cancelled. If renewals are enabled, it renews at
+/// each third of the TTL. It reports the loss at the deadline, even while a renewal hangs.
 pub(crate) async fn watch(
     state: Arc<State>,
     client: Arc<Client>,
@@ -63,7 +62,8 @@ pub(crate) async fn watch(
         }
         note(&state, &grant, answer, sent, after);
         if state.in_jeopardy(&grant.owner) {
-            // A new leader waits for one lease only, and has to be found first.
+            // Retry quickly. The client must first find the new leader, which waits for only one
+            // lease.
             next = sent + ttl / 20;
         }
     }

@@ -157,7 +157,8 @@ async fn a_redis_worker_keeps_others_out() {
     assert_eq!(b.answer(4).await["type"], "ok");
 }
 
-/// A waiter reads pings; the one that gave it the lock was sent after the last of them.
+/// The waiter reads several pings. Its successful attempt must be reported as sent after the last
+/// one.
 async fn names_the_try(b: &mut Bench) {
     let g = b.grant(2, 3000).await;
     let waiting = json!({"id":3,"op":"acquire","client":1,"key":"L0","ttl_ms":300,"wait_ms":3000});
@@ -179,7 +180,7 @@ async fn names_the_try(b: &mut Bench) {
 async fn a_worker_says_which_try_was_granted() {
     let server = crate::testing::redis();
     let system = json!({"name":"redis","endpoints":[{"name":"n0","addr":server.addr}]});
-    // Kept to the end of the test: without its input a worker ends its process.
+    // Keep this until the end of the test, because a worker exits the process if its pipe closes.
     let mut ours = Bench::new(system.clone(), true).await;
     names_the_try(&mut ours).await;
     let script = concat!(

@@ -21,7 +21,7 @@ pub(super) fn client(system: &str, addr: &str, params: &Value, worker: u32) -> B
     crate::locks::open(system, cx).unwrap()
 }
 
-/// Two clients of two workers.
+/// Creates two clients on different workers.
 pub(super) fn pair(system: &str, server: &Server, params: &Value) -> (BoxedLock, BoxedLock) {
     let one = |worker| client(system, &server.addr, params, worker);
     (one(0), one(1))
@@ -31,7 +31,7 @@ pub(super) async fn sleep(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// The bug, then its twin, and whether it must be seen.
+/// The parameters of the bug and of its correct version, each with whether a violation is expected.
 fn both(bug: &str) -> [(Value, bool); 2] {
     [false, true].map(|twin| (json!({"bug": bug, "twin": twin, "gap_ms": 60}), !twin))
 }
@@ -90,7 +90,7 @@ async fn a30_a_second_unlock_removes_a_newer_key() {
     }
 }
 
-/// The client sends the second unlock by itself where the answer to the first was lost.
+/// The buggy client retries the unlock on its own if the first response was lost.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn a30_retries_where_the_answer_was_lost() {
@@ -105,7 +105,7 @@ async fn a30_retries_where_the_answer_was_lost() {
         );
         let again = want(&lock.key, 3_000, 6_000);
         let first = record.acquire(0, &*a, &lock).await.unwrap();
-        // What the connection itself still has to say is not the answer that is meant.
+        // Let the connection's own traffic finish, so that the proxy drops the right response.
         sleep(100).await;
         proxy.lose_next_answer();
         let unknown = record.release(0, &*a, &first).await;
@@ -151,7 +151,7 @@ async fn a37_an_orphan_at_the_head_of_the_queue() {
         let (record, lock) = (Record::leased(ttl), want(&format!("a37-{wanted}"), ttl, 0));
         let first = record.acquire(0, &*a, &lock).await.unwrap();
         assert!(record.release(0, &*a, &first).await.unwrap());
-        // The node is made, the answer is lost, the session lives on.
+        // The node is created and the response is lost, but the session stays alive.
         proxy.lose_next_answer();
         let again = record.acquire(0, &*a, &lock).await;
         if let Ok(held) = &again {
@@ -256,7 +256,7 @@ async fn a45_a_backup_without_an_expiry_takes_over() {
         record.acquire(0, &*a, &lock).await.unwrap();
         record.exit(0);
         sleep(TTL + 50).await;
-        // Whoever asks first finds the lock's own entry gone.
+        // The first client to try finds that the lock's main entry is gone.
         let first = record.acquire(1, &*b, &lock).await;
         assert_eq!(first.is_err(), wanted, "{params} {first:?}");
         if wanted {

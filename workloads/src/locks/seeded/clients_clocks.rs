@@ -19,7 +19,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
 struct ClientsClocks(Duration);
 
 impl Steps for ClientsClocks {
-    /// ARGV: owner, TTL, and now by the caller's clock, in ms.
+    /// ARGV: owner, TTL, and the caller's current time, in milliseconds.
     const ACQUIRE: &str = "
 local till = redis.call('HGET', KEYS[1], 'until')
 if till and tonumber(till) > tonumber(ARGV[3]) then return false end

@@ -24,7 +24,7 @@ if owner and owner ~= ARGV[1] then return false end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 return redis.call('INCR', KEYS[2])";
 
-/// With the tick of its clock.
+/// The field is the resolution of the client's clock.
 struct ClockAsOwner(Duration);
 
 #[async_trait]

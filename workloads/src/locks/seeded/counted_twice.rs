@@ -25,7 +25,7 @@ redis.call('HINCRBY', KEYS[1], ARGV[1], 1)
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
 return redis.call('INCR', KEYS[2])";
 
-/// Answers the count before it.
+/// Returns the hold count before the release.
 const RELEASE: &str = "
 if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 0 end
 local left = redis.call('HINCRBY', KEYS[1], ARGV[1], -1)
@@ -61,7 +61,7 @@ return redis.call('PEXPIRE', KEYS[1], ARGV[2])";
     }
 }
 
-/// As long as the lock counts this owner and the client lives.
+/// Keeps renewing as long as the lock still counts this owner and the client exists.
 async fn renew_on(server: Weak<Server>, grant: Grant) {
     let ttl = grant.ttl.unwrap_or_default();
     loop {

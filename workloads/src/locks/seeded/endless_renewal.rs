@@ -29,7 +29,7 @@ impl Steps for EndlessRenewal {
     }
 }
 
-/// That is, as long as its client lives.
+/// Keeps renewing until the client is dropped.
 async fn renew_for_ever(server: Weak<Server>, grant: Grant) {
     let (lock, ttl) = (keys(&grant.key).lock, grant.ttl.unwrap_or_default());
     let mut set = redis::cmd("SET");

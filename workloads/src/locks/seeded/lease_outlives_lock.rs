@@ -41,7 +41,7 @@ struct LeaseOutlivesLock {
 
 #[async_trait]
 impl Steps for LeaseOutlivesLock {
-    /// A lock whose owner has no lease any more is free.
+    /// A lock counts as free if its owner's lease key is gone.
     const ACQUIRE: &str = "
 local owner = redis.call('GET', KEYS[1])
 if owner and redis.call('EXISTS', KEYS[1] .. ':lease:' .. owner) == 1 then return false end

@@ -12,7 +12,7 @@ redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)"
     };
 }
 
-/// Comes before each of the others: what has run out is taken out; `now` is the server's time.
+/// The prefix of the other scripts. It removes expired owners, and sets `now` to the server's time.
 pub(crate) const NOW: &str = now!();
 
 pub(crate) const RENEW: &str = concat!(

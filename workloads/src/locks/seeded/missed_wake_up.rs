@@ -42,7 +42,7 @@ return 1";
             return Ok(grant);
         }
         tokio::time::sleep(self.gap).await;
-        // A connection of its own: it carries nothing else from here on.
+        // The subscription needs a dedicated connection.
         let mut channel = server.link.take().await?;
         let mut subscribe = redis::cmd("SUBSCRIBE");
         subscribe.arg(format!("fencepost:freed:{}", ask.names.lock));
@@ -52,7 +52,7 @@ return 1";
         loop {
             let left = until.saturating_duration_since(Instant::now());
             if !looks {
-                // The message, or the end of the wait: there is one more try either way.
+                // Try once more, whether a message arrives or the wait times out.
                 let _ = channel.hear(left).await;
             }
             looks = false;

@@ -33,7 +33,7 @@ mod wrapped_tickets;
 use super::client::{ConfError, Mistake, param};
 use crate::protocol::Params;
 
-/// Every seeded mistake: `system.params.bug` names one.
+/// All seeded bugs. `system.params.bug` selects one.
 pub const MISTAKES: &[Mistake] = &[
     separate_expire::MISTAKE,
     unchecked_delete::MISTAKE,
@@ -117,7 +117,7 @@ pub const MISTAKES: &[Mistake] = &[
     ),
 ];
 
-/// A few words of the correct client.
+/// Declares a bug that is a small switch in the ordinary client.
 const fn of_a_client(
     client: &'static str,
     name: &'static str,
@@ -130,7 +130,8 @@ const fn of_a_client(
     }
 }
 
-/// How the worker treats its leases (`worker::Behaviour`): it fits every client.
+/// Declares a bug in how the worker treats its leases (`worker::Behaviour`). It applies to every
+/// client.
 const fn of_a_holder(
     name: &'static str,
     ids: &'static [&'static str],
@@ -146,21 +147,21 @@ const fn of_a_holder(
     }
 }
 
-/// The mistakes that a client of this name can have.
+/// The seeded bugs that this client supports.
 fn of(client: &str) -> impl Iterator<Item = &'static Mistake> {
     let fits = move |m: &&Mistake| m.of.is_none_or(|of| of == client);
     MISTAKES.iter().filter(fits)
 }
 
-/// Parameters of the mistakes that a client of this name can have.
+/// The parameters of the seeded bugs that this client supports.
 pub fn params_of(client: &str) -> impl Iterator<Item = &'static &'static str> {
     of(client).flat_map(|m| m.params)
 }
 
-/// The mistake that `bug` asks for, by its name or an id.
+/// Returns the seeded bug that the parameter `bug` selects, by name or id.
 ///
 /// # Errors
-/// One that this client cannot have; the message lists those that it can.
+/// Fails if this client does not support the bug. The message lists those that it does.
 pub fn asked(client: &str, params: &Params) -> Result<Option<&'static Mistake>, ConfError> {
     let Some(word) = param(params, "bug", None::<String>)? else {
         return Ok(None);

@@ -28,7 +28,7 @@ pub(crate) const MISTAKE: Mistake = Mistake {
     client: Some(new),
 };
 
-/// Idle backends of all clients of this process, by server.
+/// The idle connections of all clients in this process, by server.
 static POOL: LazyLock<Mutex<HashMap<String, Vec<PgConn>>>> = LazyLock::new(Mutex::default);
 
 struct PooledSession {

@@ -14,12 +14,12 @@ use crate::testing::proxy::Proxy;
 use crate::testing::record::Record;
 use crate::testing::{Server, redis, want};
 
-/// The bug, then the plain client, and whether a violation must be seen.
+/// The parameters of the bug and of the ordinary client, each with whether a violation is expected.
 fn both(bug: &str) -> [(Value, bool); 2] {
     within(bug, 60)
 }
 
-/// The same, with this long a gap at the bug's critical place, in milliseconds.
+/// Like `both`, with a pause of `gap` milliseconds in the bug's race window.
 fn within(bug: &str, gap: u64) -> [(Value, bool); 2] {
     [
         (json!({"bug": bug, "gap_ms": gap}), true),
@@ -31,7 +31,7 @@ fn lock_of(params: &Value, ttl: u64, wait: u64) -> Want {
     want(&format!("{}", params["bug"]), ttl, wait)
 }
 
-/// A client that dies this long after it was asked: what it did stays unknown.
+/// A client that dies this long after a call starts, so the outcome is unknown.
 struct Dies(BoxedLock, Duration);
 
 #[async_trait]
@@ -97,8 +97,8 @@ async fn a3_a_release_in_two_steps_lets_a_third_one_in() {
         let (record, short) = (Record::leased(5_000), lock_of(&params, 150, 0));
         let held = record.acquire(0, &*a, &short).await.unwrap();
         sleep(50).await;
-        // The lease ends between the two steps, and the second one takes what is the next one's by
-        // then.
+        // The lease expires between the two steps, so the second step deletes the next holder's
+        // lock.
         let next = lock_of(&params, 5_000, 200);
         let (_, taken) = tokio::join!(record.release(0, &*a, &held), record.acquire(1, &*b, &next));
         taken.unwrap();
@@ -124,7 +124,7 @@ async fn a4_and_a6_two_that_ask_at_once_both_get_it() {
     for (bug, tries) in [("A4", 30), ("A6", 1)] {
         for (params, wanted) in both(bug) {
             let record = Record::leased(TTL);
-            // Two fall into one millisecond within a few tries.
+            // Within a few tries, two acquires fall into the same millisecond.
             for _ in 0..tries {
                 if at_once(&server, &record, &params).await == 2 || !wanted {
                     break;
@@ -179,8 +179,8 @@ async fn a13_an_acquire_counted_twice_is_never_freed() {
         let b = client("redis", &server.addr, &params, 1);
         let (record, lock) = (Record::leased(TTL), lock_of(&params, TTL, 0));
         proxy.lose_next_answer();
-        // The bug sends it again; the plain client does not know what became of it, and sends
-        // nothing.
+        // The buggy client resends the acquire. The ordinary client reports an unknown outcome and
+        // does not.
         let asked = record.acquire(0, &*a, &lock).await;
         assert_eq!(asked.is_ok(), wanted, "{params} {asked:?}");
         if let Ok(held) = &asked {
@@ -193,7 +193,7 @@ async fn a13_an_acquire_counted_twice_is_never_freed() {
     }
 }
 
-/// The second one's clock is a minute ahead; the plain client asks for none.
+/// The second client's clock is a minute ahead. The ordinary client does not use its clock.
 #[tokio::test]
 #[ignore = "needs redis-server"]
 async fn a22_a_live_lock_has_run_out_by_another_clock() {

@@ -16,7 +16,7 @@ fn client(server: &Server, params: Value, client: u32) -> BoxedLock {
     crate::locks::open("redis", cx).unwrap()
 }
 
-/// Two clients with a bug, or two correct ones (`bug` null).
+/// Creates two clients with a bug, or two correct ones if `bug` is null.
 fn pair(server: &Server, bug: &Value) -> (BoxedLock, BoxedLock) {
     let params = json!({"bug": bug, "gap_ms": 30});
     (client(server, params.clone(), 0), client(server, params, 1))
@@ -26,7 +26,7 @@ async fn sleep(ms: u64) {
     tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
 }
 
-/// A holds past its lease, B takes the lock, A releases: does B's grant survive?
+/// A holds past its lease, B takes the lock, and A releases. Returns true if B's grant survives.
 async fn late_release_spares_the_next_holder(server: &Server, bug: Value) -> bool {
     let (a, b) = pair(server, &bug);
     let old = a.acquire(&want("late", TTL, 0)).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_release_in_two_steps_frees_the_next_one() {
     }
 }
 
-/// How many of two acquirers at the same moment get the lock.
+/// Returns how many of two simultaneous acquires succeed.
 async fn at_once(server: &Server, bug: Value) -> usize {
     let (a, b) = pair(server, &bug);
     let wanted = want("once", TTL, 0);
@@ -110,7 +110,7 @@ async fn locks_that_are_not_freed() {
         sleep(TTL + 100).await;
         assert_eq!(b.acquire(&want(&key, TTL, 0)).await.is_ok(), freed, "{bug}");
     }
-    // A renewal that knows no release.
+    // A renewal task that ignores the release.
     for (bug, freed) in [(Value::Null, true), (json!("A9"), false)] {
         let (a, b) = pair(&server, &bug);
         let key = format!("back-{bug}");
@@ -143,7 +143,7 @@ async fn an_acquire_counted_twice_outlives_its_release() {
     let server = redis();
     let (a, b) = pair(&server, &json!("A13"));
     let held = a.acquire(&want("twice", 5_000, 0)).await.unwrap();
-    // What the resent acquire of the same owner does on the server.
+    // Simulate the effect of the same owner's resent acquire on the server.
     let link =
         crate::wire::redis::RedisLink::new(server.addr.clone(), std::time::Duration::from_secs(2));
     let again = redis::cmd("HINCRBY")
@@ -195,7 +195,7 @@ async fn fences_and_clocks() {
     assert_eq!(fences.iter().collect::<HashSet<_>>().len(), 12, "unique");
     assert!(!fences.is_sorted(), "and not ordered");
     drop(b);
-    // With clocks that agree, expiry by the clients' clocks looks right.
+    // If the clocks agree, expiry by the clients' clocks behaves correctly.
     let (a, b) = pair(&server, &json!("A22"));
     let held = a.acquire(&want("clock", TTL, 0)).await.unwrap();
     assert_eq!(

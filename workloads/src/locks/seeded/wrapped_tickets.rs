@@ -29,7 +29,7 @@ local all = redis.call('ZRANGE', KEYS[1], 0, -1)
 table.sort(all)
 return all[1] == ARGV[1] and redis.call('INCR', KEYS[2])";
 
-/// Where a lock's tickets are counted.
+/// The key of a lock's ticket counter.
 pub(crate) fn tickets(key: &str) -> String {
     format!("fencepost:ticket:{key}")
 }
@@ -39,7 +39,7 @@ struct WrappedTickets {
 }
 
 impl WrappedTickets {
-    /// The name of a new ticket, which is the owner too.
+    /// Takes a new ticket and returns its name, which is also the owner id.
     async fn ticket(&self, server: &Server, key: &str) -> Result<String, CallError> {
         let next = redis::cmd("INCR").arg(tickets(key)).to_owned();
         let number: i64 = server.link.call(&next).await?;

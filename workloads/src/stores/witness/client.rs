@@ -88,7 +88,7 @@ impl Client {
     }
 }
 
-/// A request of which only the socket write is left.
+/// A prepared request that only needs to be written to the socket.
 struct Shot {
     client: Client,
     conn: LineConn,
@@ -98,7 +98,7 @@ struct Shot {
 
 impl Shot {
     async fn exchange(mut self) -> Result<Told, CallError> {
-        // A connection whose answer did not come is dropped with `self`.
+        // If no response arrives, the connection is dropped with `self`.
         let line = self.conn.exchange(&self.bytes, self.client.timeout).await?;
         let told: Told = serde_json::from_slice(&line)
             .map_err(|e| CallError::unknown(format!("witness answered rubbish: {e}")))?;

@@ -20,10 +20,10 @@ pub use self::client::KIND;
 pub use self::server::{Witness, serve};
 pub use self::state::Rules;
 
-/// The lock service that it can ask whether a fence is current.
+/// The lock service that the store can query to check whether a token is current.
 pub const SEQUENCER: &str = crate::locks::raftlock::KIND.name;
 
-/// Longest wait for the lock service's word on a fence.
+/// The timeout for checking a token with the lock service.
 const CHECK: Duration = Duration::from_secs(1);
 
 /// Arguments of `fencepost witness`.
@@ -33,16 +33,16 @@ pub struct WitnessArgs {
     pub listen: String,
     /// The serial log, `store.jsonl`; appended to.
     pub log: PathBuf,
-    /// Accept every fence.
+    /// Accept every fencing token.
     pub unfenced: bool,
-    /// Check and raise the fence on writes only.
+    /// Check and raise the highest token only on writes.
     pub no_raise_on_read: bool,
-    /// Servers of raftlock, as `host:port`, that say whether a fence is current. None: fences are
-    /// compared.
+    /// The raftlock servers, as `host:port`, that check whether a token is current. If it is
+    /// empty, tokens are compared with the highest so far.
     pub sequencer: Vec<String>,
 }
 
-/// Serves until killed. Prints `{"listening":"HOST:PORT"}` once it accepts.
+/// Serves until killed. Prints `{"listening":"HOST:PORT"}` once it accepts connections.
 pub async fn witness_main(args: WitnessArgs) -> ExitCode {
     match run(args).await {
         Ok(()) => ExitCode::SUCCESS,

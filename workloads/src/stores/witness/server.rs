@@ -20,9 +20,10 @@ struct Inner {
     lines: Vec<u8>,
 }
 
-/// The one register-and-set store of a run, and its log.
+/// A run's reference store and its log.
 pub struct Witness {
-    /// Held while the lock service is asked: no successor gets between its word and the operation.
+    /// Held while the lock service is queried, so that the next holder cannot act between the
+    /// token check and the operation.
     inner: Mutex<Inner>,
     service: Option<Api>,
     began: Instant,
@@ -42,8 +43,8 @@ impl Witness {
         }
     }
 
-    /// It accepts a fence only while this service says that it is current (Burrows, The Chubby lock
-    /// service, section 2.4).
+    /// Makes the store accept a token only while this service reports it as current (Burrows, The
+    /// Chubby lock service, section 2.4).
     pub fn asking(self, service: Api) -> Self {
         Witness {
             service: Some(service),
@@ -51,8 +52,8 @@ impl Witness {
         }
     }
 
-    /// Whether its fence is current, `None` where nobody is asked; or the refusal, where the
-    /// service does not tell.
+    /// Checks with the lock service whether the request's token is current. Returns `None` if there
+    /// is no service or token, and an error message if the check fails.
     async fn current(&self, ask: &Ask) -> Result<Option<bool>, String> {
         let (Some(service), Some(fence)) = (&self.service, ask.fence) else {
             return Ok(None);
@@ -65,8 +66,8 @@ impl Witness {
         }
     }
 
-    /// Applies every whole line of `input` and appends the answers; tells how
-    /// many bytes were used. The log reaches the OS before any answer does.
+    /// Applies every complete line of `input`, appends the responses, and returns the number of
+    /// bytes consumed. The log is written to the OS before any response is sent.
     async fn batch(&self, input: &[u8], answers: &mut Vec<u8>) -> io::Result<usize> {
         let mut used = 0;
         let mut inner = self.inner.lock().await;
@@ -102,7 +103,7 @@ fn refusal(id: u64, why: String) -> Told {
 /// Serves connections until accepting fails.
 ///
 /// # Errors
-/// The listener's error.
+/// Returns the listener's error.
 pub async fn serve(listener: TcpListener, witness: Witness) -> io::Result<()> {
     let witness = Arc::new(witness);
     loop {

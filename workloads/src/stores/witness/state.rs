@@ -9,13 +9,13 @@ use serde::Serialize;
 use super::wire::{Ask, Told, Verb};
 use crate::protocol::{Fence, Item, put};
 
-/// What a witness checks.
+/// What the reference store checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Refuse a fence below the highest accepted.
+    /// Reject a token below the highest accepted one.
     pub fenced: bool,
-    /// Check reads too, and let an accepted one raise the highest fence.
-    /// Without it a delayed write can land between another's read and write.
+    /// Check reads too, and let an accepted read raise the highest token. Without this, a delayed
+    /// write can land between another client's read and write.
     pub raise_on_read: bool,
 }
 
@@ -26,7 +26,7 @@ struct Slot {
     highest: Option<Fence>,
 }
 
-/// Everything that a witness knows.
+/// The reference store's whole state.
 pub(crate) struct State {
     rules: Rules,
     slots: HashMap<Arc<str>, Slot>,
@@ -63,10 +63,11 @@ impl State {
         }
     }
 
-    /// Applies one request at the store's time `now` (ns) and appends its log
-    /// line to `log`. Malformed requests change and log nothing.
-    /// `current`: what the lock service says of its fence, which then counts instead of the
-    /// highest.
+    /// Applies one request at store time `now` (in nanoseconds), and appends its log line to `log`.
+    /// A malformed request changes nothing and is not logged.
+    ///
+    /// `current` is whether the lock service reports the token as current. If it is set, it
+    /// replaces the comparison with the highest token.
     pub(crate) fn apply(
         &mut self,
         ask: &Ask,

@@ -14,7 +14,7 @@ pub(crate) enum Verb {
     ReadSet,
     Write,
     Add,
-    /// Everything that a key holds; not logged, no fence looked at.
+    /// Returns all of a key's contents. It is not logged and checks no token.
     Final,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Told {
     pub value: Option<Item>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set: Option<Vec<Item>>,
-    /// Highest fence accepted for the key, after this operation.
+    /// The highest token accepted for the key, after this operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub highest: Option<Fence>,
     #[serde(skip_serializing_if = "Option::is_none")]
