@@ -307,21 +307,24 @@ impl Connection<'_> {
         while !reply.closes {
             let bytes = tokio::select! {
                 read = from.read(&mut buffer) => match read {
-                    Ok(length @ 1..) => &mut buffer[..length],
+                    Ok(length @ 1..) => &buffer[..length],
                     _ => break,
                 },
                 Some(substitute) = injected.recv() => {
                     reply = substitute;
-                    &mut reply.to_client[..]
+                    &reply.to_client[..]
                 }
             };
             let answered = self.observe_responses(bytes);
-            self.shared.aliases.rewrite(bytes);
-            let redirected = self.ask(|protocol| protocol.redirect(bytes, &self.redirect));
-            let bytes = redirected.unwrap_or_else(|| bytes.to_vec());
-            if read.send((bytes, answered)).await.is_err() {
+            let mut bytes = self.decoder.lock().for_client(bytes, &self.redirect);
+            self.shared.aliases.rewrite(&mut bytes);
+            if !bytes.is_empty() && read.send((bytes, answered)).await.is_err() {
                 return;
             }
+        }
+        let rest = self.decoder.lock().rest_for_client();
+        if !rest.is_empty() {
+            let _ = read.send((rest, Vec::new())).await;
         }
     }
 

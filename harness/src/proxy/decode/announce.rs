@@ -2,15 +2,63 @@
 //! the servers' addresses with the proxy's, so that the client does not bypass the proxy.
 //!
 //! Other responses are never changed, because data such as a lock's owner may also contain a
-//! server's host name. Each socket read is rewritten on its own, so a string or message that spans
-//! two reads is missed.
+//! server's host name. A response that spans several reads is held back until it is complete.
 
 use super::bson::{self, OP_MSG, OP_REPLY};
 use super::input::{Fields, little_endian};
-use super::message::{Hosts, Redirect};
+use super::message::{Announces, Dialogue, Hosts, Redirect};
 
 /// The fields of a response to `hello` that name members of a replica set.
 const MEMBERS: [&[u8]; 5] = [b"hosts", b"passives", b"arbiters", b"primary", b"me"];
+
+/// A response that is longer than this many bytes is forwarded as it arrives, and is not rewritten.
+const MAX_HELD: usize = 1 << 20;
+
+/// Cuts the server's stream into whole responses, so that each can be rewritten.
+#[derive(Default)]
+pub(super) struct Rewriter {
+    /// The bytes that the client has not received yet, and their position in the stream.
+    held: Vec<u8>,
+    start: u64,
+    /// The client has received the start of the current response.
+    is_streaming: bool,
+    /// Where each response that the last read has completed ends.
+    pub ends: Vec<(u64, Announces)>,
+}
+
+impl Rewriter {
+    /// What the client gets for a read. `protocol` is `None` if responses cannot be rewritten.
+    pub(super) fn forward(
+        &mut self,
+        bytes: &[u8],
+        protocol: Option<&dyn Dialogue>,
+        to: &Redirect,
+    ) -> Vec<u8> {
+        self.held.extend(bytes);
+        let (mut forwarded, mut rest) = (Vec::new(), &self.held[..]);
+        for (end, announces) in self.ends.drain(..) {
+            let length = (end - self.start) as usize;
+            let response = rest.split_off(..length).unwrap_or_default();
+            let is_whole = !std::mem::take(&mut self.is_streaming);
+            let protocol = protocol.filter(|_| is_whole);
+            let rewritten = protocol.and_then(|p| p.redirect(response, announces, to));
+            forwarded.extend(rewritten.as_deref().unwrap_or(response));
+            self.start = end;
+        }
+        self.held.drain(..self.held.len() - rest.len());
+        if protocol.is_none() || self.is_streaming || self.held.len() > MAX_HELD {
+            forwarded.extend(self.flush());
+        }
+        forwarded
+    }
+
+    /// Gives up on rewriting the current response, and returns what has arrived of it.
+    pub(super) fn flush(&mut self) -> Vec<u8> {
+        self.is_streaming |= !self.held.is_empty();
+        self.start += self.held.len() as u64;
+        std::mem::take(&mut self.held)
+    }
+}
 
 fn replace_hosts(text: &[u8], hosts: &Hosts) -> Vec<u8> {
     let in_host = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_".contains(byte);
@@ -23,9 +71,9 @@ fn replace_hosts(text: &[u8], hosts: &Hosts) -> Vec<u8> {
     replaced
 }
 
-/// Rewrites redirections. If `is_topology`, the bytes respond to `CLUSTER` or `SENTINEL`, and their
-/// strings are rewritten too.
-pub(super) fn redis(mut rest: &[u8], is_topology: bool, hosts: &Hosts) -> Vec<u8> {
+/// Rewrites the redirections in a response, and its strings if they are addresses.
+pub(super) fn redis(mut rest: &[u8], announces: Announces, hosts: &Hosts) -> Vec<u8> {
+    let is_topology = announces != Announces::Nothing;
     let mut rewritten = Vec::new();
     while let Some(line) = memchr::memchr(b'\n', rest).and_then(|at| rest.split_off(..=at)) {
         let length = match line {
@@ -36,8 +84,14 @@ pub(super) fn redis(mut rest: &[u8], is_topology: bool, hosts: &Hosts) -> Vec<u8
         if let Some(length) = length {
             let string = Fields(rest).take_kept(length);
             rest = &rest[string.len()..];
-            if is_topology && string.len() == length {
-                let string = replace_hosts(string, hosts);
+            if is_topology {
+                // A primary's name may be the same as that of a host.
+                let name_length = match announces {
+                    Announces::NewPrimary => memchr::memchr(b' ', string).unwrap_or(string.len()),
+                    _ => 0,
+                };
+                let (name, addresses) = string.split_at(name_length);
+                let string = [name, &replace_hosts(addresses, hosts)].concat();
                 rewritten.extend(format!("{}{}\r\n", line[0] as char, string.len()).bytes());
                 rewritten.extend(string);
             } else {
@@ -57,18 +111,8 @@ pub(super) fn redis(mut rest: &[u8], is_topology: bool, hosts: &Hosts) -> Vec<u8
 
 /// Rewrites the members in responses to `hello`. The member that responds becomes the listener,
 /// whatever it calls itself.
-pub(super) fn mongodb(mut rest: &[u8], to: &Redirect) -> Vec<u8> {
-    let mut rewritten = Vec::new();
-    while let Some(length @ 21..) = Fields(rest).little_endian(4)
-        && let Some(message) = rest.split_off(..length)
-    {
-        rewritten.extend(hello(message, to).unwrap_or_else(|| message.into()));
-    }
-    [&rewritten, rest].concat()
-}
-
-fn hello(message: &[u8], to: &Redirect) -> Option<Vec<u8>> {
-    let (head, document) = match little_endian(&message[12..16]) {
+pub(super) fn mongodb(message: &[u8], to: &Redirect) -> Option<Vec<u8>> {
+    let (head, document) = match little_endian(message.get(12..16)?) {
         OP_MSG => message.split_at_checked(21)?,
         OP_REPLY => message.split_at_checked(36)?,
         _ => return None,

@@ -123,7 +123,8 @@ fn value(kind: u8, input: &mut Fields, depth: usize) -> Option<String> {
     };
     Some(match kind {
         1 => f64::from_bits(input.little_endian(8)? as u64).to_string(),
-        2 => {
+        // A string, JavaScript or a symbol.
+        2 | 13 | 14 => {
             let length = input.little_endian(4)?;
             text::argument(Fields(input.take_kept(length)).c_string())
         }
@@ -135,6 +136,8 @@ fn value(kind: u8, input: &mut Fields, depth: usize) -> Option<String> {
                 _ => format!("[{}]", items.collect::<Vec<_>>().join(", ")),
             }
         }
+        // A document that is nested too deeply, or JavaScript with its variables.
+        3 | 4 | 15 => document(input).map(|_| "…".into())?,
         // Binary data is shown only if it is a UUID.
         5 => match (input.little_endian(4)?, input.take(1)?) {
             (16, [3 | 4]) => hex(input.take(16)?),
@@ -152,9 +155,32 @@ fn value(kind: u8, input: &mut Fields, depth: usize) -> Option<String> {
                 (ms % 60_000) as f64 / 1e3
             )
         }
-        10 => "null".into(),
+        6 | 10 => "null".into(),
+        11 => {
+            let [pattern, flags] = [(); 2].map(|()| text::redacted(input.c_string()));
+            format!("/{pattern}/{flags}")
+        }
+        // A pointer has a collection's name and an id.
+        12 => format!("{} {}", value(2, input, depth)?, value(7, input, depth)?),
         16 => (input.little_endian(4)? as i32).to_string(),
         17 | 18 => (input.little_endian(8)? as i64).to_string(),
+        19 => decimal(u128::from_le_bytes(input.take(16)?.try_into().ok()?)),
+        0x7f => "MaxKey".into(),
+        0xff => "MinKey".into(),
         _ => return None,
     })
+}
+
+/// A Decimal128, which has a sign, a biased exponent of 14 bits and a coefficient of 113 bits.
+fn decimal(bits: u128) -> String {
+    const BIAS: i32 = 6176;
+    let sign = if bits >> 127 == 1 { "-" } else { "" };
+    let coefficient = bits & ((1 << 113) - 1);
+    let exponent = (bits >> 113 & 0x3fff) as i32 - BIAS;
+    match (bits >> 122 & 0b11111, exponent) {
+        (0b11111, _) => "NaN".into(),
+        (0b11110, _) => format!("{sign}Infinity"),
+        (_, 0) => format!("{sign}{coefficient}"),
+        _ => format!("{sign}{coefficient}E{exponent}"),
+    }
 }

@@ -33,6 +33,8 @@ pub(crate) enum ErrorReply {
     Grpc {
         stream: u32,
         has_headers: bool,
+        /// The length of the DATA that the server does not receive.
+        withheld: u32,
     },
 }
 
@@ -59,10 +61,10 @@ const REDIS_WRITES: &str = "set setnx setex psetex mset msetnx getset getdel get
     hsetnx hmset hdel hincrby lpush rpush lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush \
     linsert lrem lset ltrim sadd srem spop zadd zrem zincrby zpopmin zpopmax bzpopmin bzpopmax \
     zremrangebyrank zremrangebyscore xadd xdel";
-/// Commands that Redis serves even while it loads its data.
-const REDIS_ALWAYS_SERVES: &str = "ping echo info time role lastsave watch unwatch wait script \
-    publish spublish pubsub sentinel cluster asking readonly readwrite quit reset exec discard \
-    select auth hello client command config acl slowlog latency monitor debug shutdown";
+/// Commands that Redis 7.0 or Sentinel serves even while it loads its data.
+const REDIS_ALWAYS_SERVES: &str = "echo info time role lastsave watch unwatch publish spublish \
+    pubsub sentinel readonly readwrite quit reset exec discard select auth hello client command \
+    config acl slowlog latency monitor debug shutdown";
 
 impl ErrorReply {
     /// The reply to a Redis command. `calls` are the commands that it runs, if it is a script.
@@ -122,7 +124,8 @@ impl ErrorReply {
             Self::Grpc {
                 stream,
                 has_headers,
-            } => grpc(stream, has_headers),
+                withheld,
+            } => grpc(stream, has_headers, withheld),
         };
         let closes = to_server.is_empty();
         Substitute {
@@ -191,12 +194,14 @@ fn mongodb(request: u32, label: Option<&str>) -> Vec<u8> {
     bson::sized(&[header, vec![0], bson::sized(&fields)].concat())
 }
 
-/// A frame that cancels the stream for the server, and one that ends it for the client.
-fn grpc(stream: u32, has_headers: bool) -> (Vec<u8>, Vec<u8>) {
+/// A frame that cancels the stream for the server, and the frames that end it for the client. The
+/// client has deducted the `withheld` bytes from the connection's window, so it gets them back.
+fn grpc(stream: u32, has_headers: bool, withheld: u32) -> (Vec<u8>, Vec<u8>) {
     const HEADERS_AT_END: [u8; 2] = [1, 0x05];
     const RST_STREAM: [u8; 2] = [3, 0];
+    const WINDOW_UPDATE: [u8; 2] = [8, 0];
     const CANCEL: u32 = 8;
-    let frame = |kind_and_flags: [u8; 2], payload: &[u8]| {
+    let frame = |kind_and_flags: [u8; 2], stream: u32, payload: &[u8]| {
         let length = (payload.len() as u32).to_be_bytes();
         [
             &length[1..],
@@ -218,8 +223,9 @@ fn grpc(stream: u32, has_headers: bool) -> (Vec<u8>, Vec<u8>) {
         block.extend([0, name.len() as u8].iter().chain(name.as_bytes()));
         block.extend([value.len() as u8].iter().chain(value.as_bytes()));
     }
+    let credit = frame(WINDOW_UPDATE, 0, &withheld.to_be_bytes());
     (
-        frame(RST_STREAM, &CANCEL.to_be_bytes()),
-        frame(HEADERS_AT_END, &block),
+        frame(RST_STREAM, stream, &CANCEL.to_be_bytes()),
+        [credit, frame(HEADERS_AT_END, stream, &block)].concat(),
     )
 }

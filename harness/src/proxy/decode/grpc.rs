@@ -172,6 +172,7 @@ impl Protocol for Grpc {
                     output.can_fail(ErrorReply::Grpc {
                         stream: number as u32,
                         has_headers: stream.has_headers,
+                        withheld: data.len() as u32,
                     });
                     if stream.unanswered.len() == MAX_UNANSWERED {
                         stream.unanswered.pop_front();

@@ -61,6 +61,17 @@ pub(crate) trait Decoder: Send {
     /// The responses that these bytes complete.
     fn responses(&mut self, bytes: &[u8]) -> Vec<Response>;
 
+    /// What the client gets for the bytes that were last passed to [`Decoder::responses`]. If the
+    /// protocol announces addresses, an incomplete response is held back.
+    fn for_client(&mut self, bytes: &[u8], _to: &Redirect) -> Vec<u8> {
+        bytes.into()
+    }
+
+    /// The bytes that are held back, when the server has closed the connection.
+    fn rest_for_client(&mut self) -> Vec<u8> {
+        Vec::new()
+    }
+
     /// The protocol's own abilities, if it is known.
     fn dialogue(&self) -> Option<&dyn Dialogue> {
         None
@@ -77,11 +88,27 @@ pub(crate) struct Redirect<'a> {
     pub hosts: &'a Hosts,
 }
 
+/// What the strings of a response are, if only its request or its channel shows that.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Announces {
+    #[default]
+    Nothing,
+    /// The response to `CLUSTER` or `SENTINEL`.
+    Topology,
+    /// Sentinel's `+switch-master`, which has the primary's name and its old and new address.
+    NewPrimary,
+}
+
 /// What the proxy needs of some protocols, to change their traffic as a real server would.
 pub(crate) trait Dialogue {
-    /// What the client gets instead of the last read from the server, if that can announce
-    /// addresses.
-    fn redirect(&self, _bytes: &[u8], _to: &Redirect) -> Option<Vec<u8>> {
+    /// Whether responses can tell the client where to connect. Each call of such a protocol's
+    /// `server` method must consume one whole response.
+    fn announces_addresses(&self) -> bool {
+        false
+    }
+
+    /// What the client gets instead of a whole response.
+    fn redirect(&self, _response: &[u8], _: Announces, _to: &Redirect) -> Option<Vec<u8>> {
         None
     }
 

@@ -29,6 +29,7 @@ mod text;
 mod websocket;
 mod zookeeper;
 
+use announce::Rewriter;
 use bursts::Bursts;
 pub(crate) use error_reply::Substitute;
 use input::{Input, Partial, Stop};
@@ -45,6 +46,7 @@ pub(crate) fn new() -> Box<dyn Decoder> {
         client: Partial::default(),
         server: Partial::default(),
         output: Output::default(),
+        rewriter: Rewriter::default(),
     })
 }
 
@@ -55,11 +57,21 @@ enum State {
     Unknown(Bursts),
 }
 
+impl State {
+    fn dialogue(&self) -> Option<&dyn Dialogue> {
+        match self {
+            State::Known(protocol) => protocol.dialogue(),
+            _ => None,
+        }
+    }
+}
+
 struct Detecting {
     state: State,
     client: Partial,
     server: Partial,
     output: Output,
+    rewriter: Rewriter,
 }
 
 impl Detecting {
@@ -117,10 +129,16 @@ impl Decoder for Detecting {
     }
 
     fn dialogue(&self) -> Option<&dyn Dialogue> {
-        match &self.state {
-            State::Known(protocol) => protocol.dialogue(),
-            _ => None,
-        }
+        self.state.dialogue()
+    }
+
+    fn for_client(&mut self, bytes: &[u8], to: &Redirect) -> Vec<u8> {
+        let protocol = self.state.dialogue().filter(|p| p.announces_addresses());
+        self.rewriter.forward(bytes, protocol, to)
+    }
+
+    fn rest_for_client(&mut self) -> Vec<u8> {
+        self.rewriter.flush()
     }
 
     fn responses(&mut self, bytes: &[u8]) -> Vec<Response> {
@@ -140,6 +158,10 @@ impl Decoder for Detecting {
                 loop {
                     if let Err(stop) = protocol.server(&mut input, &mut self.output) {
                         break stop;
+                    }
+                    if protocol.dialogue().is_some_and(|p| p.announces_addresses()) {
+                        let announces = std::mem::take(&mut self.output.announces);
+                        self.rewriter.ends.push((input.position(), announces));
                     }
                 }
             }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::bson::{OP_MSG, OP_QUERY, OP_REPLY};
 use super::error_reply::ErrorReply;
 use super::input::{Fields, Input, Stop, little_endian, require};
-use super::message::{Dialogue, Purpose, Redirect};
+use super::message::{Announces, Dialogue, Purpose, Redirect};
 use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::{announce, bson, text};
 
@@ -105,8 +105,12 @@ pub(super) struct MongoDb {
 }
 
 impl Dialogue for MongoDb {
-    fn redirect(&self, bytes: &[u8], to: &Redirect) -> Option<Vec<u8>> {
-        Some(announce::mongodb(bytes, to))
+    fn announces_addresses(&self) -> bool {
+        true
+    }
+
+    fn redirect(&self, response: &[u8], _: Announces, to: &Redirect) -> Option<Vec<u8>> {
+        announce::mongodb(response, to)
     }
 
     fn is_monitor(&self) -> bool {

@@ -23,6 +23,9 @@ const EXECUTE: u8 = 23;
 /// QUIT, STMT_SEND_LONG_DATA and STMT_CLOSE.
 const UNANSWERED: [u8; 3] = [1, 24, 25];
 
+/// The flag in the status of a server whose session has an open transaction.
+const IN_TRANSACTION: usize = 1;
+
 const MAX_STATEMENTS: usize = 1024;
 const MAX_VALUES: usize = 16;
 
@@ -68,6 +71,7 @@ pub(super) struct MySql {
     responses: Packets,
     capabilities: Option<usize>,
     last_sequence: u8,
+    in_transaction: bool,
     pending: VecDeque<Pending>,
     rows: Option<Rows>,
     prepared: HashMap<usize, (Statement, Parameters)>,
@@ -117,6 +121,26 @@ fn after_attributes(mut fields: Fields<'_>) -> Option<&[u8]> {
 impl MySql {
     fn has(&self, capability: usize) -> bool {
         self.capabilities.is_some_and(|all| all & capability != 0)
+    }
+
+    /// Reads the status in the OK or EOF packet that ends a response.
+    fn note_status(&mut self, payload: &[u8]) -> Option<()> {
+        let mut fields = Fields(payload.get(1..)?);
+        match payload[0] {
+            0xfe if !self.has(DEPRECATE_EOF) => drop(fields.take(2)?),
+            // The number of changed rows and the last id precede the status.
+            0 | 0xfe => drop((number(&mut fields)?, number(&mut fields)?)),
+            _ => return None,
+        }
+        self.in_transaction = fields.little_endian(2)? & IN_TRANSACTION != 0;
+        Some(())
+    }
+
+    /// Whether a statement commits the open transaction by turning autocommit on.
+    fn commits_implicitly(&self, statement: &Statement) -> bool {
+        let text = statement.text.to_uppercase().replace([' ', '\''], "");
+        let turns_on = |value| text.contains(&format!("AUTOCOMMIT={value}"));
+        self.in_transaction && text.starts_with("SET") && ["1", "ON", "TRUE"].iter().any(turns_on)
     }
 
     fn execute(&mut self, mut fields: Fields) -> Option<Statement> {
@@ -221,7 +245,9 @@ impl Protocol for MySql {
                 .iter()
                 .any(|word| statement.command.to_uppercase().starts_with(word))
         };
+        let commits = self.commits_implicitly(&statement);
         let purpose = match command {
+            QUERY | EXECUTE if commits => Purpose::Operation,
             PING => Purpose::Keepalive,
             QUERY if statement.text.eq_ignore_ascii_case("SELECT 1") => Purpose::Keepalive,
             QUERY | EXECUTE if !begins(&["SET NAMES", "SET AUTOCOMMIT", "SELECT @@"]) => {
@@ -235,7 +261,7 @@ impl Protocol for MySql {
             &statement.command,
             &statement.text,
         );
-        if purpose == Purpose::Operation && !begins(&["COMMIT", "ROLLBACK"]) {
+        if purpose == Purpose::Operation && !commits && !begins(&["COMMIT", "ROLLBACK"]) {
             output.can_fail(ErrorReply::MySql { has_attributes });
         }
         if !UNANSWERED.contains(&command) {
@@ -255,6 +281,9 @@ impl Protocol for MySql {
         if let Some(of) = self.pending.pop_front_if(|_| is_first) {
             let id = of.id;
             self.rows = None;
+            if [QUERY, EXECUTE].contains(&of.command) {
+                self.note_status(&payload);
+            }
             self.begin(of, &payload)
                 .inspect(|text| output.response(Some(id), text));
         } else if let Some(rows) = &mut self.rows
@@ -262,6 +291,7 @@ impl Protocol for MySql {
         {
             output.response(Some(rows.of.id), &text);
             self.rows = None;
+            self.note_status(&payload);
         }
         Ok(())
     }

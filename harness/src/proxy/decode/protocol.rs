@@ -3,7 +3,7 @@
 
 use super::error_reply::ErrorReply;
 use super::input::{Input, Stop};
-use super::message::{Dialogue, Purpose, Request, Response};
+use super::message::{Announces, Dialogue, Purpose, Request, Response};
 use super::text;
 
 /// Unanswered requests that a protocol tracks before it gives up on the connection.
@@ -29,6 +29,8 @@ pub(super) struct Output {
     pub requests: Vec<Request>,
     pub completed: Option<String>,
     pub responses: Vec<Response>,
+    /// What the last response contains.
+    pub announces: Announces,
 }
 
 impl Output {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::error_reply::ErrorReply;
 use super::input::{Input, Stop, require};
-use super::message::{Dialogue, Purpose, Redirect};
+use super::message::{Announces, Dialogue, Purpose, Redirect};
 use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::{announce, lua, text};
 use crate::passwords::HIDDEN;
@@ -145,6 +145,7 @@ struct Pending {
     secret: bool,
     /// The name and the first channel of a command that subscribes or unsubscribes.
     subscription: Option<(String, String)>,
+    announces: Announces,
 }
 
 struct Transaction {
@@ -164,13 +165,28 @@ pub(super) struct Resp {
     transaction: Option<Transaction>,
     /// In RESP2, a subscriber's messages are ordinary arrays.
     subscribed: bool,
-    /// The last request asks for the addresses of servers.
-    asks_topology: bool,
+}
+
+impl Resp {
+    /// The error reply to a command outside a transaction. It is raised by a script, which a RESP2
+    /// subscriber cannot run.
+    fn error_reply(&self, name: &str, text: &str) -> Option<ErrorReply> {
+        let subscribes = self
+            .pending
+            .back()
+            .is_some_and(|p| p.subscription.is_some());
+        let reply = ErrorReply::redis(name, script_calls(name, text));
+        reply.filter(|_| name != "PING" || !(self.subscribed || subscribes))
+    }
 }
 
 impl Dialogue for Resp {
-    fn redirect(&self, bytes: &[u8], to: &Redirect) -> Option<Vec<u8>> {
-        (!to.hosts.is_empty()).then(|| announce::redis(bytes, self.asks_topology, to.hosts))
+    fn announces_addresses(&self) -> bool {
+        true
+    }
+
+    fn redirect(&self, response: &[u8], announces: Announces, to: &Redirect) -> Option<Vec<u8>> {
+        (!to.hosts.is_empty()).then(|| announce::redis(response, announces, to.hosts))
     }
 }
 
@@ -188,7 +204,10 @@ impl Protocol for Resp {
         let (command, text, mut secret) = describe_command(&name, &message);
         // Without a reply to every command, replies cannot be matched.
         require(command != "CLIENT REPLY" && self.pending.len() < MAX_PENDING)?;
-        self.asks_topology = matches!(&*name, "CLUSTER" | "SENTINEL");
+        let announces = match &*name {
+            "CLUSTER" | "SENTINEL" => Announces::Topology,
+            _ => Announces::Nothing,
+        };
         let mut id = None;
         if let Some(transaction) = &mut self.transaction {
             if !transaction.command.split(' ').any(|seen| seen == name) {
@@ -229,13 +248,14 @@ impl Protocol for Resp {
                 _ => Purpose::Operation,
             };
             id = Some(output.request(message.start, purpose, &command, &text));
-            output.can_fail(ErrorReply::redis(&name, script_calls(&name, &text)));
+            output.can_fail(self.error_reply(&name, &text));
         }
         let subscription = name.ends_with("SUBSCRIBE").then(|| (name, message.word(1)));
         self.pending.push_back(Pending {
             id,
             secret,
             subscription,
+            announces,
         });
         Ok(())
     }
@@ -257,12 +277,18 @@ impl Protocol for Resp {
                 return Ok(());
             }
         } else if is_push || (is_array && self.subscribed && name.ends_with("MESSAGE")) {
+            let channel = message.scalar(if name == "PMESSAGE" { 2 } else { 1 });
+            if channel == b"+switch-master" {
+                output.announces = Announces::NewPrimary;
+            }
             output.response(None, &describe_reply(&message));
             return Ok(());
         } else if message.kind == b'+' && name == "RESET" {
             self.subscribed = false;
         }
-        match self.pending.pop_front() {
+        let pending = self.pending.pop_front();
+        output.announces = pending.as_ref().map(|p| p.announces).unwrap_or_default();
+        match pending {
             Some(Pending { id: None, .. }) => {}
             Some(Pending {
                 id, secret: true, ..

@@ -51,8 +51,18 @@ fn whole(turn: Turn) -> Turn {
     }
 }
 
-/// What a client gets of `response`, if the host `db` and the port 7000 are replaced.
+/// What a client gets of `response`, if the host `db` and the port 7000 are replaced. That must not
+/// depend on the size of the reads.
 fn redirected(request: &[u8], response: &[u8]) -> Vec<u8> {
+    let whole = redirected_in_reads(request, response, response.len() + 1);
+    for size in [1, 7] {
+        let got = redirected_in_reads(request, response, size);
+        assert_eq!(got, whole, "reads of {size} bytes");
+    }
+    whole
+}
+
+fn redirected_in_reads(request: &[u8], response: &[u8], size: usize) -> Vec<u8> {
     let mut decoder = super::new();
     decoder.requests(request);
     let to = super::Redirect {
@@ -62,7 +72,12 @@ fn redirected(request: &[u8], response: &[u8]) -> Vec<u8> {
             ("7000".into(), "80".into()),
         ],
     };
-    decoder.dialogue().unwrap().redirect(response, &to).unwrap()
+    let mut got = Vec::new();
+    for read in response.chunks(size) {
+        decoder.responses(read);
+        got.extend(decoder.for_client(read, &to));
+    }
+    [got, decoder.rest_for_client()].concat()
 }
 
 /// One line for each request and response. `read_size` chooses the length of each read.

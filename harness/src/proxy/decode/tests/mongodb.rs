@@ -109,3 +109,27 @@ fn an_error_tells_the_driver_what_it_may_retry() {
         assert_eq!(label, wanted, "{fields:?}");
     }
 }
+
+#[test]
+fn no_type_of_value_hides_the_fields_after_it() {
+    let decimal = ((6176_u128 - 2) << 113 | 1 << 127 | 1250).to_le_bytes();
+    let nested = (0..12).fold(sized(&[0]), |inner, _| {
+        sized(&[b"\x03a\0", &inner[..], &[0]].concat())
+    });
+    let pointer = [&b"\x02\0\0\0c\0"[..], &[0; 12]].concat();
+    for (kind, value, shown) in [
+        (19, &decimal[..], "-1250E-2"),
+        (11, b"^a.*\0i\0", "/^a.*/i"),
+        (13, b"\x02\0\0\0f\0", "f"),
+        (12, &pointer, "c 000000000000000000000000"),
+        (6, b"", "null"),
+        (0x7f, b"", "MaxKey"),
+        (0xff, b"", "MinKey"),
+        (3, &nested, "{a={a={a={a={a={a={a={a=…}}}}}}}}"),
+    ] {
+        let rest = document(&[("_id", LOCK)]);
+        let body = sized(&[&[kind, b'v', 0], value, &rest[4..]].concat());
+        let text = super::super::bson::join(&super::super::bson::fields(&body));
+        assert_eq!(text, format!("v={shown} _id={LOCK}"));
+    }
+}

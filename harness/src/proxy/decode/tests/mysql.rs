@@ -116,3 +116,32 @@ fn an_execution_can_get_back_the_types_that_it_omits() {
         assert_eq!(protocol.self_contained(&typed(b"\x01a")), None);
     }
 }
+
+#[test]
+fn turning_autocommit_on_is_an_operation_if_it_commits() {
+    let query = |sql: &str| client(packets(0, &[format!("\x03{sql}").as_bytes()]));
+    let (open_ok, open_eof): (&[u8], &[u8]) = (b"\0\x01\0\x01\0\0\0", b"\xfe\0\0\x01\0");
+    for (response, sql, wanted) in [
+        (&[open_ok][..], "SET autocommit=1", Purpose::Operation),
+        (&[open_ok], "set AUTOCOMMIT = ON", Purpose::Operation),
+        (&[open_ok], "SET autocommit=0", Purpose::Handshake),
+        (&[OK], "SET autocommit=1", Purpose::Handshake),
+        (
+            &[b"\x01", COLUMN, EOF, b"\x011", open_eof],
+            "SET autocommit=1",
+            Purpose::Operation,
+        ),
+    ] {
+        let turns = [query("DO 1"), server(packets(1, response)), query(sql)];
+        let (mut decoder, mut requests) = (super::super::new(), Vec::new());
+        for turn in session(0, &turns) {
+            if turn.from_client {
+                requests = decoder.requests(&turn.bytes);
+            } else {
+                decoder.responses(&turn.bytes);
+            }
+        }
+        assert_eq!(requests[0].purpose, wanted, "{sql}");
+        assert_eq!(requests[0].error_reply, None, "{sql}");
+    }
+}

@@ -159,10 +159,43 @@ fn only_announced_hosts_lead_to_the_proxy() {
             "-MOVED 7000 127.2.2.2:80\r\n",
         ),
         (get, "$9\r\n-ASK db:1\r\n", "$9\r\n-ASK db:1\r\n"),
+        (
+            &[get, cluster, get].concat(),
+            "$2\r\ndb\r\n$2\r\ndb\r\n$2\r\ndb\r\n",
+            "$2\r\ndb\r\n$9\r\n127.2.2.2\r\n$2\r\ndb\r\n",
+        ),
+        (cluster, "*2\r\n$2\r\ndb\r\n?", "*2\r\n$2\r\ndb\r\n?"),
     ] {
         let got = redirected(request.as_bytes(), sent.as_bytes());
         assert_eq!(String::from_utf8(got).unwrap(), wanted);
     }
+}
+
+#[test]
+fn a_sentinel_announces_the_new_primary_through_the_proxy() {
+    let subscribe = command(&["SUBSCRIBE", "+switch-master", "data"]);
+    let stream = |addresses: &str| {
+        let switch = format!("db {addresses}");
+        let messages = [
+            command(&["subscribe", "+switch-master", "1"]),
+            command(&["message", "+switch-master", &switch]),
+            command(&["pmessage", "*", "+switch-master", &switch]),
+            command(&["message", "data", "a db 7000"]),
+        ];
+        messages.concat()
+    };
+    let got = redirected(subscribe.as_ref(), stream("db 7000 db 1").as_ref());
+    let wanted = stream("127.2.2.2 80 127.2.2.2 1");
+    assert_eq!(got, wanted.as_bytes());
+}
+
+#[test]
+fn a_response_that_is_too_long_to_hold_is_forwarded_unchanged() {
+    let cluster = "*1\r\n$7\r\nCLUSTER\r\n".repeat(2);
+    let long = format!("${}\r\n{}\r\n", 3 << 20, "db ".repeat(1 << 20));
+    let sent = long.clone() + "$2\r\ndb\r\n";
+    let got = super::redirected_in_reads(cluster.as_bytes(), sent.as_bytes(), 16 << 10);
+    assert!(got == (long + "$9\r\n127.2.2.2\r\n").as_bytes());
 }
 
 #[test]
@@ -181,6 +214,10 @@ fn only_what_a_replica_refuses_gets_readonly() {
         ("MULTI;DEL a;DISCARD", ""),
         ("MULTI;EXEC", ""),
         ("PUBLISH a b", ""),
+        ("WAIT 1 0", "LOADING"),
+        ("PING", "LOADING"),
+        ("SCRIPT LOAD a", "LOADING"),
+        ("SUBSCRIBE a;PING", ""),
     ] {
         let mut bytes = String::new();
         for command in commands.split(';') {
@@ -191,7 +228,8 @@ fn only_what_a_replica_refuses_gets_readonly() {
                     .map(|w| format!("${}\r\n{w}\r\n", w.len())),
             );
         }
-        let reply = super::super::new().requests(bytes.as_bytes())[0].error_reply;
+        let requests = super::super::new().requests(bytes.as_bytes());
+        let reply = requests.last().unwrap().error_reply;
         let scripts = reply.map(|reply| reply.substitute(false).to_server);
         let scripts = String::from_utf8(scripts.unwrap_or_default()).unwrap();
         let texts = scripts.split("=\"").skip(1);
