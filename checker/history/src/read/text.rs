@@ -7,6 +7,7 @@
 //! The columns are the process, type, function, value and an optional error. They are separated by
 //! tabs, or by spaces if the log was pasted.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::format::{Events, Format, Next};
@@ -104,9 +105,7 @@ enum Seen {
 
 impl TextParser {
     pub(crate) fn parse(&mut self, line: &[u8]) -> Seen {
-        let Ok(line) = std::str::from_utf8(line) else {
-            return Seen::Bad("not UTF-8");
-        };
+        let line = decoded(line);
         let line = line.trim_start_matches('\u{feff}').trim_end();
         for (before, kind, rest) in types(line) {
             let word = before.split_whitespace().next_back().unwrap_or_default();
@@ -184,6 +183,20 @@ impl TextParser {
             None => Bare::Text(self.interner.get(text)),
         }
     }
+}
+
+/// Java on Windows writes a log in the local code page. Bytes that are not UTF-8 are read as
+/// Latin-1, so that different values remain different.
+fn decoded(line: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = str::from_utf8(line) {
+        return text.into();
+    }
+    let mut text = String::new();
+    for chunk in line.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text.into()
 }
 
 /// Whether a line begins as an event: behind the logger's name with a process or nothing, or with a

@@ -30,7 +30,10 @@ pub(super) fn check(
     let written = [Line, Unmatched, ImpliedRelease];
     let mut report = check(if is_complete { &written[..2] } else { &written })?;
     let Outcome::Violated(why) = &report.outcome else {
-        return Ok(report);
+        return Ok(match &logs.double_hold {
+            Some(place) if report.outcome == Outcome::Linearizable => double_hold(report, place),
+            _ => report,
+        });
     };
     if !is_complete && why.class != DOUBLE_HOLDER_SERVICE {
         let mut proven = check(&[Line, ImpliedRelease, MissingRelease])?;
@@ -90,6 +93,19 @@ fn withdrawn(mut report: Report, reason: &str) -> Report {
     }
     spent.reason = key_words(spent.key.as_deref()) + reason;
     report.withdraw_violations(Outcome::Unknown(spent));
+    report
+}
+
+/// Withdraws a pass, because one owner's holds overlap.
+fn double_hold(mut report: Report, place: &Place) -> Report {
+    let reason = format!(
+        "the grant at {place} is to an owner that already held the lock and that releases it twice, so two threads may have held it together: log the thread and name it in --fields process=NAME+NAME, or use --model reentrant"
+    );
+    report.outcome = Outcome::Unknown(Spent {
+        reason,
+        ..Spent::default()
+    });
+    (report.undecided, report.held, report.holding) = (report.keys, 0, Vec::new());
     report
 }
 

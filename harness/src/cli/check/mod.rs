@@ -118,6 +118,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     let path = match &args.paths[..] {
         [path] if path.is_dir() => path,
+        [path] => return files(&[origin::or_log(path)], args, false),
         paths => match paths.iter().find(|path| path.is_dir()) {
             Some(dir) => {
                 let what = format!("{}: a folder can only be checked alone", dir.display());

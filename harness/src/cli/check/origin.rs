@@ -102,20 +102,53 @@ fn together(parts: &[PathBuf]) -> io::Result<File> {
     Ok(file)
 }
 
+/// The files of a store folder that may have its history, in the order of preference.
+const NAMES: [&str; 6] = [
+    "history.edn",
+    "history.json",
+    "history.jsonl",
+    "history.txt",
+    STORE,
+    LOG,
+];
+const STORE: &str = "test.jepsen";
+const LOG: &str = "jepsen.log";
+
+fn store_files<'a>(dir: &'a Path, names: &'a [&str]) -> impl Iterator<Item = PathBuf> {
+    let forms = |name: &&str| ["", ".gz", ".zst"].map(|suffix| dir.join(format!("{name}{suffix}")));
+    names.iter().flat_map(forms).filter(|path| path.is_file())
+}
+
+fn is_store(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().starts_with(STORE)
+}
+
+/// `first`, unless it has no events. A test that crashed may have saved them only in its log.
+fn with_events(first: PathBuf, second: PathBuf) -> PathBuf {
+    let why = match Reader::open(&first).map(|mut events| events.next()) {
+        Ok(None) => "has no events".to_owned(),
+        Err(e) if is_store(&first) => format!("cannot be read ({e})"),
+        _ => return first,
+    };
+    let (skipped, read) = (first.display(), second.display());
+    eprintln!("note: {skipped} {why}, so {read} is read instead");
+    second
+}
+
+/// The file that is read for `path`. For a `test.jepsen` without events, that is the log beside it.
+pub(super) fn or_log(path: &Path) -> PathBuf {
+    let dir = path.parent().filter(|_| is_store(path));
+    let logs = dir.into_iter().flat_map(|dir| store_files(dir, &[LOG]));
+    logs.fold(path.into(), with_events)
+}
+
 /// The history in a store folder of Jepsen or Maelstrom; a folder with a part for each client is
 /// one itself.
 pub(super) fn in_store(dir: &Path) -> Result<PathBuf, String> {
-    const NAMES: [&str; 6] = [
-        "history.edn",
-        "history.json",
-        "history.jsonl",
-        "history.txt",
-        "test.jepsen",
-        "jepsen.log",
-    ];
-    let forms = |name: &&str| ["", ".gz", ".zst"].map(|suffix| dir.join(format!("{name}{suffix}")));
-    if let Some(found) = NAMES.iter().flat_map(forms).find(|path| path.is_file()) {
-        return Ok(found);
+    let mut found = store_files(dir, &NAMES);
+    if let Some(first) = found.next() {
+        return Ok(found.fold(first, with_events));
     }
     if clients(dir).is_ok_and(|parts| !parts.is_empty()) {
         return Ok(dir.to_owned());

@@ -98,7 +98,7 @@ fn one_owner_may_acquire_twice() {
         steps("a acquired, a acquired, a released, b acquired"),
         OWNED,
         0,
-        "",
+        "already held the lock: 1, the first at standard input:2",
     );
     let same_grant = "a acquired token=1, a acquired token=1, a released, b acquired token=2";
     expect(steps(same_grant), FENCED, 0, "");
@@ -319,4 +319,52 @@ fn the_time_limit_holds_inside_one_line() {
     let words: String = (0..1_500_000).map(|n| format!(" w{n}")).collect();
     let line = format!("2026-03-17T09:00:10Z a INFO acquired lock{words}\n");
     expect(line, &format!("{OWNED} --limit 1ms"), 5, "raise --limit");
+}
+
+#[test]
+fn a_field_named_type_does_not_make_a_log_complete() {
+    for fields in [
+        r#""type":"lock_VERB""#,
+        r#""type":"VERB","status":"success""#,
+        r#""type":"success","msg":"lock VERB""#,
+        r#""phase":"VERB""#,
+    ] {
+        let json = |steps: &[(&str, &str)]| -> String {
+            let line = |(n, (host, verb)): (usize, &(&str, &str))| {
+                let fields = fields.replace("VERB", verb);
+                format!(r#"{{"time":"2026-03-02T12:00:0{n}Z","host":"{host}",{fields},"key":"o"}}"#)
+                    + "\n"
+            };
+            steps.iter().enumerate().map(line).collect()
+        };
+        let (a, b) = (("a", "acquired"), ("b", "acquired"));
+        expect(json(&[a, b]), OWNED, 5, "the release by a");
+        expect(
+            json(&[a, b, ("a", "released")]),
+            OWNED,
+            1,
+            "while a held it",
+        );
+        expect(json(&[a, ("a", "released"), b]), OWNED, 0, "");
+    }
+}
+
+#[test]
+fn a_jepsen_log_may_have_any_code_page_and_replaces_an_empty_store() {
+    let log = b"INFO jepsen.util - 0\t:invoke\t:write\t\"\xfc\"\r\n\
+                INFO jepsen.util - 0\t:ok\t:write\t\"\xfc\"\r\n\
+                java.io.IOException: nicht verf\xfcgbar\r\n\
+                INFO jepsen.util - 0\t:invoke\t:read\tnil\r\n\
+                INFO jepsen.util - 0\t:ok\t:read\t\"\xe4\"\r\n";
+    expect(log, "--model register", 1, "");
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("jepsen.log"), log).unwrap();
+    let store = dir.path().join("test.jepsen");
+    for contents in [&b""[..], b"JEPSEN\0\0\0\x01\0\0\0\0\0\0\0\0"] {
+        std::fs::write(&store, contents).unwrap();
+        for path in [dir.path(), &store] {
+            let (code, said) = of_file(path, &["--model", "register"]);
+            assert!(code == 1 && said.contains("jepsen.log is read"), "{said}");
+        }
+    }
 }

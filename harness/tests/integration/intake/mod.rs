@@ -14,6 +14,7 @@ mod leases;
 mod libraries;
 mod logs;
 mod mutilated;
+mod threads;
 
 use std::io::Write;
 use std::path::Path;

@@ -114,6 +114,12 @@ impl<'s> Actions<'s> {
         same.find_map(|(ours, _)| type_of(ours))
     }
 
+    /// The type that a word such as `invoke` or `success` stands for.
+    pub(super) fn event_type(&self, word: &str) -> Option<EventType> {
+        let known = self.chosen_type(word).or_else(|| type_of(word));
+        known.or_else(|| event_type(word))
+    }
+
     fn phrase(&mut self, text: &Arc<str>) -> Phrase {
         if self.phrases.len() > MOST_MESSAGES {
             self.phrases.clear();
@@ -211,9 +217,10 @@ impl<'s> Actions<'s> {
         }
         let has_tense = named.as_ref().is_some_and(|named| named.2.has_tense());
         let (kind, verb) = self.progress(fields, has_tense)?;
-        let typed = kind.is_some() || verb.is_some();
+        let typed = kind.is_some();
         let action = |f: Arc<str>, kind| Ok(Action { f, kind, typed });
         if let Some((f, tense)) = verb {
+            // A value such as `lock_acquired` is a message, whichever field has it.
             return action(f.into(), kind.or(tense));
         }
         let Some((field, text, parsed)) = named else {
@@ -383,8 +390,7 @@ impl<'s> Actions<'s> {
                 Value::Null => "info".into(),
                 _ => field.text(),
             };
-            let known = self.chosen_type(&word).or_else(|| type_of(&word));
-            if let Some(known) = known.or_else(|| event_type(&word)) {
+            if let Some(known) = self.event_type(&word) {
                 kind = Some(known);
             } else if let (Phrase::Operation(f, tense), true) =
                 (self.phrase(&word), self.settings.locks)

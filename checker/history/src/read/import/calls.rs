@@ -37,6 +37,9 @@ pub(super) struct Calls {
     pub reentries: u64,
     /// The number of acquires that were refused to an owner that had a grant.
     pub refused_holders: u64,
+    /// The entries of grants to an owner that had not released its last one. The flag is true if
+    /// the owner went on to release both, so that its two holds overlap.
+    pub second_grants: Vec<(usize, bool)>,
     pub has_release: bool,
     pub has_handoff: bool,
 }
@@ -113,6 +116,17 @@ pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result
         });
     }
     Ok(())
+}
+
+/// Marks rows with a type as a history, which lacks no event. That takes an invocation, because a
+/// log may have a field `type` too.
+pub(super) fn recognise_history(entries: &mut [Entry]) {
+    let invokes = |entry: &Entry| is_typed_invocation(entry) || entry.extent == Extent::Call;
+    if entries.iter().any(|e| e.lock.has_type && invokes(e)) {
+        for entry in entries.iter_mut().filter(|entry| entry.lock.has_type) {
+            entry.lock.is_log_line = false;
+        }
+    }
 }
 
 fn is_typed_invocation(entry: &Entry) -> bool {
@@ -255,6 +269,15 @@ pub(super) fn note_on_keys(calls: &Calls, entries: &[Entry]) -> Option<String> {
     seen.is_empty().then(|| note.to_owned())
 }
 
+/// The log of a thread, and the name of its process.
+type Program = (Arc<str>, String);
+
+fn program(entry: &Entry) -> Option<Program> {
+    let name = entry.process.as_ref().filter(|_| entry.lock.has_thread)?;
+    let (process, _thread) = name.rsplit_once('/').unwrap_or_default();
+    Some((entry.place.input.clone(), process.into()))
+}
+
 /// What is known about the grants of one lock so far.
 #[derive(Default)]
 struct Grants {
@@ -263,6 +286,8 @@ struct Grants {
     /// The owners that have asked for the lock, each with the entry of its last acquire if that
     /// returned 0, and with the number of its grants that it has not released.
     owners: HashMap<Arc<str>, (Option<usize>, u64)>,
+    /// For each program with threads, the owner of its latest grant.
+    by_program: HashMap<Program, Arc<str>>,
 }
 
 impl Grants {
@@ -274,6 +299,14 @@ impl Grants {
             .filter(|_| !self.owners.contains_key(&process));
         let known = by_token.or(self.by_process.get(&process));
         known.cloned().unwrap_or(process)
+    }
+
+    /// The owner for which a thread renews a lock that it has never requested, as a watchdog does.
+    fn watched(&mut self, renewal: &Entry, thread: Arc<str>) -> Arc<str> {
+        match program(renewal).filter(|_| !self.owners.contains_key(&thread)) {
+            Some(program) => self.by_program.entry(program).or_insert(thread).clone(),
+            None => thread,
+        }
     }
 }
 
@@ -311,15 +344,22 @@ pub(super) fn find_owners(
             calls.reentries += u64::from(succeeded && *holds > 0);
             calls.refused_holders += u64::from(!succeeded && *holds > 0);
             *holds += u64::from(succeeded);
+            let program = program(first).filter(|_| succeeded);
+            grants.by_program.extend(program.zip(Some(owner.clone())));
             owner
         } else {
-            let owner = named.unwrap_or_else(|| grants.holder(process, token));
+            let owner = match named {
+                None if &*first.action.f == "renew" => {
+                    grants.watched(first, grants.holder(process, token))
+                }
+                _ => named.unwrap_or_else(|| grants.holder(process, token)),
+            };
             let known = grants.owners.get_mut(&owner);
             let is_release = &*first.action.f == "release";
             calls.has_release |= is_release;
             let holds_nothing = known.as_ref().is_none_or(|(_, holds)| *holds == 0);
-            calls.orphans += u64::from(is_release && succeeded && holds_nothing);
             let ends_hold = is_release && (succeeded || last.is_none());
+            calls.orphans += u64::from(ends_hold && holds_nothing);
             match known {
                 Some((Some(zero), _)) if succeeded => return Err(entries[*zero].place.error(ZERO)),
                 Some((_, holds)) => *holds = holds.saturating_sub(ends_hold.into()),

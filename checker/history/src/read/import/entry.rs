@@ -59,6 +59,10 @@ pub(super) struct LockFields {
     pub key_by_value: bool,
     /// The row is a line of a log, where "released" does not say that the lock was still held.
     pub is_log_line: bool,
+    /// A field such as `type` says whether the row is an invocation or a completion.
+    pub has_type: bool,
+    /// The last part of the process's name is a thread.
+    pub has_thread: bool,
     /// An earlier line of its file and its process has a later time.
     pub steps_back: bool,
     /// The key is a word of a message that does not say "lock", such as "acquired connection".

@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 use super::calls::{Call, Calls};
 use super::entry::Entry;
 use super::evidence::Source;
-use super::settings::Settings;
+use super::settings::{Place, Settings};
 use crate::EventType;
 
 /// The checker counts a lease from its request, so a lease that was computed from an expiry time
@@ -33,8 +33,9 @@ struct Holder {
     open: Vec<usize>,
     /// How its last hold ended: `Ok` is a release, and `Info` is a loss.
     end: Option<EventType>,
-    /// It was granted the lock while it held it, so it may be two clients of one name.
-    acquired_twice: bool,
+    /// Its positions in [`Calls::second_grants`] that no extra release has matched yet. It may be
+    /// two clients of one name.
+    second_grants: Vec<usize>,
     /// The lock's latest grant went to another owner.
     has_rival: bool,
 }
@@ -78,6 +79,21 @@ pub(super) fn follow(calls: &mut Calls, entries: &mut [Entry], settings: &Settin
     calls.redundant = calls.all.extract_if(.., is_redundant).count() as u64;
 }
 
+/// The first grant that began a second hold of its owner, if both holds were released.
+pub(super) fn double_hold(calls: &Calls, entries: &[Entry]) -> Option<Place> {
+    let (entry, _) = calls.second_grants.iter().find(|(_, overlaps)| *overlaps)?;
+    Some(entries[*entry].place.clone())
+}
+
+pub(super) fn note_on_second_grants(calls: &Calls, entries: &[Entry]) -> Option<String> {
+    let (first, _) = calls.second_grants.first()?;
+    let (count, place) = (calls.second_grants.len(), &entries[*first].place);
+    Some(format!(
+        "grants to an owner that already held the lock: {count}, the first at {place}; each is \
+         taken to end the hold before it, so two threads of one name are not told apart"
+    ))
+}
+
 impl Sweep<'_> {
     fn add(&mut self, n: usize, holder: &mut Holder) {
         let call = &self.calls.all[n];
@@ -116,8 +132,10 @@ impl Sweep<'_> {
             }
         } else if holder.has_rival {
             self.close(holder, Source::MissingRelease);
-        } else if self.settings.single_holder {
-            holder.acquired_twice = !holder.open.is_empty();
+        } else if self.settings.single_holder && !holder.open.is_empty() {
+            let entry = self.calls.all[n].decisive_entry(self.entries);
+            holder.second_grants.push(self.calls.second_grants.len());
+            self.calls.second_grants.push((entry, false));
             self.close(holder, Source::ImpliedRelease);
         }
         self.calls.all[n].last_seen = line;
@@ -166,7 +184,7 @@ impl Sweep<'_> {
             return;
         }
         let denies_hold = call.last.is_some() && !call.succeeded(self.entries);
-        let may_overlap = holder.has_rival || holder.acquired_twice;
+        let may_overlap = holder.has_rival || !holder.second_grants.is_empty();
         if denies_hold || holder.end == Some(EventType::Info) || !may_overlap {
             call.source = Source::Redundant;
             return;
@@ -175,6 +193,11 @@ impl Sweep<'_> {
         call.source = Source::Unmatched;
         let last = *call.last.get_or_insert(call.first);
         self.entries[last].action.kind = Some(EventType::Ok);
+        if &*self.entries[call.first].action.f == "release"
+            && let Some(second_grant) = holder.second_grants.pop()
+        {
+            self.calls.second_grants[second_grant].1 = true;
+        }
     }
 
     /// Ends each open hold at the last line that shows it.

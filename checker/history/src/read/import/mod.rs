@@ -91,6 +91,9 @@ pub struct Imported {
     pub unended: Vec<Place>,
     /// The lines with an unknown message about a lock that `--ignore` left out.
     pub ignored: Vec<Place>,
+    /// The first grant to an owner that already held the lock, and that later released it twice.
+    /// Such an owner may be two threads that the log does not tell apart.
+    pub double_hold: Option<Place>,
     /// An event of the controller, if the logs include the history of a Fencepost run.
     controller: Option<Record>,
     clock_changes: Vec<(Place, i64)>,
@@ -210,6 +213,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
         files = Files::read(inputs, &mut parser, settings)?;
     }
     let mut entries = std::mem::take(&mut parser.entries);
+    calls::recognise_history(&mut entries);
     let mut fields = parser.mapping.pairs();
     let clock = sort(&mut entries, &mut parser, &mut fields, settings)?;
     let key = mapping::path_of(&fields, "key").unwrap_or_default();
@@ -230,7 +234,8 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
         place: place.clone(),
     };
     let skipped = skipped(&files, &calls, clock.copies, parser.notices);
-    let summary = summary(&files, &fields, &entries, &skipped);
+    let mut summary = summary(&files, &fields, &entries, &skipped);
+    summary.extend(holds::note_on_second_grants(&calls, &entries));
     let mut notes = summary.clone();
     let missing = parser.timestamps.missing;
     notes.extend(assumptions(&clock, &calls, settings, missing));
@@ -242,6 +247,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
     Ok(Imported {
         is_lock_log: is_lock_log(&entries),
         has_handoff: calls.has_handoff,
+        double_hold: holds::double_hold(&calls, &entries),
         unended: files.unended,
         ignored: files.ignored,
         events: Events::new(entries, calls.all, &clock, skew),

@@ -112,13 +112,14 @@ impl<'s> Parser<'s> {
         let index = self.index(fields, untyped)?;
         let (extent, written) = self.times(fields, is_hold)?;
         let key = fields.get(Role::Key);
+        let (process, has_thread) = self.process(fields);
         let mut entry = Entry {
             place,
             index: if is_hold { Entry::NO_INDEX } else { index },
             time: 0,
             end: 0,
             extent,
-            process: self.process(fields),
+            process,
             action: Action {
                 f: self.interner.get(&action.f),
                 ..action
@@ -127,6 +128,7 @@ impl<'s> Parser<'s> {
             owner: None,
             lock: LockFields::default(),
         };
+        entry.lock.has_thread = has_thread;
         self.add_values(fields, untyped, written.time, &mut entry)?;
         if let Some(column) = fields.repeated.take() {
             return Err(format!("the field `{}` is there twice", printable(&column.path)).into());
@@ -240,8 +242,9 @@ impl<'s> Parser<'s> {
         Ok(Some((release, Written { time, returned })))
     }
 
-    /// The process, which is the combination of host, process ID, thread and client.
-    fn process(&mut self, fields: &Fields<'_>) -> Option<Arc<str>> {
+    /// The process, which is the combination of host, process ID, thread and client, and whether
+    /// its last part is a thread.
+    fn process(&mut self, fields: &Fields<'_>) -> (Option<Arc<str>>, bool) {
         let best = |role| fields.candidates(role).map(Field::rank).min();
         let is_whole = |field: &&Field<'_>| {
             fields.own_format && field.is_own() || field.rank() == Rank::Chosen
@@ -271,7 +274,9 @@ impl<'s> Parser<'s> {
         }
         let mut texts: Vec<Arc<str>> = parts.iter().map(|field| field.text()).collect();
         texts.dedup();
-        (!texts.is_empty()).then(|| self.interner.get(bare(&texts.join("/"))))
+        let process = (!texts.is_empty()).then(|| self.interner.get(bare(&texts.join("/"))));
+        let has_thread = parts.last().is_some_and(|p| p.leaf().contains("thread"));
+        (process, has_thread)
     }
 }
 

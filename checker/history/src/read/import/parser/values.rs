@@ -92,8 +92,9 @@ impl Parser<'_> {
         if let (Some(key), true) = (&entry.key, keys().all(is_guess)) {
             entry.lock.may_be_no_lock = self.actions.note_object(fields, key, &entry.place);
         }
-        let has_type = fields.has(Role::Type) && entry.action.typed;
-        entry.lock.is_log_line = !fields.own_format && !has_type;
+        let is_type = |field: &Field<'_>| self.actions.event_type(&field.text()).is_some();
+        entry.lock.has_type = entry.action.typed && fields.candidates(Role::Type).any(is_type);
+        entry.lock.is_log_line = !fields.own_format;
         if self.settings.leases {
             self.add_lease(fields, time, entry)?;
         }

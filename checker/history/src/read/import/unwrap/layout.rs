@@ -7,6 +7,8 @@
 //! Mar  1 07:00:00 web-0 shop[412]: lock acquired {"lock":"orders"}
 //! ```
 
+use std::borrow::Cow;
+
 use crate::Value;
 use crate::intern::Interner;
 use crate::json::ValueParser;
@@ -201,11 +203,13 @@ impl Layout {
             let logger = logger.filter(|(name, _)| !name.contains(' '));
             return Some((Token::Level, closed(logger.map_or(rest, |(_, rest)| rest))));
         }
-        let end = text
-            .starts_with(['[', '('])
-            .then(|| text.find([']', ')']))??;
+        if let Some((thread, after)) = python_thread(text) {
+            return Some((Token::Word(thread), after));
+        }
+        let end = group_end(text)?;
         let group = &text[..=end];
-        let is_text = !group.contains('=') && !phrase::parse(group).has_tense();
+        let name = without_target(group);
+        let is_text = !group.contains('=') && !phrase::parse(&name).has_tense();
         is_text.then(|| (Token::Word(group), text[end + 1..].trim_start_matches(':')))
     }
 
@@ -252,6 +256,41 @@ impl<'t> Token<'t> {
             _ => None,
         }
     }
+}
+
+/// Where the group in brackets at the start of a text ends. It may contain other groups.
+fn group_end(text: &str) -> Option<usize> {
+    let mut depth = 0;
+    let is_end = |c: char| {
+        depth += i32::from(matches!(c, '[' | '(')) - i32::from(matches!(c, ']' | ')'));
+        depth == 0
+    };
+    let end = text.starts_with(['[', '(']).then(|| text.find(is_end))?;
+    end.or_else(|| text.find([']', ')']))
+}
+
+/// Python names a thread after its number and its function, as in `Thread-1 (work)`. This returns
+/// the first part of such a name at the start of a text, and what follows the second.
+fn python_thread(text: &str) -> Option<(&str, &str)> {
+    let (_, rest) = date::split_while(text.strip_prefix("Thread-")?, |c| c.is_ascii_digit());
+    let (_, after) = rest.strip_prefix(" (")?.split_once(')')?;
+    Some((&text[..text.len() - rest.len()], after))
+}
+
+/// A part of a prefix without the function in the name of a Python thread.
+fn without_target(word: &str) -> Cow<'_, str> {
+    let named = |at| Some((at, python_thread(&word[at..])?));
+    match word.find("Thread-").and_then(named) {
+        Some((at, (thread, after))) => [&word[..at], thread, after].concat().into(),
+        None => word.into(),
+    }
+}
+
+/// Whether a word without brackets is the name of a thread, such as `MainThread` or `Thread-1`.
+fn names_thread(word: &str) -> bool {
+    let word = word.trim_end_matches([':', ',']);
+    let is_numbered = has_digit(word) && word.to_lowercase().contains("thread");
+    !word.contains('.') && (is_numbered || word.ends_with("MainThread"))
 }
 
 /// A number since 1970 at the start of a text, or one or two words that look like a time. They must
@@ -342,9 +381,10 @@ fn prefix_length(tokens: &[Token<'_>], has_priority: bool) -> usize {
             || this.contains(['.', ':']);
         let is_prefix = is_marked
             || is_separator(this)
+            || names_thread(this)
             || is_separator(next) && !is_known(this)
             || this.parse::<u32>().is_ok();
-        if !is_prefix || phrase::parse(this).has_tense() {
+        if !is_prefix || phrase::parse(&without_target(this)).has_tense() {
             break;
         }
         end += 1;
@@ -357,37 +397,46 @@ fn prefix_fields(prefix: &[Token<'_>]) -> Vec<(&'static str, String)> {
     let mut fields: Vec<(&str, String)> = Vec::new();
     let is_time = |n: Option<usize>| matches!(n.and_then(|n| prefix.get(n)), Some(Token::Time(_)));
     for (n, token) in prefix.iter().enumerate().rev() {
-        let has = |name| fields.iter().any(|(other, _)| *other == name);
-        let (name, text) = match *token {
-            Token::Time(time) if has("prefix.time") => ("envelope.time", time),
-            Token::Time(time) => ("prefix.time", time),
-            Token::Word(word) if word.contains(char::is_alphanumeric) => {
-                let inner = word.rsplit(['[', '(', '#']).next().unwrap_or(word);
-                let inner = inner.trim_matches([']', ')', ':', ' ', '/']);
-                // Celery writes `INFO/Worker-1]`, and Heroku `app[worker.1]:`.
-                let is_group =
-                    word.starts_with(['[', '(']) || word.ends_with(']') || word.ends_with("]:");
-                let is_thread =
-                    has_digit(inner) || inner == "main" || inner.to_lowercase().contains("thread");
-                let is_host = is_name(word)
-                    && !matches!(word, "F" | "P")
-                    && !word.starts_with("std")
-                    && !is_known(word);
-                match word {
-                    _ if n > 0 && inner.parse::<u32>().is_ok() => ("prefix.pid", inner),
-                    _ if is_host && (is_time(n.checked_sub(1)) || n == 0 && is_time(Some(1))) => {
-                        ("prefix.host", word)
-                    }
-                    _ if is_group && is_thread && !inner.contains(':') => ("prefix.thread", inner),
-                    _ => ("prefix.label", word),
-                }
-            }
-            _ => continue,
-        };
-        match fields.iter_mut().find(|(other, _)| *other == name) {
+        let has_time = fields.iter().any(|(name, _)| *name == "prefix.time");
+        let mut add = |name, text: &str| match fields.iter_mut().find(|(other, _)| *other == name) {
             Some((_, later)) => *later = format!("{text} {later}"),
             None => fields.push((name, text.to_owned())),
+        };
+        match *token {
+            Token::Time(time) if has_time => add("envelope.time", time),
+            Token::Time(time) => add("prefix.time", time),
+            Token::Word(word) if word.contains(char::is_alphanumeric) => {
+                let word = without_target(word);
+                let is_beside_time = is_time(n.checked_sub(1)) || n == 0 && is_time(Some(1));
+                let (name, text) = prefix_field(&word, n == 0, is_beside_time);
+                add(name, text);
+                // A saved mapping may name the label, so a thread remains a part of it.
+                if name == "prefix.label" && names_thread(text) {
+                    add(
+                        "prefix.thread",
+                        text.trim_matches(['[', ']', '(', ')', ':', ',']),
+                    );
+                }
+            }
+            _ => {}
         }
     }
     fields
+}
+
+/// The name and the value of the field that a word of a prefix gives.
+fn prefix_field(word: &str, is_first: bool, is_beside_time: bool) -> (&'static str, &str) {
+    let inner = word.rsplit(['[', '(', '#']).next().unwrap_or(word);
+    let inner = inner.trim_matches([']', ')', ':', ' ', '/']);
+    // Celery writes `INFO/Worker-1]`, and Heroku `app[worker.1]:`.
+    let is_group = word.starts_with(['[', '(']) || word.ends_with(']') || word.ends_with("]:");
+    let is_thread = has_digit(inner) || inner == "main" || inner.to_lowercase().contains("thread");
+    let is_host =
+        is_name(word) && !matches!(word, "F" | "P") && !word.starts_with("std") && !is_known(word);
+    match word {
+        _ if !is_first && inner.parse::<u32>().is_ok() => ("prefix.pid", inner),
+        _ if is_host && is_beside_time => ("prefix.host", word),
+        _ if is_group && is_thread && !inner.contains(':') => ("prefix.thread", inner),
+        _ => ("prefix.label", word),
+    }
 }
