@@ -10,7 +10,7 @@ use std::io::Write;
 
 use fencepost_history::printable;
 
-use crate::passwords::mask_known;
+use crate::passwords::{mask_json, mask_known};
 
 /// Prints human-readable text on standard output.
 pub(crate) fn told(text: Arguments<'_>) {
@@ -24,7 +24,10 @@ pub(crate) fn warned(text: Arguments<'_>) {
 
 /// Prints machine-readable output on standard output, without escaping.
 pub(crate) fn raw(text: impl std::fmt::Display) {
-    let _ = writeln!(std::io::stdout(), "{}", mask_known(&text.to_string()));
+    let text = text.to_string();
+    let is_json = text.starts_with(['{', '[']);
+    let mask = if is_json { mask_json } else { mask_known };
+    let _ = writeln!(std::io::stdout(), "{}", mask(&text));
 }
 
 /// Writes text with all control characters escaped except newlines.

@@ -32,7 +32,7 @@ pub struct Ran {
     nodes: Option<u64>,
 }
 
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
     let text = fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
     serde_json::from_slice(&text).map_err(|e| format!("{}: {e}", path.display()))
 }
@@ -42,7 +42,15 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
 /// # Errors
 /// When it is no run folder.
 pub fn ran(dir: &Path) -> Result<Ran, String> {
-    read(&dir.join("run.json"))
+    let path = dir.join("run.json");
+    let mut json: Value = read(&path)?;
+    // The values of a system file are not saved, so only the name of such a system is known.
+    if let Some(system) = json.pointer_mut("/scenario/system")
+        && system.get("file").is_some()
+    {
+        *system = system["name"].take();
+    }
+    serde_json::from_value(json).map_err(|e| format!("{}: {e}", path.display()))
 }
 
 /// What a run answered.

@@ -135,7 +135,6 @@ pub(crate) fn main(args: Args) -> ExitCode {
         Err(code) => code,
         Ok(Err(e)) => refuse(&e, json),
         Ok(Ok(report)) => {
-            crate::record::mask_secrets(&report.dir);
             if json {
                 show::json(&report)
             } else {

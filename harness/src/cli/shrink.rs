@@ -1,5 +1,7 @@
 //! `fencepost shrink`: reduces a failing run to a smaller scenario with the same violation.
 
+mod restore;
+
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -125,13 +127,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
             ));
         }
     }
-    let mut scenario = ran.scenario.clone();
-    // run.json does not record the folder of a system file, but the original scenario does.
-    if let Some(Ok(original)) = ran.command.get(2).map(|word| crate::scenario::find(word))
-        && original.system.name() == scenario.system.name()
-    {
-        scenario.system = original.system;
-    }
+    let mut scenario = restore::scenario(dir, &ran)?;
     let mut like = Planned {
         worker: said("--worker"),
         ..Planned::default()
@@ -139,10 +135,8 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     // A service's own file stays where it is: its commands are told from there.
     if let Some(path) = said("--system").filter(|word| crate::refusal::is_path(word)) {
         let params = std::mem::take(&mut scenario.params);
-        like.params = params
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
+        let params = params.iter().map(|(name, value)| format!("{name}={value}"));
+        like.params = crate::passwords::refer_in_words(&Vec::from_iter(params));
         like.system = path;
         scenario.system = Scenario::default().system;
     }

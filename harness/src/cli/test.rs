@@ -109,11 +109,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(e) => return fail(exit::USAGE, e),
     };
     let known = options.known.clone();
-    let finish = |(dir, mut results): (PathBuf, Results)| {
-        known.apply(&mut results);
-        let code = conclude(&dir, &results, args.json);
+    let finish = |(dir, results): (PathBuf, Results)| {
         passwords::mask_logs(&dir);
-        code
+        let mut results = passwords::masked(results);
+        known.apply(&mut results);
+        conclude(&dir, &results, args.json)
     };
     if args.thorough && !args.first_stage {
         let request = thorough::Request {

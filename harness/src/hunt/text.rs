@@ -3,7 +3,8 @@
 use toml::{Table, Value};
 
 use crate::scenario::Scenario;
-use crate::system::Which;
+use crate::system::saved::Origin;
+use crate::system::{Definition, Which};
 
 /// The text of a scenario file, without the settings that have their default. The file can be
 /// saved in any folder.
@@ -25,15 +26,26 @@ pub(crate) fn to_toml(s: &Scenario) -> Result<String, String> {
     let default = Table::try_from(Scenario::default()).map_err(unwritable)?;
     trim(&mut own, &default);
     if let Which::Described(system) = &s.system {
-        let mut table = system.said();
-        drop_nulls(&mut table);
-        if !system.here.as_os_str().is_empty() {
-            table["here"] = system.here.display().to_string().into();
-        }
-        own.insert("system".into(), Value::try_from(table).map_err(unwritable)?);
+        let system = Value::try_from(system_key(system)).map_err(unwritable)?;
+        own.insert("system".into(), system);
     }
     let text = toml::to_string(&own).map_err(unwritable)?;
     Ok(crate::passwords::refer(&text))
+}
+
+/// The path of the system's file, whose contents must not be copied into a results folder. A system
+/// without a file is written as a table.
+fn system_key(system: &Definition) -> serde_json::Value {
+    let origin = Origin::of(system).filter(|origin| origin.sha256.is_some());
+    if let Some(Ok(path)) = origin.map(|origin| std::path::absolute(origin.path)) {
+        return path.display().to_string().into();
+    }
+    let mut table = system.said();
+    drop_nulls(&mut table);
+    if !system.here.as_os_str().is_empty() {
+        table["here"] = system.here.display().to_string().into();
+    }
+    table
 }
 
 /// In a system's table an absent field means the same as a null, which TOML lacks.
@@ -87,6 +99,18 @@ mod tests {
         let s = parse(&path, "system = 'own.toml'").unwrap();
         let again = parse("elsewhere/s.toml", &to_toml(&s).unwrap()).unwrap();
         assert_eq!(again.system, s.system);
+    }
+
+    #[test]
+    fn a_system_table_is_referred_to_and_not_copied() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "[system]\nlike = 'redis'\nargs = ['sesame']\n";
+        let path = dir.path().join("s.toml").display().to_string();
+        std::fs::write(&path, text).unwrap();
+        let s = parse(&path, text).unwrap();
+        let written = to_toml(&s).unwrap();
+        assert!(!written.contains("sesame"), "{written}");
+        assert_eq!(parse("elsewhere/s.toml", &written).unwrap(), s);
     }
 
     #[test]

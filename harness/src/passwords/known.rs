@@ -5,19 +5,23 @@
 //! `{secret:DB_PASSWORD}` in place of each secret. When it reads a reference, it substitutes the
 //! value of the environment variable of that name.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
-use memchr::memmem::find_iter;
 use parking_lot::RwLock;
 use serde_json::Value;
 
 use super::patterns::{self, is_secret};
+use super::spelling::{self, is_distinctive, looks_generated, may_be_credential, quoted_forms};
 
 const REFERENCE: &str = "{secret:";
 
 /// The options and keys whose value is a whole command line.
 const COMMAND_LINES: [&str; 4] = ["--worker", "--command", "worker", "workers"];
+
+/// The options and keys whose values have names that the user chooses.
+const USER_NAMED: [&str; 4] = ["--env", "--param", "env", "params"];
 
 struct Secret {
     variable: String,
@@ -25,6 +29,30 @@ struct Secret {
 }
 
 static SECRETS: RwLock<Vec<Secret>> = RwLock::new(Vec::new());
+
+/// Words of system files that may be credentials. They are masked only in logs and error messages.
+static SUSPECTS: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
+
+/// The names and paths of systems and scenarios.
+static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
+
+/// Declares a name by which results are identified. A secret that is part of such a name is masked
+/// only where its context shows that it is a credential.
+pub(crate) fn publish(name: &str) {
+    PUBLIC.write().insert(name.into());
+}
+
+fn is_masked_anywhere(value: &str) -> bool {
+    is_distinctive(value) && !PUBLIC.read().iter().any(|name| name.contains(value))
+}
+
+/// Whether one of the user's settings is a credential. The token of a lock is never a setting.
+fn is_secret_setting(name: &str, value: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    is_secret(name.as_bytes(), value.as_bytes())
+        || lower.ends_with("token") && is_secret(b"token", value.as_bytes())
+        || lower.ends_with("key") && looks_generated(value)
+}
 
 /// `variable` is the one that has this value, if any.
 fn add(variable: Option<&str>, value: &str) {
@@ -65,7 +93,7 @@ pub(crate) fn learn_environment() {
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else {
             continue;
         };
-        if is_secret(name.as_bytes(), value.as_bytes()) && !matches!(name, "PWD" | "OLDPWD") {
+        if is_secret_setting(name, value) && !matches!(name, "PWD" | "OLDPWD") {
             add_literal(Some(name), value);
         }
         learn_patterns(value);
@@ -79,21 +107,23 @@ pub(crate) fn learn(name: &str, value: &Value) {
             Some(words) => learn("", &words.into()),
             None => learn_patterns(line),
         },
-        Value::String(text) if is_secret(name.as_bytes(), text.as_bytes()) => {
-            add_literal(None, text);
-        }
+        Value::String(text) if is_secret_setting(name, text) => add_literal(None, text),
         Value::String(text) => {
             learn_patterns(text);
-            if let Some((name, value)) = text.split_once('=')
-                && name
+            if let Some((inner, value)) = text.split_once('=')
+                && inner
                     .chars()
                     .all(|c| c.is_alphanumeric() || "_-.".contains(c))
             {
                 let json = serde_json::from_str(value).ok().filter(Value::is_object);
-                learn(name, &json.unwrap_or_else(|| value.into()));
+                learn_field(name, inner, &json.unwrap_or_else(|| value.into()));
             }
         }
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| learn(name, value)),
+        Value::Object(fields) => {
+            for (inner, value) in fields {
+                learn_field(name, inner, value);
+            }
+        }
         Value::Array(items) => {
             let mut option = name;
             for item in items {
@@ -113,37 +143,70 @@ pub(crate) fn learn(name: &str, value: &Value) {
     }
 }
 
-/// Whether a text is unlikely to occur by chance. The password `postgres` is not.
-fn is_distinctive(value: &str) -> bool {
-    let is_word = value.len() <= 10 && value.bytes().all(|byte| byte.is_ascii_lowercase());
-    value.len() >= 6 && !is_word && value.parse::<f64>().is_err()
+/// Collects the secrets in the field `name` of the setting `outer`.
+fn learn_field(outer: &str, name: &str, value: &Value) {
+    let is_variable = !name.contains(char::is_lowercase);
+    let is_user_named = is_variable || USER_NAMED.contains(&outer);
+    match value.as_str() {
+        Some(text) if is_user_named && looks_generated(text) => add_literal(None, text),
+        _ => learn(name, value),
+    }
 }
 
-/// A text as it stands between double quotes in JSON or TOML.
-pub(super) fn escaped(value: &str) -> String {
-    let quoted = Value::from(value).to_string();
-    quoted[1..quoted.len() - 1].into()
+/// Masks a whole value in logs and error messages, if it is long enough to be a passphrase.
+pub(crate) fn suspect(value: &str) {
+    if value.len() >= 12 && !value.starts_with('/') {
+        SUSPECTS.write().insert(value.into());
+    }
 }
 
-/// Where `text` has secrets, each with its reference. One that is not distinctive counts only at
-/// the start of one of the `recognised` credentials.
-pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<(Range<usize>, String)> {
+/// Collects the words that may be credentials in a setting whose value is not saved.
+pub(crate) fn learn_withheld(value: &Value) {
+    match value {
+        Value::String(text) => {
+            let is_separator = |c: char| c.is_whitespace() || "\"'<>:=,;(){}[]".contains(c);
+            let words = text.split(is_separator).filter(|w| may_be_credential(w));
+            SUSPECTS.write().extend(words.map(String::from));
+        }
+        Value::Array(items) => items.iter().for_each(learn_withheld),
+        Value::Object(fields) => fields.values().for_each(learn_withheld),
+        _ => {}
+    }
+}
+
+/// Where `text` has secrets. One that could occur for another reason counts only at the start of
+/// one of the `recognised` credentials.
+pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    for Secret { variable, value } in SECRETS.read().iter() {
-        let mut forms = vec![value.clone(), escaped(value), value.replace('\'', r"'\''")];
-        forms.dedup();
-        for form in &forms {
-            for start in find_iter(text, form) {
-                if is_distinctive(value) || recognised.iter().any(|range| range.start == start) {
-                    found.push((
-                        start..start + form.len(),
-                        format!("{REFERENCE}{variable}}}"),
-                    ));
-                }
-            }
+    for Secret { value, .. } in SECRETS.read().iter() {
+        let is_anywhere = is_masked_anywhere(value);
+        if is_anywhere || !recognised.is_empty() {
+            let is_recognised = |at: &Range<usize>| recognised.iter().any(|r| r.start == at.start);
+            let ranges = spelling::find(text, value).into_iter();
+            found.extend(ranges.filter(|range| is_anywhere || is_recognised(range)));
         }
     }
     found
+}
+
+/// Where `text` has what [`suspect`] and [`learn_withheld`] have collected.
+pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
+    let suspects = SUSPECTS.read();
+    let masked = suspects.iter().filter(|word| is_masked_anywhere(word));
+    masked.flat_map(|word| spelling::find(text, word)).collect()
+}
+
+/// The reference that stands for a secret. An encoded secret gets a variable of its own, because
+/// its reference must resolve to the same spelling.
+pub(super) fn reference(spelled: &str) -> String {
+    let variable = || {
+        let is_same = |secret: &&Secret| quoted_forms(&secret.value).iter().any(|f| f == spelled);
+        Some(SECRETS.read().iter().find(is_same)?.variable.clone())
+    };
+    if variable().is_none() {
+        add(None, spelled);
+    }
+    format!("{REFERENCE}{}}}", variable().unwrap_or_default())
 }
 
 /// The variables that a child process needs to resolve the references.

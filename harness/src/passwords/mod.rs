@@ -3,19 +3,26 @@
 //! [`patterns`] recognises a credential by the text around it, as in `password=…`. [`known`]
 //! collects the credentials in the user's inputs, so that they are also found without such a hint.
 
+mod json;
 mod known;
 mod patterns;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
 use std::cmp::Reverse;
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(crate) use self::known::{learn, learn_environment, variables};
+pub(crate) use self::known::{
+    learn, learn_environment, learn_withheld, publish, suspect, variables,
+};
 pub(crate) use self::patterns::is_secret;
 
 pub(crate) const HIDDEN: &str = "***";
@@ -34,12 +41,15 @@ fn replace(text: &[u8], mut changes: Vec<(Range<usize>, String)>) -> Vec<u8> {
 }
 
 fn find_known(text: &[u8]) -> Vec<Range<usize>> {
-    let found = known::find(text, &[]).into_iter();
-    found.map(|(range, _)| range).collect()
+    known::find(text, &[])
 }
 
 fn find_all(text: &[u8]) -> Vec<Range<usize>> {
     [patterns::find(text), find_known(text)].concat()
+}
+
+fn find_in_log(text: &[u8]) -> Vec<Range<usize>> {
+    [find_all(text), known::find_suspects(text)].concat()
 }
 
 fn hide(text: &[u8], ranges: Vec<Range<usize>>) -> Vec<u8> {
@@ -49,13 +59,14 @@ fn hide(text: &[u8], ranges: Vec<Range<usize>>) -> Vec<u8> {
     )
 }
 
-/// Masks every credential in text that another program wrote.
+/// Masks every credential in a part of a request or response.
 pub(crate) fn mask_bytes(text: &[u8]) -> Vec<u8> {
     hide(text, find_all(text))
 }
 
+/// Masks every credential in text that another program printed.
 pub(crate) fn mask(text: &str) -> String {
-    String::from_utf8_lossy(&mask_bytes(text.as_bytes())).into()
+    String::from_utf8_lossy(&hide(text.as_bytes(), find_in_log(text.as_bytes()))).into()
 }
 
 /// Masks only the secrets of the user's inputs. It suits Fencepost's own text.
@@ -63,10 +74,57 @@ pub(crate) fn mask_known(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_known(text.as_bytes()))).into()
 }
 
+/// Like [`mask_known`], but the structure and the identifiers of the JSON are kept.
+pub(crate) fn mask_json(text: &str) -> String {
+    String::from_utf8_lossy(&mask_json_bytes(text.as_bytes())).into()
+}
+
+fn mask_json_bytes(text: &[u8]) -> Vec<u8> {
+    let mask_value = |field: &str, value: &str| match field {
+        // Owners that differ only in their secrets must remain different.
+        "owner" => refer(value),
+        _ if json::is_identifier(field, value) => value.into(),
+        _ => mask_known(value),
+    };
+    replace(text, json::changes(text, &find_known(text), mask_value))
+}
+
+/// Applies [`mask_json`] to results before reports are made from them.
+pub(crate) fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
+    let text = serde_json::to_string(&results).unwrap_or_default();
+    serde_json::from_str(&mask_json(&text)).unwrap_or(results)
+}
+
+/// The name in an argument such as `--user=root` or `-pSECRET`. Everything else is hidden.
+pub(crate) fn option_name(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_lowercase() || "-_.".contains(c);
+    let name = match word.split_once('=') {
+        Some((name, _)) => &word[..=name.len()],
+        None if word.starts_with("--") => word,
+        None => word.get(..2).unwrap_or_default(),
+    };
+    if !name.starts_with('-') || !name.trim_end_matches('=').chars().all(is_plain) {
+        return HIDDEN.into();
+    }
+    let value = if name == word { "" } else { HIDDEN };
+    format!("{name}{value}")
+}
+
+/// A command of a system file, reduced to its program and the names of its options.
+pub(crate) fn outline(words: &[String]) -> String {
+    let options = words.iter().skip(1).map(|word| option_name(word));
+    let shown: Vec<String> = words.first().cloned().into_iter().chain(options).collect();
+    shown.join(" ")
+}
+
 /// Replaces the secrets of the user's inputs by references, in a command line or a TOML file.
 pub(crate) fn refer(text: &str) -> String {
     let found = known::find(text.as_bytes(), &patterns::find(text.as_bytes()));
-    String::from_utf8_lossy(&replace(text.as_bytes(), found)).into()
+    let referred = found.into_iter().map(|range| {
+        let reference = known::reference(text.get(range.clone()).unwrap_or_default());
+        (range, reference)
+    });
+    String::from_utf8_lossy(&replace(text.as_bytes(), referred.collect())).into()
 }
 
 /// Changes words as one text, because a word may be the value of the option before it.
@@ -97,33 +155,49 @@ pub(crate) fn resolve(word: &str) -> Result<String, String> {
 /// # Errors
 /// If a variable is not set.
 pub(crate) fn read_toml(text: &str) -> Result<String, String> {
-    let text = known::resolve(text, known::escaped)?;
+    let text = known::resolve(text, spelling::escaped)?;
     // The caller reports a syntax error.
     learn("", &toml::from_str(&text).unwrap_or_default());
     Ok(text)
 }
 
-/// Overwrites every credential in the logs at or under `path`, and the known secrets in its other
-/// files. The length of a file does not change, so its process may still be appending to it.
+/// Masks every credential in the logs at or under `path`, and the known secrets in its other files.
+/// Reports are left alone, because they are made from masked data.
 pub(crate) fn mask_logs(path: &Path) {
     let entries = walkdir::WalkDir::new(path).into_iter().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_file()) {
-        let is_log = entry.path().extension().is_some_and(|e| e == "log");
-        let find = if is_log { find_all } else { find_known };
-        let overwrite = || -> std::io::Result<()> {
-            for range in find(&std::fs::read(entry.path())?) {
-                let file = std::fs::File::options().write(true).open(entry.path())?;
-                file.write_all_at(&vec![b'*'; range.len()], range.start as u64)?;
-            }
-            Ok(())
+        let path = entry.path();
+        let masked = match path.extension().and_then(|e| e.to_str()) {
+            Some("log") => overwrite(path, find_in_log),
+            _ if variables().is_empty() => Ok(()),
+            Some("html" | "md" | "xml") => Ok(()),
+            Some("json" | "jsonl") => rewrite_json(path),
+            _ => overwrite(path, find_known),
         };
-        if (is_log || !variables().is_empty())
-            && let Err(e) = overwrite()
-        {
-            let path = entry.path().display();
-            eprintln!("warning: {path} may contain passwords: {e}");
+        if let Err(e) = masked {
+            eprintln!("warning: {} may contain passwords: {e}", path.display());
         }
     }
+}
+
+/// The length of the file does not change, so its process may still be appending to it.
+fn overwrite(path: &Path, find: fn(&[u8]) -> Vec<Range<usize>>) -> io::Result<()> {
+    for range in find(&std::fs::read(path)?) {
+        let file = std::fs::File::options().write(true).open(path)?;
+        file.write_all_at(&vec![b'*'; range.len()], range.start as u64)?;
+    }
+    Ok(())
+}
+
+fn rewrite_json(path: &Path) -> io::Result<()> {
+    let text = std::fs::read(path)?;
+    let masked = mask_json_bytes(&text);
+    if masked == text {
+        return Ok(());
+    }
+    let staged = path.with_added_extension("masked");
+    std::fs::write(&staged, masked)?;
+    std::fs::rename(staged, path)
 }
 
 /// Masks every credential in settings. An array of strings may be the words of a command.

@@ -39,10 +39,12 @@ pub(crate) fn is_secret(name: &[u8], value: &[u8]) -> bool {
     let last_word = words.rsplit(['_', '-', '.']).next().unwrap_or_default();
     let letters = words.replace(|c: char| !c.is_ascii_alphabetic(), "");
     let has = |parts: &[&str]| parts.iter().any(|part| letters.contains(part));
-    let is_token = letters.contains("token") && !has(&LOCK_TOKENS);
+    // A variable such as `RAFTLOCK_TOKEN` gives access to a lock service.
+    let is_variable = name.ends_with(b"_TOKEN") && !value.iter().all(u8::is_ascii_digit);
+    let is_token = letters.contains("token") && (is_variable || !has(&LOCK_TOKENS));
     let is_named = has(&SECRET_NAMES)
         || is_token
-        || matches!(last_word, "sig" | "auth" | "pass" | "jwt")
+        || matches!(last_word, "sig" | "auth" | "pass" | "pw" | "jwt")
         || DIRECTIVES.contains(&letters.as_bytes());
     if !is_named || ABOUT.iter().any(|end| letters.ends_with(end)) {
         return false;
@@ -107,9 +109,22 @@ fn in_data_source(text: &[u8], end: usize) -> Option<Range<usize>> {
     Some(end - login.len() + memchr::memchr(b':', login)? + 1..end)
 }
 
+/// The password in `--user root:PASSWORD`. The option ends at `end`.
+fn in_login(text: &[u8], end: usize) -> Option<Range<usize>> {
+    let mut rest = &text[end..];
+    skip(&mut rest, b"=, \0\"'");
+    let (start, login) = (text.len() - rest.len(), until(rest, b"\"'"));
+    let password = memchr::memchr(b':', login)? + 1;
+    // Docker's `--user 1000:1000` names a group.
+    let is_group = login[password..].iter().all(u8::is_ascii_digit) && login[0].is_ascii_digit();
+    let is_url = login[password..].starts_with(b"//");
+    (!is_group && !is_url).then_some(start + password..start + login.len())
+}
+
 /// The password in `redis-cli -a PASSWORD` and `mysql -pPASSWORD`. The option ends at `end`.
 fn short_option(text: &[u8], option: &[u8], end: usize) -> Option<Range<usize>> {
     let (start, programs): (_, &[&str]) = match option {
+        b"-u" | b"--user" => return in_login(text, end),
         b"-a" => (end + 1, &["redis-cli", "valkey-cli"]),
         [b'-', b'p', value @ ..] => (end - value.len(), &["mysql", "mariadb"]),
         _ => return None,
@@ -161,7 +176,7 @@ fn after_name(text: &[u8], name: &[u8], end: usize) -> Option<Range<usize>> {
     is_secret(name, &text[value.clone()]).then_some(value)
 }
 
-fn closing_quote(bytes: &[u8], quote: u8) -> Option<usize> {
+pub(super) fn closing_quote(bytes: &[u8], quote: u8) -> Option<usize> {
     let mut escaped = false;
     bytes.iter().position(|&byte| {
         let closes = byte == quote && !escaped;

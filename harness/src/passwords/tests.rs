@@ -71,6 +71,10 @@ fn every_way_to_write_a_credential_is_recognised() {
         "server --masterauth X --db-pass=X",
         "redis-cli -h db -a X ping",
         "mysql -uroot -pX",
+        "etcdctl --user root:X get a",
+        "curl -u root:X --user=root:X",
+        "['--user', 'root:X']",
+        "DB_PW=X RAFTLOCK_TOKEN=X",
     ] {
         let masked = mask(text);
         assert!(!masked.contains('X') && masked.contains(HIDDEN), "{masked}");
@@ -88,6 +92,7 @@ fn the_words_of_locks_and_errors_are_not_credentials() {
         "denied (using password: NO)",
         "--token-auth-file=tokens.csv --no-auth --port 1",
         "ls -a x",
+        "docker run --user 1000:1000 a; python3 -u a.py; FENCING_TOKEN=7",
     ] {
         assert_eq!(mask(text), text);
     }
@@ -123,4 +128,62 @@ fn a_secret_that_is_a_number_leaves_other_numbers_alone() {
     learn("", &json!({"password": "3600.25", "secret": "12345678"}));
     assert_eq!(mask_known("[3600.25, 12345678]"), "[3600.25, 12345678]");
     assert!(refer("password=3600.25").starts_with("password={secret:"));
+}
+
+#[test]
+fn a_secret_is_masked_in_its_encoded_and_decoded_forms() {
+    let settings = json!({"password": "é p@ss/w+rd", "url": "a://u:other%40%3Apw@h"});
+    learn("", &settings);
+    for form in [
+        "%C3%A9%20p%40ss%2Fw%2Brd",
+        "%c3%a9+p%40ss/w%2brd",
+        r"é p@ss\/w+rd",
+        "other@:pw",
+        "other%40%3apw",
+    ] {
+        assert_eq!(mask_known(&format!("<{form}>")), "<***>");
+        let referred = refer(form);
+        assert!(referred.starts_with("{secret:"), "{referred}");
+        assert_eq!(resolve(&referred).unwrap(), form);
+    }
+}
+
+#[test]
+fn a_value_that_looks_generated_is_secret_whatever_its_name() {
+    let ordinary = ["--env", "REGION=us-east-1", "--env", "JAR=lib/Lock2.jar"];
+    let secret = ["--env", "LOGIN=gh7Kq2LmZ", "--lock-token", "lock-admin-7"];
+    learn("", &json!([ordinary, secret]));
+    assert_eq!(mask_known(&ordinary.join(" ")), ordinary.join(" "));
+    let masked = mask_known(&secret.join(" "));
+    assert_eq!(masked, "--env LOGIN=*** --lock-token ***");
+}
+
+#[test]
+fn json_keeps_its_structure_and_its_identifiers() {
+    for secret in [
+        "some-check",
+        "n-secret-1",
+        "one\", \"two",
+        "Owner-1",
+        "Owner-2",
+    ] {
+        learn("password", &secret.into());
+    }
+    let saved = |prose: &str| {
+        json!({"some-check": {"id": "some-check", "lines": "a\n-secret-1", "list": ["one", "two"],
+            "story": [prose]}})
+    };
+    let masked = mask_json(&saved("uses some-check").to_string());
+    assert_eq!(masked, saved("uses ***").to_string());
+    let owners = json!([{"owner": "Owner-1"}, {"owner": "Owner-2"}, {"error": "n-secret-1"}]);
+    let masked: Value = serde_json::from_str(&mask_json(&owners.to_string())).unwrap();
+    assert!(masked[0] != masked[1] && !masked.to_string().contains("Owner"));
+    assert_eq!(masked[2]["error"], HIDDEN);
+}
+
+#[test]
+fn a_command_of_a_system_file_is_shown_without_its_values() {
+    let words = "ctl --user root -psesame --a=b=c -v --Odd1 x=y -é".split(' ');
+    let shown = outline(&Vec::from_iter(words.map(String::from)));
+    assert_eq!(shown, "ctl --user *** -p*** --a=*** -v *** *** ***");
 }

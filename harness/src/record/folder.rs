@@ -19,15 +19,10 @@ const FILES: [&str; 5] = [
     ".reserve",
 ];
 
-/// Masks the known secrets in the files that a finished run has written to `dir`.
+/// Masks the known secrets in what a run has recorded in `dir`. Its verdict and its reports are
+/// made afterwards.
 pub(crate) fn mask_secrets(dir: &Path) {
-    for name in [
-        &FILES[..],
-        &outputs::REPORTS,
-        &["history.jsonl", "run.json"],
-    ]
-    .concat()
-    {
+    for name in FILES.iter().chain(&["history.jsonl"]) {
         crate::passwords::mask_logs(&dir.join(name));
     }
 }

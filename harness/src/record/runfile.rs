@@ -8,7 +8,9 @@ use std::{fs, io};
 use fencepost_history::run::{Allow, Facts, LeaseFacts, RunFile, Status, StoreFacts};
 use serde::Serialize;
 
+use crate::passwords;
 use crate::scenario::{Scenario, longest};
+use crate::system::{Which, saved};
 
 /// The file of a run that begins now.
 pub(crate) fn describe(
@@ -77,13 +79,14 @@ pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Resul
         run: &'a RunFile,
         scenario: serde_json::Value,
     }
+    let system = &scenario.system;
     let mut scenario = serde_json::to_value(scenario)?;
-    for part in ["/system", "/params", "/store/params"] {
-        if let Some(settings) = scenario.pointer_mut(part) {
-            crate::passwords::mask_settings(settings);
-        }
+    if let Which::Described(definition) = system {
+        scenario["system"] = saved::summary(definition);
     }
-    let mut text = serde_json::to_string_pretty(&File { run, scenario })?;
+    passwords::mask_settings(&mut scenario["params"]);
+    passwords::mask_settings(&mut scenario["store"]["params"]);
+    let mut text = passwords::mask_json(&serde_json::to_string_pretty(&File { run, scenario })?);
     text.push('\n');
     let staged = dir.join(".run.json");
     fs::write(&staged, text)?;

@@ -66,6 +66,7 @@ pub(crate) async fn finish(
         "latency.json",
         fs::write(setup.folder.file("latency.json"), latency),
     );
+    crate::record::mask_secrets(&setup.folder.dir);
     let (verdict, pass) = judge(&setup.folder)?;
     if verdict.exit_code != 0
         && let Some((error, n)) = figures.most_frequent_error()

@@ -21,6 +21,7 @@ mod redis;
 mod redis_failover;
 mod redlock;
 mod registry;
+pub(crate) mod saved;
 #[cfg(test)]
 mod settings_tests;
 mod startup;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::described::{self, check};
 use super::registry::{configured, open};
-use super::{Definition, Params, System, SystemError};
+use super::{Definition, Params, System, SystemError, saved};
 use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -33,13 +33,21 @@ pub enum FileError {
     OfARun { path: String },
 }
 
+/// The `[system]` table of a scenario file.
+#[derive(Deserialize)]
+struct Inline<T> {
+    system: T,
+}
+
 impl Which {
     /// Interprets a `--system` value. If it contains a slash or ends in `.toml`, it is read as a
-    /// file, relative to `dir`. Otherwise it names a built-in system.
+    /// file, relative to `dir`. Otherwise it names a built-in system. The file may also be a
+    /// scenario with a `[system]` table.
     ///
     /// # Errors
     /// If the file cannot be read or is invalid.
     pub fn find(word: &str, dir: &Path) -> Result<Self, FileError> {
+        crate::passwords::publish(word);
         if !refusal::is_path(word) {
             return Ok(Self::Named(word.into()));
         }
@@ -48,9 +56,13 @@ impl Which {
             path: path.clone(),
             cause,
         })?;
-        let table = check::read(&path, &text)?;
-        not_of_a_run(&path, &table)?;
-        Ok(Self::Described(Arc::new(table)))
+        let table = match toml::from_str::<Inline<toml::Table>>(&text) {
+            Ok(_) => refusal::read::<Inline<Definition>>(&path, &text)?.system,
+            Err(_) => refusal::read(&path, &text)?,
+        };
+        let mut found = Self::Described(Arc::new(table));
+        found.settle(&path, &text)?;
+        Ok(found)
     }
 
     /// Resolves the system of the scenario file at `path`. A path is read relative to that file,
@@ -69,6 +81,7 @@ impl Which {
                 table.placed(path);
                 check::check(table, path, text)?;
                 not_of_a_run(path, table)?;
+                saved::register(table, path);
             }
         }
         Ok(())

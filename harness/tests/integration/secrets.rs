@@ -150,3 +150,72 @@ fn a_command_publishes_no_secret() {
     );
     assert!(told(&out).contains("redis://:***@"), "{}", told(&out));
 }
+
+/// None of these secrets has a telling name, and most are ordinary words. The hook prints two.
+const UNSUSPICIOUS: &str = r#"
+like = "raftlock"
+params = { a = "plantedparam" }
+env = { B = "plantedenv", C = "planted-pass-phrase" }
+files = { "key.pem" = "plantedfile" }
+hooks = { setup = ["sh", "-c", "echo Plant3d-echoed planted-pass-phrase", "plantedhook", "{a}"] }
+"#;
+
+fn assert_nothing_planted(dir: &Path) {
+    for file in walkdir::WalkDir::new(dir).into_iter().flatten() {
+        let text = fs::read(file.path()).unwrap_or_default();
+        let text = String::from_utf8_lossy(&text);
+        let is_leak = |line: &&str| line.contains("planted") || line.contains(PLANTED);
+        assert_eq!(text.lines().find(is_leak), None, "{file:?}");
+    }
+}
+
+#[test]
+fn a_run_records_the_names_in_a_system_file_and_can_be_shrunk() {
+    let dir = tempfile::tempdir().unwrap();
+    let scenario = fs::read_to_string(repo("scenarios/kleppmann-pause.toml")).unwrap();
+    let mut scenario: toml::Table = toml::from_str(&scenario).unwrap();
+    let system: toml::Table = toml::from_str(UNSUSPICIOUS).unwrap();
+    scenario.insert("system".into(), system.into());
+    let path = dir.path().join("own.toml");
+    fs::write(&path, scenario.to_string()).unwrap();
+    fencepost(dir.path(), "run own.toml --seed 1 --out runs/first");
+    let saved = &json(&dir.path().join("runs/first/run.json"))["scenario"]["system"];
+    assert_eq!(saved["files"], serde_json::json!({"key.pem": "***"}));
+    assert_eq!(saved["file"], "own.toml");
+    assert_eq!(saved["sha256"].as_str().unwrap().len(), 64);
+
+    fs::write(&path, format!("# edited\n{scenario}")).unwrap();
+    let line = "shrink runs/first --repeats 1 --budget 1ms";
+    let out = fencepost(dir.path(), line);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stderr(&out).contains("own.toml has changed"));
+    let log = fs::read_to_string(dir.path().join("runs/shrink/shown/logs/commands.log"));
+    assert!(log.unwrap().contains("sh -c ***"));
+    assert_nothing_planted(&dir.path().join("runs"));
+
+    fs::remove_file(&path).unwrap();
+    assert_eq!(code(&fencepost(dir.path(), "report runs/first")), 0);
+    let out = fencepost(dir.path(), line);
+    assert!(code(&out) == 2 && stderr(&out).contains("cannot read system own.toml"));
+}
+
+#[test]
+fn a_password_may_equal_a_name_in_the_results() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("shop-db.toml"), "like = 'raftlock'").unwrap();
+    let words = ["test", "--system", "shop-db.toml", "--case", "acquire"];
+    let passwords = [
+        ("A_PASSWORD", "shop-db"),
+        ("B_PASSWORD", "lease_ms"),
+        ("C_PASSWORD", "as-expected"),
+    ];
+    let out = run(dir.path(), &words, &passwords);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let results = json(&dir.path().join("runs/latest/test.json"));
+    assert_eq!(results["lock"]["name"], "shop-db");
+    assert_eq!(results["command"][3], "shop-db.toml");
+    assert!(results["lease_ms"].is_number());
+    let verdict = json(&dir.path().join("runs/latest/cases/acquire/verdict.json"));
+    assert_eq!(verdict["outcome"], "as-expected");
+    assert_eq!(code(&fencepost(dir.path(), "check runs/latest")), 0);
+}

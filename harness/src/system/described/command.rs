@@ -138,7 +138,7 @@ impl Runner {
             Place::Node => self.0.run_beside(node, words, command.within).await,
             Place::Controller => self.0.run_here(words, command.within).await,
         };
-        let line = words.join(" ");
+        let line = crate::passwords::outline(words);
         let ran = ran.map_err(|e| format!("`{line}`: {e}"))?;
         self.keep(node, &line, &ran);
         if !ran.ok {

@@ -1,0 +1,60 @@
+//! Restores the settings that `run.json` withholds from the files and the command that gave them.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::batch::folder::{self, Ran};
+use crate::cli::run::parameters;
+use crate::passwords::{self, HIDDEN};
+use crate::scenario::{self, Scenario};
+use crate::system::saved::Origin;
+use crate::system::{Params, Which};
+
+/// The scenario of the run in `dir`, with its system file and its secret parameters.
+///
+/// # Errors
+/// If a file or a variable that has them is missing.
+pub(super) fn scenario(dir: &Path, ran: &Ran) -> Result<Scenario, String> {
+    let mut restored = ran.scenario.clone();
+    let original = ran
+        .command
+        .get(2)
+        .and_then(|word| scenario::find(word).ok());
+    let mut original = original.unwrap_or_default();
+    let json: Value = folder::read(&dir.join("run.json"))?;
+    let saved = &json["scenario"]["system"];
+    if let (Some(path), Some(sha256)) = (saved["file"].as_str(), saved["sha256"].as_str()) {
+        restored.system = system(path, sha256)?;
+    } else if original.system.name() == restored.system.name() {
+        // Earlier releases did not record the system's file.
+        restored.system = original.system;
+    }
+    let given = ran.command.windows(2).filter(|pair| pair[0] == "--param");
+    let given: Result<Vec<_>, _> = given.map(|pair| passwords::resolve(&pair[1])).collect();
+    original.params.extend(parameters(&given?)?);
+    unmask(&mut restored.params, &original.params)?;
+    unmask(&mut restored.store.params, &original.store.params)?;
+    Ok(restored)
+}
+
+fn system(path: &str, sha256: &str) -> Result<Which, String> {
+    let system = Which::find(path, Path::new("")).map_err(|e| {
+        format!("{e}; a run does not save this file, so start shrink where the run was started")
+    })?;
+    if Origin::at(path).sha256.as_deref() != Some(sha256) {
+        eprintln!("warning: {path} has changed since the run");
+    }
+    Ok(system)
+}
+
+fn unmask(saved: &mut Params, original: &Params) -> Result<(), String> {
+    for (name, value) in saved {
+        if value.to_string().contains(HIDDEN) {
+            *value = original.get(name).cloned().ok_or_else(|| {
+                format!("the parameter `{name}` was masked, and the run's scenario file is missing or lacks it; start shrink where the run was started")
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Finds a value in a text even if a program has quoted, URL-encoded or URL-decoded it, and judges
+//! from its characters whether a word may be a credential.
+
+use std::ops::Range;
+
+use percent_encoding::{percent_decode, percent_decode_str};
+
+/// A text as it stands between double quotes in JSON or TOML.
+pub(super) fn escaped(value: &str) -> String {
+    let quoted = serde_json::Value::from(value).to_string();
+    quoted[1..quoted.len() - 1].into()
+}
+
+/// A value as it is, in JSON or TOML, and between the single quotes of a shell.
+pub(super) fn quoted_forms(value: &str) -> [String; 3] {
+    [value.into(), escaped(value), value.replace('\'', r"'\''")]
+}
+
+/// Where `text` has `value`, in any of its spellings.
+pub(super) fn find(text: &[u8], value: &str) -> Vec<Range<usize>> {
+    let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
+    let values = [
+        value.into(),
+        decoded(value),
+        decoded(&value.replace('+', " ")),
+    ];
+    let mut forms: Vec<String> = values.iter().flat_map(|v| quoted_forms(v)).collect();
+    forms.sort_unstable();
+    forms.dedup();
+    let mut found = Vec::new();
+    for form in forms.iter().map(String::as_bytes) {
+        let Some(first) = form.first() else { continue };
+        let starts = memchr::memchr2_iter(*first, b'%', text);
+        found.extend(starts.filter_map(|at| Some(at..at + encoded_length(&text[at..], form)?)));
+    }
+    found
+}
+
+/// The length of `value` at the start of `text`. Encoders differ in which bytes they encode, so
+/// each byte may be either literal or encoded. Python escapes `'`, and PHP's JSON escapes `/`.
+fn encoded_length(text: &[u8], value: &[u8]) -> Option<usize> {
+    let mut length = 0;
+    for byte in value {
+        length += match &text[length..] {
+            [b'%', high, low, ..] if percent_decode(&[b'%', *high, *low]).eq([*byte]) => 3,
+            [b'\\', quoted @ (b'\'' | b'/'), ..] if quoted == byte => 2,
+            [b'+', ..] if *byte == b' ' => 1,
+            [literal, ..] if literal == byte => 1,
+            _ => return None,
+        };
+    }
+    Some(length)
+}
+
+/// Whether a text is unlikely to occur by chance. The password `postgres` is not.
+pub(super) fn is_distinctive(value: &str) -> bool {
+    let is_word = value.len() <= 10 && value.bytes().all(|byte| byte.is_ascii_lowercase());
+    value.len() >= 6 && !is_word && value.parse::<f64>().is_err()
+}
+
+/// Whether a word mixes letters with digits or capitals, as `hunter-22` and `OpenSesame` do, and is
+/// neither an option nor a path.
+pub(super) fn may_be_credential(word: &str) -> bool {
+    let count = |class: fn(&u8) -> bool| word.bytes().filter(class).count();
+    let has_digits = count(u8::is_ascii_digit) > 0 && count(u8::is_ascii_alphabetic) > 0;
+    let has_capitals = count(u8::is_ascii_uppercase) > 1 && count(u8::is_ascii_lowercase) > 0;
+    word.len() >= 8 && !word.starts_with(['-', '/', '.']) && (has_digits || has_capitals)
+}
+
+/// Whether a value looks like a generated key. It has capitals, small letters and digits, or it is
+/// a long run of letters and digits. File names, addresses and versions do not.
+pub(super) fn looks_generated(value: &str) -> bool {
+    let has = |class: fn(&u8) -> bool| value.as_bytes().iter().any(class);
+    let is_mixed =
+        has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) && has(u8::is_ascii_digit);
+    let is_long = value.len() >= 20 && value.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    may_be_credential(value) && !value.contains([' ', '.', '{']) && (is_mixed || is_long)
+}

@@ -1,0 +1,106 @@
+//! Decides what a results folder records of a user's system file. Any value in that file may be a
+//! credential, so the folder gets the names of its settings, and the file's path and hash.
+
+use std::path::Path;
+
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use super::Definition;
+use crate::passwords::{self, HIDDEN};
+
+/// The keys of a system and of its nodes whose values are saved. A new key is withheld until it is
+/// listed here.
+const PUBLIC: &str = "name about like client nodes containers compose services network endpoints \
+    port image packages debian program user promises role endpoint tls";
+
+/// The file that a definition was read from.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    /// The path as it was given.
+    pub path: String,
+    /// This is `None` if the file cannot be read again, as with a pipe or a built-in scenario.
+    pub sha256: Option<String>,
+}
+
+/// `Definition` is a released type that cannot get another field, so the origins are kept here.
+static ORIGINS: Mutex<Vec<(Definition, Origin)>> = Mutex::new(Vec::new());
+
+impl Origin {
+    pub(crate) fn of(definition: &Definition) -> Option<Origin> {
+        let origins = ORIGINS.lock();
+        let found = origins.iter().find(|(known, _)| known == definition);
+        found.map(|(_, origin)| origin.clone())
+    }
+
+    /// The file at `path` as it is now.
+    pub(crate) fn at(path: &str) -> Origin {
+        let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
+        let sha256 = bytes.and_then(Result::ok).map(|bytes| {
+            let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
+            digest.as_ref().iter().map(|b| format!("{b:02x}")).collect()
+        });
+        let path = path.into();
+        Origin { path, sha256 }
+    }
+}
+
+/// Notes the file of a definition. Its servers and hooks may print the values that are withheld,
+/// so those are masked in logs.
+pub(super) fn register(definition: &Definition, path: &str) {
+    passwords::publish(&definition.name);
+    // The worker's command line names the source files that a finding must be able to cite.
+    let mut table = definition.said();
+    table["worker"].take();
+    withhold(&mut table, &mut passwords::learn_withheld);
+    let params = definition.params.values().filter_map(Value::as_str);
+    let variables = definition.env.values().map(String::as_str);
+    params.chain(variables).for_each(passwords::suspect);
+    let mut origins = ORIGINS.lock();
+    origins.retain(|(known, _)| known != definition);
+    origins.push((definition.clone(), Origin::at(path)));
+}
+
+/// The `system` table of `run.json`.
+pub(crate) fn summary(definition: &Definition) -> Value {
+    let mut table = definition.said();
+    withhold(&mut table, &mut |_| {});
+    let origin = Origin::of(definition);
+    table["file"] = origin.as_ref().map(|origin| origin.path.clone()).into();
+    table["sha256"] = origin.and_then(|origin| origin.sha256).into();
+    table
+}
+
+/// Replaces the values of a system's or a node's table that are not public, and passes them to
+/// `withheld`.
+fn withhold(table: &mut Value, withheld: &mut dyn FnMut(&Value)) {
+    for (key, value) in table.as_object_mut().into_iter().flatten() {
+        match value {
+            Value::Array(nodes) if key == "nodes" => {
+                nodes.iter_mut().for_each(|node| withhold(node, withheld));
+            }
+            _ if PUBLIC.split_whitespace().any(|public| public == key) => {}
+            _ => {
+                withheld(value);
+                *value = names(value);
+            }
+        }
+    }
+}
+
+/// The keys of a table, or the options in a list of arguments.
+fn names(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let is_set = |field: &Value| !field.is_null();
+            let keys = fields.iter().filter(|(_, field)| is_set(field));
+            keys.map(|(key, _)| (key.clone(), HIDDEN)).collect()
+        }
+        Value::Array(words) => {
+            let words = words.iter().map(|word| word.as_str().unwrap_or_default());
+            words.map(passwords::option_name).collect()
+        }
+        Value::Null => Value::Null,
+        _ => HIDDEN.into(),
+    }
+}
