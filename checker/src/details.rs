@@ -5,7 +5,7 @@
 use fencepost_history::{FaultKind, Stamp, words};
 use serde::{Deserialize, Serialize};
 
-use crate::fold::{Fault, Grant, GrantId, LeaseBounds, Op, Who};
+use crate::fold::{Excuse, Fault, Grant, GrantId, LeaseBounds, Op, Who};
 use crate::leadership::Leadership;
 
 /// The grants, the operation and the faults of one violation.
@@ -35,6 +35,21 @@ pub struct Details {
     /// How the lock stopped working. Only the `usable` check sets this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,
+    /// The violations of this check that a fault excuses, counted for each fault.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub excused: Vec<Excused>,
+    /// Whether every violation is excused. Otherwise the one that is shown has no excuse.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all_excused: bool,
+}
+
+/// The violations of one check that one fault excuses.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Excused {
+    pub excuse: Excuse,
+    pub fault: FaultRecord,
+    pub count: u64,
 }
 
 impl Details {
@@ -87,6 +102,10 @@ words! {
         LateWrite = "late-write",
         /// A write under a grant that no acquire returned.
         UnheldWrite = "unheld-write",
+        /// A renewal that the service refused although the lease cannot have expired.
+        RefusedRenewal = "refused-renewal",
+        /// A release that found the lock not held although the lease cannot have expired.
+        RefusedRelease = "refused-release",
     }
 }
 

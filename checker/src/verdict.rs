@@ -6,8 +6,9 @@ pub use fencepost_history::Expected;
 use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
-pub use crate::details::{Culprit, Details, FaultRecord, GrantRecord, Role, Symptom};
+pub use crate::details::{Culprit, Details, Excused, FaultRecord, GrantRecord, Role, Symptom};
 use crate::exit;
+pub use crate::fold::Excuse;
 pub use crate::leadership::{Interval, Leadership, Periods, Term, TimeBounds};
 use crate::tried::Tried;
 

@@ -153,6 +153,44 @@ pub trait Restart: Send + Sync {
 pub trait LeaderHint: Send + Sync {
     /// Returns `None` if there is no leader, or if no node responds within about a second.
     async fn leader(&self) -> Option<ProcId>;
+
+    /// Like [`LeaderHint::leader`], with the reason if there is no single leader.
+    async fn claims(&self) -> LeaderClaims {
+        LeaderClaims::of(self.leader().await.into_iter().collect())
+    }
+}
+
+/// What the servers report about their leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaderClaims {
+    /// The only claimant, or the one that the service names as its leader.
+    pub leader: Option<ProcId>,
+    /// Every server that claims to lead.
+    pub claimants: Vec<ProcId>,
+    /// Why some servers could not be asked, such as a timeout.
+    pub error: Option<String>,
+}
+
+impl LeaderClaims {
+    pub fn of(claimants: Vec<ProcId>) -> LeaderClaims {
+        LeaderClaims {
+            leader: claimants.first().copied().filter(|_| claimants.len() == 1),
+            claimants,
+            error: None,
+        }
+    }
+
+    /// Why no single server leads, as a phrase.
+    pub fn why_none(&self) -> String {
+        let names: Vec<String> = self.claimants.iter().map(ProcId::to_string).collect();
+        match (names.len(), &self.error) {
+            (2, _) => format!("{} both claim to lead", names.join(" and ")),
+            (3.., _) => format!("{} all claim to lead", names.join(", ")),
+            (_, Some(error)) => error.clone(),
+            (_, None) => "no node leads now".into(),
+        }
+    }
 }
 
 /// Transfers leadership gracefully.

@@ -159,4 +159,10 @@ impl Installed {
 pub trait Handle: Send {
     /// Undoes the fault and verifies that it is gone. Dropping the handle afterwards does nothing.
     async fn heal(&mut self, env: &dyn Env) -> Receipt;
+
+    /// Whether healing leaves something in place that only dropping the handle undoes. The nemesis
+    /// then keeps the handle until the run ends.
+    fn outlives_healing(&self) -> bool {
+        false
+    }
 }

@@ -126,9 +126,8 @@ async fn leader(env: &dyn Env) -> Result<ProcId, Reason> {
     let hint = env
         .leader_hint()
         .ok_or_else(|| Reason::new("this system does not say which node leads: name node:N"))?;
-    hint.leader()
-        .await
-        .ok_or_else(|| Reason::new("no node leads now"))
+    let claims = hint.claims().await;
+    claims.leader.ok_or_else(|| Reason(claims.why_none()))
 }
 
 #[cfg(test)]

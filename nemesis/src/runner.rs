@@ -112,6 +112,8 @@ struct Holding {
 pub struct Nemesis {
     env: Arc<dyn Env>,
     holding: BTreeMap<String, Holding>,
+    /// See [`Handle::outlives_healing`].
+    kept: Vec<Box<dyn Handle>>,
 }
 
 impl Nemesis {
@@ -119,6 +121,7 @@ impl Nemesis {
         Nemesis {
             env,
             holding: BTreeMap::new(),
+            kept: Vec::new(),
         }
     }
 
@@ -211,6 +214,9 @@ impl Nemesis {
                 LIMIT.as_secs()
             ))),
         };
+        if h.handle.outlives_healing() {
+            self.kept.push(h.handle);
+        }
         Some(h.started.result(receipt))
     }
 

@@ -2,8 +2,10 @@
 //! prove it, and a step-by-step trace for the reader. This module also collects the findings of a
 //! check and turns them into its result in `verdict.json`.
 
-use crate::fold::{Faults, Grant, Scope, Stamp};
-use crate::verdict::{CheckResult, Culprit, Details, Expected, FaultRecord, Step, Verdict};
+use crate::fold::{Candidate, Faults, Fold, Grant, Scope, Stamp};
+use crate::verdict::{
+    CheckResult, Culprit, Details, Excused, Expected, FaultRecord, Step, Verdict,
+};
 
 /// One violation with its smallest evidence.
 #[derive(Clone, Debug)]
@@ -204,19 +206,63 @@ pub fn plural(n: u64, thing: &str) -> String {
 pub struct Findings {
     pub count: u64,
     best: Option<Finding>,
+    /// Findings that a fault may excuse. They are not in `count` until they are settled.
+    excusable: Vec<(Vec<Candidate>, Findings)>,
+    excused: Vec<Excused>,
+    best_excused: Option<Finding>,
+}
+
+fn keep_smaller(best: &mut Option<Finding>, other: Option<Finding>) {
+    let both = best.take().into_iter().chain(other);
+    *best = both.min_by_key(|f| f.evidence.len());
 }
 
 impl Findings {
     pub fn add(&mut self, f: Finding) {
         self.count += 1;
-        let f = f.sorted();
-        let better = match &self.best {
-            None => true,
-            Some(b) => f.evidence.len() < b.evidence.len(),
-        };
-        if better {
-            self.best = Some(f);
+        keep_smaller(&mut self.best, Some(f.sorted()));
+    }
+
+    /// Adds a finding that one of `candidates` may excuse. Call [`Findings::settle`] at the end.
+    pub(crate) fn add_excusable(&mut self, f: Finding, candidates: Vec<Candidate>) {
+        if candidates.is_empty() {
+            return self.add(f);
         }
+        let known = self.excusable.iter().position(|(c, _)| *c == candidates);
+        let group = known.unwrap_or_else(|| {
+            self.excusable.push((candidates, Findings::default()));
+            self.excusable.len() - 1
+        });
+        self.excusable[group].1.add(f);
+    }
+
+    /// Separates the excused findings from the others, after the last event.
+    #[must_use]
+    pub(crate) fn settle(mut self, fold: &Fold) -> Findings {
+        for (candidates, Findings { count, best, .. }) in std::mem::take(&mut self.excusable) {
+            self.count += count;
+            let Some(Candidate { excuse, fault }) = fold.confirmed(&candidates) else {
+                keep_smaller(&mut self.best, best);
+                continue;
+            };
+            keep_smaller(&mut self.best_excused, best);
+            let fault = FaultRecord::new(&fold.faults.all[fault], None);
+            let mut known = self.excused.iter_mut();
+            match known.find(|e| e.excuse == excuse && e.fault == fault) {
+                Some(excused) => excused.count += count,
+                None => self.excused.push(Excused {
+                    excuse,
+                    fault,
+                    count,
+                }),
+            }
+        }
+        self
+    }
+
+    /// Whether a settled finding has no excuse.
+    pub(crate) fn has_unexcused(&self) -> bool {
+        self.best.is_some()
     }
 
     pub fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) {
@@ -229,12 +275,13 @@ impl Findings {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.count == 0 && self.excusable.is_empty()
     }
 
     /// Violated by the findings; without any, `otherwise` holds or is unknown.
     pub(crate) fn conclude(self, exercised: u64, otherwise: Otherwise) -> CheckResult {
-        let Some(best) = self.best else {
+        let all_excused = !self.has_unexcused();
+        let Some(best) = self.best.or(self.best_excused) else {
             let (verdict, reason) = match otherwise {
                 Otherwise::Holds(why) if exercised > 0 => (Verdict::Holds, why),
                 Otherwise::Holds(_) => (Verdict::Unknown, "not exercised".to_owned()),
@@ -245,7 +292,11 @@ impl Findings {
         CheckResult {
             evidence: best.evidence,
             story: best.story,
-            details: best.details,
+            details: Details {
+                excused: self.excused,
+                all_excused,
+                ..best.details
+            },
             count: self.count,
             ..result(Verdict::Violated, best.reason, exercised)
         }

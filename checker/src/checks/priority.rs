@@ -12,6 +12,7 @@ const TOLD_FIRST: &[&str] = &[
     DOUBLE_HOLDER_SERVICE,
     FENCE_MONOTONIC,
     OWNER_ONLY,
+    REVOKED_EARLY,
     DOUBLE_HOLDER_CLIENT,
     UNHELD_WRITE,
     STALE_FENCE_ACCEPTED,
@@ -37,7 +38,7 @@ const TOLD_FIRST: &[&str] = &[
 
 /// Violated checks, the one that is told first first: unexpected before expected before tolerated,
 /// those with a story before those without. Terminal, summary, report and outcome all tell by this
-/// order.
+/// order. A safety violation comes before `available` even if it is tolerated.
 pub fn told<'a>(
     checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
 ) -> Vec<(&'a str, &'a CheckResult)> {
@@ -55,6 +56,13 @@ pub fn told<'a>(
         .filter(|(_, c)| c.verdict == Verdict::Violated);
     let mut told: Vec<_> = violated.collect();
     told.sort_by_key(|(name, c)| (wanted(c), c.story.is_empty(), rank(name), *name));
+    let is_safety =
+        |(name, _): &(&str, _)| rank(name) <= rank(LOST_UPDATE) || *name == LINEARIZABLE;
+    if told.first().is_some_and(|(name, _)| *name == AVAILABLE)
+        && let Some(safety) = told.iter().position(is_safety)
+    {
+        told[..=safety].rotate_right(1);
+    }
     told
 }
 
@@ -88,6 +96,8 @@ mod tests {
             ("double-holder.limit", &violated(Expected::Violated)),
         ];
         let names: Vec<&str> = told(checks).into_iter().map(|(n, _)| n).collect();
+        let outage = told([("available", &unexpected), ("fence-monotonic", &any)]);
+        assert_eq!(outage[0].0, "fence-monotonic");
         let wanted = [
             "double-holder.client",
             "lost-update",

@@ -38,6 +38,7 @@ macro_rules! checks {
 
 checks! {
     DOUBLE_HOLDER => safety::double_holder,
+    REVOKED_EARLY => safety::revoked_early,
     LEASE_OVERRUN => safety::lease_overrun,
     STALE_FENCE_ACCEPTED => safety::stale_fence,
     FENCE_MONOTONIC => safety::fence_monotonic,

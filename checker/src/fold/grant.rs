@@ -97,6 +97,11 @@ impl Grant {
         self.lease().map(|lease| lease.latest_expiry.time)
     }
 
+    /// When the last request that granted or renewed it was sent, at the earliest.
+    pub(crate) fn last_confirmed(&self) -> Stamp {
+        self.renewed.map_or(self.asked, |(sent, _)| sent)
+    }
+
     /// Changes the lease, and keeps the deprecated fields equal to it.
     #[allow(deprecated)]
     pub(super) fn set_lease(&mut self, lease: Option<LeaseBounds>) {

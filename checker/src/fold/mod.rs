@@ -41,8 +41,10 @@
 //! ```
 
 mod client;
+mod excuses;
 mod faults;
 mod grant;
+mod leaders;
 mod lease;
 mod operation;
 mod recovery;
@@ -61,8 +63,12 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 pub use self::client::{Clients, Naming, Who};
+pub use self::excuses::Excuse;
+use self::excuses::Excuses;
+pub(crate) use self::excuses::{Candidate, Harm, token_is_optional};
 pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
+use self::leaders::Leaders;
 pub use self::lease::{Basis, Bound, LeaseBounds};
 pub use self::operation::Op;
 pub use self::recovery::Recovery;
@@ -178,6 +184,8 @@ pub struct Fold {
     pub known: Known,
     /// All faults so far.
     pub faults: Faults,
+    pub(crate) leaders: Leaders,
+    excuses: Excuses,
 }
 
 /// Who names a grant.
@@ -215,7 +223,24 @@ impl Fold {
             unknown: HashMap::new(),
             known: Known::default(),
             faults: Faults::default(),
+            leaders: Leaders::default(),
+            excuses: Excuses::new(run, &[]),
         }
+    }
+
+    pub(crate) fn allow(&mut self, run: &RunFile, excuses: &[Excuse]) {
+        self.excuses = Excuses::new(run, excuses);
+    }
+
+    /// The faults that may excuse a violation at `at`, which lost a request from `since`.
+    pub(crate) fn excuses(&self, harm: Harm, since: Stamp, at: Stamp) -> Vec<Candidate> {
+        let history = (&self.faults, &self.leaders);
+        self.excuses.candidates(history, harm, since, at)
+    }
+
+    /// Which of those candidates is the excuse. Call it after the last event.
+    pub(crate) fn confirmed(&self, candidates: &[Candidate]) -> Option<Candidate> {
+        excuses::confirmed((&self.faults, &self.leaders), candidates)
     }
 
     /// A grant that is still remembered.

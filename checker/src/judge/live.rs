@@ -6,10 +6,9 @@ use std::collections::{HashSet, VecDeque};
 use fencepost_history::{Event, RunFile};
 
 use super::outcome;
-use super::tokenless::Tokens;
 use crate::checks::{Finding, Lineup};
 use crate::store::StoreOp;
-use crate::verdict::Expected;
+use crate::verdict::{Excuse, Expected};
 
 /// A violation that no later event can refute.
 #[derive(Clone, Debug)]
@@ -69,7 +68,6 @@ impl Certain {
 pub struct Live {
     run: RunFile,
     lineup: Lineup,
-    tokens: Tokens,
     told: HashSet<&'static str>,
     /// Became certain at one event; told one at a time, unexpected ones first.
     waiting: VecDeque<Certain>,
@@ -80,16 +78,21 @@ impl Live {
         Live {
             run: run.clone(),
             lineup: Lineup::live(run),
-            tokens: Tokens::default(),
             told: HashSet::new(),
             waiting: VecDeque::new(),
         }
     }
 
+    /// Reports no violation that a fault may excuse for one of these reasons.
+    #[must_use]
+    pub fn allowing(mut self, excuses: &[Excuse]) -> Live {
+        self.lineup = self.lineup.allowing(excuses);
+        self
+    }
+
     /// Processes the next event, in recorded order.
     pub fn push(&mut self, event: &Event) -> Option<Certain> {
-        let seen = self.lineup.event(event);
-        self.tokens.event(&seen, self.lineup.fold());
+        self.lineup.event(event);
         self.next()
     }
 
@@ -105,11 +108,7 @@ impl Live {
             if !self.told.insert(check) {
                 continue;
             }
-            let expected = if self.tokens.waives(&self.run, check) {
-                Expected::Any
-            } else {
-                outcome::expected(&self.run, check)
-            };
+            let expected = outcome::expected(&self.run, check);
             let certain = Certain {
                 check,
                 expected,

@@ -25,7 +25,7 @@ use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
-use crate::verdict::{Expected, LEADERSHIP_CHECK, Step, Verdict, VerdictFile};
+use crate::verdict::{Excuse, LEADERSHIP_CHECK, Step, Verdict, VerdictFile};
 
 /// An error that prevents a run folder from being checked. An invalid history is not such an error:
 /// it gives the outcome `malformed`, with the results of what could be checked.
@@ -73,9 +73,8 @@ pub fn judge_observed(
     folder: &Path,
     observer: &mut dyn Observer,
 ) -> Result<(VerdictFile, Option<Observed>), JudgeError> {
-    let (run, election) = run_file(folder)?;
-    let election = election.as_deref();
-    let mut judging = Judging::new(&run, election).with_store(folder, observer)?;
+    let (run, scenario) = run_file(folder)?;
+    let mut judging = Judging::new(&run, &scenario).with_store(folder, observer)?;
     let history = history_of(folder);
     let streamed = judging.stream(&history, observer);
     let plain = streamed.is_ok() && judging.warnings.is_empty();
@@ -94,7 +93,7 @@ pub fn judge_observed(
         }
         // Out of order, or it looks malformed because it is.
         Err(Stop::Read(ReadError::OutOfOrder { .. }) | Stop::Sequence) => {
-            judging = Judging::new(&run, election).sorted(folder, &history)?;
+            judging = Judging::new(&run, &scenario).sorted(folder, &history)?;
         }
         Err(Stop::Read(e)) => judging.stop(&e),
         Ok(()) => {}
@@ -120,7 +119,7 @@ where
     I: IntoIterator,
     I::Item: Borrow<Event>,
 {
-    let mut judging = Judging::new(run, None);
+    let mut judging = Judging::new(run, &Scenario::default());
     let mut times = Vec::new();
     for (position, event) in (1..).zip(events) {
         let event: &Event = event.borrow();
@@ -141,11 +140,19 @@ where
     verdict
 }
 
-/// Reads `run.json` of a folder, and the lock for which its scenario holds an election.
+/// What the checker needs of the `scenario` in `run.json`.
+#[derive(Default)]
+struct Scenario {
+    /// The lock for which it holds an election.
+    election: Option<String>,
+    excuses: Vec<Excuse>,
+}
+
+/// Reads `run.json` of a folder.
 ///
 /// # Errors
 /// When it is missing, unreadable or malformed.
-fn run_file(folder: &Path) -> Result<(RunFile, Option<String>), JudgeError> {
+fn run_file(folder: &Path) -> Result<(RunFile, Scenario), JudgeError> {
     let text = std::fs::read_to_string(folder.join("run.json"));
     let text = text.map_err(|source| JudgeError::Read {
         file: "run.json".to_owned(),
@@ -155,7 +162,11 @@ fn run_file(folder: &Path) -> Result<(RunFile, Option<String>), JudgeError> {
     let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let story = &json["scenario"]["story"];
     let lock = story["lock"].as_str().filter(|_| story["election"] == true);
-    Ok((run, lock.map(String::from)))
+    let election = lock.map(String::from);
+    let excuses = serde_json::from_value::<Option<_>>(json["scenario"]["allow"]["excuses"].clone())
+        .map_err(|e| JudgeError::RunFile(format!("scenario.allow.excuses: {e}")))?
+        .unwrap_or_default();
+    Ok((run, Scenario { election, excuses }))
 }
 
 /// An engine knows the events of its story by index alone: their stamps come from the history.
@@ -216,13 +227,13 @@ struct Judging {
 }
 
 impl Judging {
-    fn new(run: &RunFile, election: Option<&str>) -> Judging {
+    fn new(run: &RunFile, scenario: &Scenario) -> Judging {
         Judging {
-            lineup: Lineup::new(run),
+            lineup: Lineup::new(run).allowing(&scenario.excuses),
             asked: Asked::default(),
             tokens: Tokens::default(),
             tried: tried::Count::default(),
-            elections: Elections::new(run, election),
+            elections: Elections::new(run, scenario.election.as_deref()),
             events: 0,
             warnings: Vec::new(),
             malformed: None,
@@ -407,12 +418,8 @@ impl Judging {
             check.details.leadership = self.elections.finish(&fold);
         }
         outcome::expect(run, &mut checks);
-        for (name, check) in &mut checks {
-            if self.tokens.waives(run, name) {
-                check.expected = Expected::Any;
-            }
-        }
         self.warnings.extend(self.tokens.note(run));
+        self.warnings.extend(fold.leaders.warnings(&fold.faults));
         let (outcome, reason) = outcome::decide(run, &checks, &around);
         let verdict = VerdictFile {
             format: 1,

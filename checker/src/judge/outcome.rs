@@ -27,9 +27,21 @@ pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     let whole = whole_of(name);
     match run.expect.get(name) {
         Some(expected) => *expected,
+        None if name == checks::REVOKED_EARLY => unnamed_revocation(run),
         None if !class_named(run, whole) => run.expect.get(whole).copied().unwrap_or_default(),
         None if name == whole => Expected::Any,
         None => Expected::default(),
+    }
+}
+
+/// An early revocation is a double grant without a rival, so it is allowed wherever that is. A
+/// test case reports it through `usable`, unless the case names this check.
+fn unnamed_revocation(run: &RunFile) -> Expected {
+    let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE);
+    if run.is_test_case() || matches!(double_grant, Expected::Any | Expected::Violated) {
+        Expected::Any
+    } else {
+        Expected::NotViolated
     }
 }
 
@@ -61,6 +73,13 @@ pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) 
         let by_class = class_named(run, whole);
         if (by_class && name == whole) || (!by_class && run.expect.contains_key(whole)) {
             result.expected = Expected::Any;
+        } else if name == checks::REVOKED_EARLY {
+            result.expected = unnamed_revocation(run);
+        }
+    }
+    for result in checks.values_mut() {
+        if result.details.all_excused && result.expected != Expected::Violated {
+            result.expected = Expected::Any;
         }
     }
 }
@@ -80,7 +99,7 @@ pub(crate) fn decide(
             .map(|(name, c)| format!("{name}: {}", c.reason))
     };
     let named = checks.iter().map(|(name, c)| (name.as_str(), c));
-    if let Some((name, c)) = told(named).first().filter(|(_, c)| !c.as_expected()) {
+    if let Some((name, c)) = told(named).iter().find(|(_, c)| !c.as_expected()) {
         return (Outcome::Violated, format!("{name}: {}", c.reason));
     }
     if let Some(what) = &around.malformed {
@@ -122,6 +141,7 @@ pub(crate) fn not_of_the_service(why: &str, checks: &mut BTreeMap<String, CheckR
 /// Checks whose violations are the service's, where the client is one that is known.
 const OF_THE_SERVICE: &[&str] = &[
     checks::DOUBLE_HOLDER_SERVICE,
+    checks::REVOKED_EARLY,
     checks::FENCE_MONOTONIC,
     checks::FAIR,
     checks::FREED_IN_TIME_ORPHAN,

@@ -1,5 +1,5 @@
-//! Detects that a user's lock returns no fencing tokens, and then waives `lost-update` in scenarios
-//! that depend on them.
+//! Detects that a user's lock returns no fencing tokens, and warns of that. In a scenario that
+//! depends on them, a fault then excuses a lost update.
 //!
 //! Such a scenario expects the store to reject a late write by its stale token, which is impossible
 //! if the write carries none. For example, most Redis lock libraries have no token, although
@@ -8,8 +8,7 @@
 use fencepost_history::RunFile;
 
 use crate::checks::LOST_UPDATE;
-use crate::fold::{Fold, Seen};
-use crate::verdict::Expected;
+use crate::fold::{Fold, Seen, token_is_optional};
 
 /// The prefix of the note in [`VerdictFile::warnings`](crate::verdict::VerdictFile::warnings) about
 /// a lock without a token.
@@ -36,20 +35,11 @@ impl Tokens {
         run.foreign_worker && !run.fence_declared && self.granted && !self.any_token
     }
 
-    /// Whether the scenario's requirement of this check is waived.
-    pub(super) fn waives(&self, run: &RunFile, check: &str) -> bool {
-        let relies_on_fencing = run.store.fenced && run.faults_planned > 0;
-        check == LOST_UPDATE
-            && self.absent(run)
-            && relies_on_fencing
-            && run.expect.get(check) == Some(&Expected::Holds)
-    }
-
     /// What the user must know about this run, if the lock has no token.
     pub(super) fn note(&self, run: &RunFile) -> Option<String> {
-        if self.waives(run, LOST_UPDATE) {
+        if self.absent(run) && token_is_optional(run) {
             return Some(format!(
-                "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived"
+                "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
             ));
         }
         (self.absent(run) && run.system.fence)

@@ -92,8 +92,8 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
         row.reason.extend(never_started(&schedule));
     }
     row.figures = figures(&read(&dir.join("latency.json"))?, dir);
-    row.undemanded = verdict.warnings.clone();
-    row.undemanded.retain(|note| note.starts_with(NO_TOKEN));
+    let tokenless = verdict.warnings.iter().filter(|w| w.starts_with(NO_TOKEN));
+    row.undemanded.extend(tokenless.cloned());
     row.figures.version = Some(ran.system.version.clone());
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     row.says = first_of(&summary).unwrap_or_default();

@@ -8,7 +8,7 @@ use fencepost_checker::checks::LOST_UPDATE;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
 use fencepost_reports::limits::Figures;
-use fencepost_reports::row::Row;
+use fencepost_reports::row::{EXCUSED, Row};
 use fencepost_reports::terminal::wrap;
 
 /// Columns of [`Group::cells`].
@@ -179,12 +179,14 @@ impl Group<'_> {
     }
 }
 
-/// The outcome of a run for people. A pass that lost data says so.
+/// The outcome of a run for people. A pass that lost data or needed an excuse says so.
 fn label(row: &Row) -> String {
     if row.code() != Some(exit::OK) {
         row.word()
     } else if row.checks.get(LOST_UPDATE) == Some(&Verdict::Violated) {
         format!("{PASSED} (lost data)")
+    } else if row.undemanded.iter().any(|why| why.starts_with(EXCUSED)) {
+        format!("{PASSED} (excused)")
     } else {
         PASSED.into()
     }

@@ -236,6 +236,9 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
         Some(Running::Endpoints(_)) => s.host = HostKind::Local,
         None => {}
     }
+    if let Some(recovery) = system.recovery() {
+        s.allow_recovery(recovery);
+    }
     if *own == s.system {
         return Vec::new();
     }

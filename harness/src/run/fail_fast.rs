@@ -13,6 +13,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use fencepost_checker::judge::{Certain, Live};
 use fencepost_checker::store::StoreOp;
+use fencepost_checker::verdict::Excuse;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::json::ValueParser;
 use fencepost_history::{Event, RunFile};
@@ -27,6 +28,7 @@ use super::promised::Promised;
 /// When no thread can be started.
 pub(crate) fn observe(
     run: RunFile,
+    excuses: Vec<Excuse>,
     promised: Arc<Promised>,
     log: Option<PathBuf>,
     core: CoreHandle,
@@ -35,7 +37,7 @@ pub(crate) fn observe(
     std::thread::Builder::new()
         .name("fail-fast".into())
         .spawn(move || {
-            if let Some(certain) = first(run, &promised, log.map(Tail::of), &events) {
+            if let Some(certain) = first(run, &excuses, &promised, log.map(Tail::of), &events) {
                 core.tell(Command::Violated(certain.check));
             }
         })?;
@@ -45,6 +47,7 @@ pub(crate) fn observe(
 /// The first violation that ends the run; `None` when the run ends by itself.
 fn first(
     mut run: RunFile,
+    excuses: &[Excuse],
     promised: &Promised,
     mut log: Option<Tail>,
     events: &Receiver<Event>,
@@ -55,7 +58,7 @@ fn first(
         new.push(events.recv().ok()?);
     }
     promised.put_into(&mut run);
-    let mut live = Live::new(&run);
+    let mut live = Live::new(&run).allowing(excuses);
     loop {
         // As many as there are, then what the store has written by then.
         let more = std::iter::from_fn(|| events.try_recv().ok());

@@ -1,20 +1,18 @@
 //! Checks a scenario against what the lock service offers. It rejects a scenario that the service
-//! cannot run, such as one that needs shared locks if there are none. It also waives the expected
-//! verdicts that do not apply to the service.
+//! cannot run, such as one that needs shared locks if there are none. It also adapts the
+//! expectations to a service that replaces the scenario's own.
 
 use std::time::Duration;
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::verdict::Expected;
-use fencepost_nemesis::Target;
-use fencepost_nemesis::schedule::Plan;
+use fencepost_checker::verdict::{Excuse, Expected};
 use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::witness::SEQUENCER;
 use fencepost_workloads::stores::{self};
 
 use super::reach;
 use crate::host::Running;
-use crate::scenario::{Mode, Scenario, shortest};
+use crate::scenario::{Mode, Scenario};
 use crate::system::{Facts, Which};
 use crate::testbed::RunError;
 
@@ -89,15 +87,20 @@ fn demanded(s: &Scenario, check: &str) -> bool {
     s.expect.get(check) == Some(&Expected::Holds)
 }
 
-/// What is not demanded of a service that takes another's place (`--system`), and why: a line for
-/// each reason.
+fn allow(s: &mut Scenario, excuse: Excuse) {
+    if !s.allow.excuses.contains(&excuse) {
+        s.allow.excuses.push(excuse);
+    }
+}
+
+/// Adapts a scenario to a service that replaces its own (`--system`). Returns a line for the checks
+/// that need not be exercised. The checker decides for each violation whether an excuse applies.
 pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
-    if !facts.fence {
-        let mut rests_on_fences = vec![checks::FENCE_MONOTONIC];
-        rests_on_fences.extend(s.store.fenced.then_some(checks::LOST_UPDATE));
-        rests_on_fences.retain(|check| demanded(s, check));
-        tolerate(s, &rests_on_fences, "it grants no fencing token", &mut why);
+    allow(s, Excuse::Crash);
+    allow(s, Excuse::Failover);
+    if s.store.fenced && !facts.fence {
+        allow(s, Excuse::LateWrite);
     }
     if !facts.lease {
         let mut rests_on_leases = vec![checks::LEASE_OVERRUN];
@@ -112,43 +115,22 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
             s.expect.remove(check);
         }
     }
-    let death = shortest_death(s).filter(|_| !facts.durable);
-    let failover = facts.asynchronous && s.faults.iter().any(may_promote);
-    if death.is_some() || failover {
-        let mut forgotten = vec![checks::FENCE_MONOTONIC, checks::LINEARIZABLE];
-        // A release that was forgotten may be repeated.
-        forgotten.extend(s.story.again.then_some(checks::OWNER_ONLY));
-        // What is forgotten while every lease runs out is given to nobody twice.
-        let within_a_lease = failover || death.is_some_and(|down| down < s.ttl());
-        forgotten.extend(within_a_lease.then_some(checks::DOUBLE_HOLDER_SERVICE));
-        forgotten.retain(|check| s.expect.get(*check) != Some(&Expected::Any));
-        let reason = match failover {
-            true => {
-                "a promoted replica can lack acknowledged writes (Redis documentation, Sentinel and WAIT)"
-            }
-            false => {
-                "a crash can lose acknowledged writes, as the system does not promise `durable`"
-            }
-        };
-        tolerate(s, &forgotten, reason, &mut why);
-    }
     why
 }
 
-/// Waives what a scenario's own lock-delay guarantees if the service has a shorter one, and returns
-/// why.
-pub(crate) fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Vec<String> {
-    let mut why = Vec::new();
-    if facts.lease && facts.lock_delay_ms < own_delay_ms {
-        let mut kept_back = vec![checks::LEASE_OVERRUN, checks::LOST_UPDATE];
-        kept_back.retain(|check| demanded(s, check));
-        let reason = match facts.lock_delay_ms {
-            0 => "it has no lock-delay",
-            _ => "its lock-delay is shorter than the scenario's",
-        };
-        tolerate(s, &kept_back, reason, &mut why);
+/// Allows a late write if the scenario relies on a longer lock-delay than the service has, and
+/// returns why.
+pub(crate) fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Option<String> {
+    if !facts.lease || facts.lock_delay_ms >= own_delay_ms || !demanded(s, checks::LEASE_OVERRUN) {
+        return None;
     }
-    why
+    allow(s, Excuse::LateWrite);
+    s.expect.insert(checks::LEASE_OVERRUN.into(), Expected::Any);
+    let reason = match facts.lock_delay_ms {
+        0 => "it has no lock-delay",
+        _ => "its lock-delay is shorter than the scenario's",
+    };
+    undemanded(s, &[checks::LEASE_OVERRUN], reason)
 }
 
 /// Waives `double-holder.client` if the scenario turns the worker's deadline check off, and returns
@@ -168,37 +150,6 @@ pub(crate) fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
 fn undemanded(s: &Scenario, checks: &[&str], reason: &str) -> Option<String> {
     let which = checks.join(", ");
     (!checks.is_empty()).then(|| format!("waived for {}: {which}, because {reason}", s.system))
-}
-
-fn tolerate(s: &mut Scenario, checks: &[&str], reason: &str, why: &mut Vec<String>) {
-    why.extend(undemanded(s, checks, reason));
-    for check in checks {
-        s.expect.insert((*check).into(), Expected::Any);
-    }
-}
-
-/// The shortest time for which a fault of the scenario keeps a server dead; `None` where none does.
-fn shortest_death(s: &Scenario) -> Option<Duration> {
-    let kills = |p: &&Plan| {
-        p.faults()
-            .any(|(fault, hit)| fault.kills() && hit.0.iter().any(Target::is_node))
-    };
-    // Without a length it lasts to the end of the load.
-    let down = |p: &Plan| {
-        let span = p.hold.as_ref();
-        span.map_or(Duration::MAX, |span| shortest(span, s.ttl()))
-    };
-    s.faults.iter().filter(kills).map(down).min()
-}
-
-/// Whether a fault of the plan may make a service put another server in the place of the one that
-/// leads.
-fn may_promote(plan: &Plan) -> bool {
-    plan.faults().any(|(fault, hit)| {
-        // Who is dead with all the others is replaced by nobody.
-        let all = fault.kills() && hit.0.contains(&Target::All);
-        fault.promotes() && !all && hit.0.iter().any(Target::is_node)
-    })
 }
 
 #[cfg(test)]
@@ -247,13 +198,14 @@ mod tests {
     }
 
     #[test]
-    fn what_rests_on_fences_is_not_demanded_without() {
-        let mut s = find("dead-holder").unwrap();
-        undemand(&mut s, &facts("etcd"));
-        assert_eq!(s.expect["fence-monotonic"], Expected::Holds);
-        undemand(&mut s, &facts("redlock"));
-        assert_eq!(s.expect["fence-monotonic"], Expected::Any);
-        assert_eq!(s.expect["double-holder.service"], Expected::Holds);
+    fn another_system_gets_excuses_and_no_check_is_waived() {
+        for (system, late_write) in [("redis-failover", false), ("redlock", true)] {
+            let mut s = find("leader-kill").unwrap();
+            assert!(undemand(&mut s, &facts(system)).is_empty());
+            assert_eq!(s.expect, find("leader-kill").unwrap().expect);
+            assert_eq!(s.allow.excuses[..2], [Excuse::Crash, Excuse::Failover]);
+            assert_eq!(s.allow.excuses.contains(&Excuse::LateWrite), late_write);
+        }
     }
 
     #[test]
@@ -283,18 +235,12 @@ mod tests {
     #[test]
     fn what_a_lock_delay_made_good_is_not_demanded_without() {
         let mut s = find("lock-delay").unwrap();
-        let why = undelay(&mut s, &facts("redis"), 4000);
-        assert!(
-            why[0].contains("lost-update, because it has no lock-delay"),
-            "{why:?}"
-        );
-        assert_eq!(s.expect["double-holder.service"], Expected::Holds);
-        let mut s = find("lock-delay").unwrap();
-        undelay(&mut s, &facts("postgres"), 4000);
-        undelay(&mut s, &facts("consul"), 1000);
+        assert_eq!(undelay(&mut s, &facts("postgres"), 4000), None);
+        assert_eq!(undelay(&mut s, &facts("consul"), 1000), None);
+        let why = undelay(&mut s, &facts("redis"), 4000).unwrap();
+        assert!(why.ends_with("because it has no lock-delay"), "{why}");
         assert_eq!(s.expect["lost-update"], Expected::Holds);
-        undelay(&mut s, &facts("consul"), 4000);
-        assert_eq!(s.expect["lost-update"], Expected::Any);
+        assert_eq!(s.allow.excuses, [Excuse::LateWrite]);
     }
 
     #[test]
@@ -305,54 +251,5 @@ mod tests {
                 .contains("FIFO order")
         );
         assert!(refused("fifo-waiters", "etcd").is_none());
-    }
-
-    #[test]
-    fn a_release_may_be_forgotten_and_repeated() {
-        let owner_only = |scenario: &str, system: &str| {
-            let mut s = find(scenario).unwrap();
-            undemand(&mut s, &facts(system));
-            s.expect["owner-only"]
-        };
-        assert_eq!(owner_only("leader-kill", "redis-failover"), Expected::Any);
-        assert_eq!(owner_only("service-down", "redis"), Expected::Any);
-        assert_eq!(owner_only("service-down", "etcd"), Expected::Holds);
-        assert_eq!(owner_only("client-pause", "redis"), Expected::Holds);
-    }
-
-    #[test]
-    fn what_may_die_with_a_server_is_not_demanded_of_one_that_forgets() {
-        let mut s = find("leader-kill").unwrap();
-        assert!(undemand(&mut s, &facts("zookeeper")).is_empty());
-        assert_eq!(s.expect["fence-monotonic"], Expected::Holds);
-        s.system = "redis-failover".into();
-        let why = undemand(&mut s, &facts("redis-failover"));
-        assert!(
-            why.len() == 1 && why[0].contains("double-holder.service"),
-            "{why:?}"
-        );
-        assert_eq!(s.expect["fence-monotonic"], Expected::Any);
-        assert_eq!(s.expect["double-holder.service"], Expected::Any);
-        assert_eq!(s.expect["lost-update"], Expected::Holds);
-        // A quorum of sentinels may be on the other side of a cut.
-        let mut s = find("minority-partition").unwrap();
-        let why = undemand(&mut s, &facts("redis-failover"));
-        assert!(why[0].contains("a promoted replica"), "{why:?}");
-        assert!(undemand(&mut find("minority-partition").unwrap(), &facts("etcd")).is_empty());
-        let mut s = find("service-down").unwrap();
-        undemand(&mut s, &facts("redis-failover"));
-        assert_eq!(s.expect["double-holder.service"], Expected::Holds);
-        // One of several faults, chosen by the seed, may be a death.
-        let mut s = find("nodes-kill").unwrap();
-        undemand(&mut s, &facts("redis"));
-        assert_eq!(s.expect["fence-monotonic"], Expected::Any);
-        assert_eq!(s.expect["double-holder.service"], Expected::Any);
-        // Down for as long as a lease, and where no server dies, nothing is taken back.
-        let mut s = find("service-down").unwrap();
-        undemand(&mut s, &facts("redis"));
-        assert_eq!(s.expect["double-holder.service"], Expected::Holds);
-        let mut s = find("dead-holder").unwrap();
-        assert!(undemand(&mut s, &facts("redis")).is_empty());
-        assert_eq!(s.expect["fence-monotonic"], Expected::Holds);
     }
 }

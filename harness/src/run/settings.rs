@@ -46,6 +46,7 @@ pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Pat
         calm: nanos(&s.load.calm),
         recovery: nanos(&s.allow.recovery),
         story,
+        held: s.load.held,
         log_dir: run_dir.join("logs"),
     }
 }

@@ -270,7 +270,8 @@ impl Setup {
     ) -> Result<Sender<fencepost_history::Event>, RunError> {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
-        fail_fast::observe(self.file.clone(), self.promised.clone(), log, core)
+        let excuses = self.scenario.allow.excuses.clone();
+        fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core)
             .map_err(RunError::io("starting the thread of the checks"))
     }
 
@@ -287,7 +288,7 @@ impl Setup {
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
-            clients: s.clients + u32::from(!s.story.lock.is_empty()),
+            clients: s.clients + u32::from(!s.story.lock.is_empty()) + 2 * u32::from(s.load.held),
             seed: options.seed,
             system,
             store: self.store.clone(),

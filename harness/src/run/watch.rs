@@ -1,6 +1,6 @@
 //! Monitors the servers. If one exits and neither a fault nor the run stopped it, the history
 //! records its exit status and last output for the `servers-run-on` check. Leader changes are
-//! recorded too, for the reader's information.
+//! recorded too, as evidence of failovers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,23 +19,27 @@ const ASKED: Duration = Duration::from_secs(2);
 
 /// How often a service is asked who leads it, at most.
 const LEADER: Duration = Duration::from_millis(250);
+/// Longer than the timeout of a hook, so that one paused server does not hide the others.
+const LEADER_QUERY: Duration = Duration::from_secs(10);
 
-/// Tells whenever another server leads. Asking takes a twentieth of the time at most, however dear
-/// it is.
+/// Reports each change of leader. The fastest query so far sets the interval, so that a costly hook
+/// takes a twentieth of the time, but one timeout does not hide the next election.
 pub(crate) async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;
     };
-    let mut told = None;
+    let (mut reported, mut fastest) = (None, Duration::MAX);
     loop {
         let asked = Instant::now();
-        let answer = tokio::time::timeout(ASKED, hint.leader()).await;
-        let node: Option<Arc<str>> = answer.ok().flatten().map(|id| id.to_string().into());
-        if told.as_ref() != Some(&node) {
-            core.tell(Command::Leads(node.clone()));
-            told = Some(node);
+        let answer = tokio::time::timeout(LEADER_QUERY, hint.claims()).await;
+        let mut claims = answer.unwrap_or_default();
+        claims.error = None;
+        if reported.as_ref() != Some(&claims) {
+            core.tell(Command::Leads(claims.clone()));
+            reported = Some(claims);
         }
-        tokio::time::sleep(LEADER.max(asked.elapsed() * 20)).await;
+        fastest = fastest.min(asked.elapsed());
+        tokio::time::sleep(LEADER.max(fastest * 20)).await;
     }
 }
 

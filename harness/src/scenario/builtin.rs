@@ -33,4 +33,14 @@ mod tests {
             assert!(!s.source.is_empty(), "{name} cites its source");
         }
     }
+
+    #[test]
+    fn locks_are_held_and_probed_across_every_server_fault() {
+        for (name, text) in builtins() {
+            let s = parse(name, text).unwrap();
+            let mut faults = s.faults.iter().flat_map(|plan| plan.faults());
+            let hits_server = faults.any(|(_, targets)| targets.0.iter().any(|t| t.is_node()));
+            assert!(!hits_server || s.load.held || s.story.election, "{name}");
+        }
+    }
 }

@@ -13,7 +13,7 @@ impl Scenario {
     /// Every mode in which locks are taken, the strictest first.
     pub fn modes(&self) -> Vec<Mode> {
         let mix = &self.load.mix;
-        let alone = mix.is_empty() || !self.story.lock.is_empty();
+        let alone = mix.is_empty() || !self.story.lock.is_empty() || self.load.held;
         let used = |mode: &Mode| {
             (alone && self.mode == *mode)
                 || mix.iter().any(|k| k.mode.unwrap_or(self.mode) == *mode)

@@ -7,6 +7,7 @@ mod doc_tests;
 mod mix;
 mod parse;
 mod purpose;
+mod recovery;
 #[cfg(test)]
 mod table_tests;
 mod times;
@@ -18,4 +19,4 @@ pub(crate) use self::builtin::{builtin, builtins};
 pub(crate) use self::parse::{ScenarioError, find, parse, validate};
 pub(crate) use self::purpose::Purpose;
 pub(crate) use self::times::absolute_time;
-pub(crate) use self::types::{Kind, Scenario, longest, shortest};
+pub(crate) use self::types::{Kind, Scenario, longest};

@@ -145,6 +145,9 @@ pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
     }
     mix::validate(s)?;
     validate_election(s)?;
+    if s.load.held && s.mode != Mode::Exclusive {
+        return Err("`load.held` needs an exclusive lock; remove `mode`".into());
+    }
     for (at, plan) in s.faults.iter().enumerate() {
         plan.check(at).map_err(|e| e.to_string())?;
     }

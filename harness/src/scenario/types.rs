@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use fencepost_checker::verdict::Excuse;
 use fencepost_history::{Expected, HostKind, Mode, Workload};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::Promises;
@@ -63,6 +64,8 @@ pub struct Load {
     pub calm: Span,
     /// Kinds of cycles; none: all are as the scenario says.
     pub mix: Vec<Kind>,
+    /// Each worker also holds one lock throughout, and tries to take those of the others.
+    pub held: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -134,6 +137,8 @@ pub struct Allow {
     pub freed_factor: f64,
     pub recovery: Span,
     pub min_grants: u64,
+    /// The reasons for which a fault may excuse a violation.
+    pub excuses: Vec<Excuse>,
 }
 
 impl Default for Scenario {
@@ -182,6 +187,7 @@ impl Default for Load {
             duration: millis(10_000),
             calm: millis(2000),
             mix: Vec::new(),
+            held: false,
         }
     }
 }
@@ -220,6 +226,7 @@ impl Default for Allow {
             freed_factor: 2.0,
             recovery: millis(10_000),
             min_grants: 10,
+            excuses: Vec::new(),
         }
     }
 }

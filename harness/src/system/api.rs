@@ -71,6 +71,11 @@ pub trait System: Send + Sync {
         true
     }
 
+    /// How long it may take to serve again after a fault, if the system states that.
+    fn recovery(&self) -> Option<Duration> {
+        None
+    }
+
     /// The command line of the system's own worker, if no built-in client can use the system. The
     /// worker's files may be written into `dir`.
     ///

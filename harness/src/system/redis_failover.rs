@@ -9,7 +9,7 @@ use std::time::Duration;
 use ::redis::{Value, from_redis_value};
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
-use fencepost_nemesis::env::{LeaderHint, Promote, TransferLeader};
+use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Promote, TransferLeader};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
@@ -287,10 +287,26 @@ impl Control {
 impl LeaderHint for Control {
     async fn leader(&self) -> Option<ProcId> {
         let index = self.primary().await?;
-        let role = ask(self.servers[index], &["ROLE"]).await.ok()?;
-        let leads = *role.as_sequence()?.first()? == Value::BulkString("master".into());
+        let leads = is_primary(self.servers[index]).await;
         leads.then_some(ProcId::Node(u32::try_from(index).ok()?))
     }
+
+    /// A deposed primary accepts writes until Sentinel has made it a replica.
+    async fn claims(&self) -> LeaderClaims {
+        let brief = |server| tokio::time::timeout(Duration::from_millis(200), is_primary(server));
+        let roles = join_all(self.servers.iter().copied().map(brief));
+        let (leader, roles) = tokio::join!(self.leader(), roles);
+        let primaries = (0..).zip(roles).filter(|(_, role)| *role == Ok(true));
+        let mut claims = LeaderClaims::of(primaries.map(|(n, _)| ProcId::Node(n)).collect());
+        claims.leader = leader;
+        claims
+    }
+}
+
+async fn is_primary(server: SocketAddr) -> bool {
+    let role = ask(server, &["ROLE"]).await.ok();
+    let first = role.as_ref().and_then(|role| role.as_sequence()?.first());
+    first == Some(&Value::BulkString("master".into()))
 }
 
 #[async_trait]

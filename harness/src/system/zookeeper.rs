@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
-use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion};
+use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Member, Membership, ServerVersion};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -328,11 +328,17 @@ impl Membership for Control {
 #[async_trait]
 impl LeaderHint for Control {
     async fn leader(&self) -> Option<ProcId> {
+        self.claims().await.claimants.first().copied()
+    }
+
+    async fn claims(&self) -> LeaderClaims {
         let asked =
             futures_util::future::join_all(self.cluster.addrs.iter().map(|n| srvr(*n))).await;
         let leads = |text: &String| matches!(mode(text), Some("leader" | "standalone"));
-        let index = asked.iter().position(|a| a.as_ref().is_ok_and(leads))?;
-        Some(ProcId::Node(u32::try_from(index).ok()?))
+        let claimants = (0..)
+            .zip(&asked)
+            .filter(|(_, a)| a.as_ref().is_ok_and(leads));
+        LeaderClaims::of(claimants.map(|(n, _)| ProcId::Node(n)).collect())
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod architecture;
 mod bad_input;
+mod broken_lock;
 mod ci;
 mod common;
 mod described_systems;

@@ -37,6 +37,8 @@ pub(crate) struct Clock {
     rate: f64,
     /// If set, the jump is switched on and off at this interval in milliseconds.
     strobe_ms: f64,
+    /// If set, healing does not undo the jump, because a real monotonic clock never goes back.
+    keep: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -62,6 +64,9 @@ impl Clock {
         }
         if self.strobe_ms != 0.0 && self.jump_s == 0.0 {
             return wrong("strobe_ms needs jump_s, the size of the jump");
+        }
+        if self.keep && (self.strobe_ms != 0.0 || (self.rate != 0.0 && self.rate != 1.0)) {
+            return wrong("keep is only for a single jump: remove rate and strobe_ms");
         }
         if self.jump_s == 0.0 && (self.rate == 0.0 || self.rate == 1.0) {
             return wrong("nothing to do: set jump_s or rate");
@@ -116,7 +121,28 @@ impl Fault for Clock {
     }
 
     async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
-        bend(env, targets, self.bends(), patch::install).await
+        let mut installed = bend(env, targets, self.bends(), patch::install).await;
+        if self.keep {
+            let kept = |_skew| Box::new(Kept { _skew }) as Box<dyn Handle>;
+            installed.handle = installed.handle.map(kept);
+        }
+        installed
+    }
+}
+
+/// A jump that stays until the run ends.
+struct Kept {
+    _skew: Box<dyn Handle>,
+}
+
+#[async_trait]
+impl Handle for Kept {
+    async fn heal(&mut self, _env: &dyn Env) -> Receipt {
+        Receipt::healed().proof("kept", true)
+    }
+
+    fn outlives_healing(&self) -> bool {
+        true
     }
 }
 

@@ -41,6 +41,25 @@ fn every_shape() -> [Value; 6] {
 }
 
 #[test]
+#[ignore = "needs ptrace"]
+fn a_kept_jump_outlives_its_healing_but_not_the_nemesis() {
+    require_clock_faults();
+    let s = Started::shell("sleep 600");
+    let p = s.proc(N);
+    let mut nemesis = crate::Nemesis::new(TestEnv::of([p.clone()]).shared());
+    block_on(async {
+        let jump = json!({"jump_s": 60, "clock": "monotonic", "keep": true});
+        let prepared = nemesis.prepare(order("clock", "node:0", jump)).await;
+        assert!(nemesis.install(prepared.ok().unwrap()).await.took_hold());
+        let healed = nemesis.heal("f1").await.unwrap();
+        assert_eq!(healed.status, FaultStatus::Healed);
+    });
+    assert!(true_before(p.root).is_err());
+    drop(nemesis);
+    true_before(p.root).unwrap();
+}
+
+#[test]
 #[ignore = "needs ptrace and perl"]
 fn every_shape_shows_and_heals_to_the_same_bytes() {
     require_clock_faults();

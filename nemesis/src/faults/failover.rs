@@ -11,7 +11,7 @@ use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::env::{Abilities, Env, LeaderHint};
+use crate::env::{Abilities, Env, LeaderClaims, LeaderHint};
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
@@ -75,12 +75,14 @@ impl Fault for Failover {
         let Some(hint) = env.leader_hint() else {
             return Installed::nothing(Receipt::skipped(Reason::new("nobody says who leads")));
         };
-        let before = hint.leader().await;
+        let claims = hint.claims().await;
+        let before = claims.leader;
         // If there is no leader, the new primary must be named. Otherwise the old one coming back
         // would look like a successful promotion.
         if before.is_none() && (self.how != How::Promote || self.to.is_none()) {
-            let r = "no node leads now: a promotion then needs `how = \"promote\"` and `to`";
-            return Installed::nothing(Receipt::skipped(Reason::new(r)));
+            let why = claims.why_none();
+            let r = format!("{why}: a promotion then needs `how = \"promote\"` and `to`");
+            return Installed::nothing(Receipt::skipped(Reason(r)));
         }
         let asked = match (self.how, env.transfer_leader(), env.promote()) {
             (How::Any | How::Transfer, Some(t), _) => t.transfer(self.to).await,
@@ -102,9 +104,10 @@ async fn changed(
     wait: Duration,
 ) -> Receipt {
     let began = Instant::now();
-    let mut now = None;
+    let mut claims = LeaderClaims::default();
     while began.elapsed() < wait {
-        now = hint.leader().await;
+        claims = hint.claims().await;
+        let now = claims.leader;
         if now.is_some_and(|n| Some(n) != before && to.is_none_or(|to| to == n)) {
             let took = began.elapsed().as_millis();
             return Receipt::installed()
@@ -114,10 +117,14 @@ async fn changed(
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let r = Reason(format!("no new leader within {wait:?}"));
-    Receipt::indeterminate(r)
+    let r = if claims.leader.is_none() && claims != LeaderClaims::default() {
+        format!("after {wait:?}, {}", claims.why_none())
+    } else {
+        format!("no new leader within {wait:?}")
+    };
+    Receipt::indeterminate(Reason(r))
         .proof("was", before)
-        .proof("is", now)
+        .proof("is", claims.leader)
 }
 
 /// The handle of a requested leadership change.
@@ -150,6 +157,34 @@ mod tests {
     use super::*;
     use crate::env::{Promote, TransferLeader};
     use crate::testing::{block_on, order};
+
+    struct Reports(LeaderClaims);
+
+    #[async_trait]
+    impl LeaderHint for Reports {
+        async fn leader(&self) -> Option<ProcId> {
+            self.0.claimants.first().copied()
+        }
+        async fn claims(&self) -> LeaderClaims {
+            self.0.clone()
+        }
+    }
+
+    #[test]
+    fn two_leaders_and_a_hook_that_times_out_are_reported_as_such() {
+        let reason = |claims| {
+            let (before, wait) = (Some(ProcId::Node(0)), Duration::from_millis(50));
+            let receipt = block_on(changed(&Reports(claims), before, None, wait));
+            receipt.reason.unwrap().0
+        };
+        let both = LeaderClaims::of(vec![ProcId::Node(0), ProcId::Node(1)]);
+        assert!(reason(both).ends_with("node:0 and node:1 both claim to lead"));
+        let silent = LeaderClaims {
+            error: Some("the hook timed out".into()),
+            ..LeaderClaims::default()
+        };
+        assert!(reason(silent).ends_with("the hook timed out"));
+    }
 
     struct Cluster {
         leader: Mutex<Option<ProcId>>,

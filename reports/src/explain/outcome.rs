@@ -4,7 +4,7 @@ use fencepost_checker::verdict::{Expected, Outcome, Verdict};
 
 use crate::explain::headline;
 use crate::read::Run;
-use crate::read::verdict::{Answers, Check};
+use crate::read::verdict::{Answers, Check, excused};
 use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
 /// The outcome in a few words, and how good it is.
@@ -88,6 +88,8 @@ fn tally(verdicts: &Answers) -> String {
             parts.push(format!("{} {verb} violated, {why}.", list(&checks)));
         }
     }
+    let results = verdicts.checks.iter().map(|c| (c.name.as_str(), &c.result));
+    parts.extend(excused(results).iter().map(|line| headline::sentence(line)));
     if !held.is_empty() {
         parts.push(format!("{} passed.", of(held.len(), "check")));
     }

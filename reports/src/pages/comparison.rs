@@ -12,8 +12,9 @@ use crate::read::batch::row::{Came, Row};
 use crate::words::{ms, span};
 
 /// What a lock promises; a violation of any other check is a limit of leases, or of the store.
-pub(super) const PROMISED: [&str; 6] = [
+pub(super) const PROMISED: [&str; 7] = [
     checks::DOUBLE_HOLDER_SERVICE,
+    checks::REVOKED_EARLY,
     checks::FENCE_MONOTONIC,
     checks::OWNER_ONLY,
     checks::UNHELD_WRITE,

@@ -5,7 +5,7 @@ use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, Te
 
 use crate::ReportError;
 use crate::read::Run;
-use crate::read::verdict::{Check, expected_word};
+use crate::read::verdict::{Check, excused, expected_word};
 use crate::words::{clip, seconds};
 
 /// The report as XML. A check fails when its answer is not one that the
@@ -97,6 +97,7 @@ fn told(check: &Check) -> String {
     const MAX: usize = 24;
     let r = &check.result;
     let mut lines = vec![r.reason.clone()];
+    lines.extend(excused([(check.name.as_str(), r)]));
     for step in r.story.iter().take(MAX) {
         lines.push(format!(
             "{} (event {}): {}",

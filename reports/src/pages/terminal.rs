@@ -13,6 +13,7 @@ pub use super::wrap::{wrap, wrap_column};
 use crate::ReportError;
 use crate::explain::headline::{self, Lines};
 use crate::explain::leadership::{MAX_LOCKS, sentences};
+use crate::read::verdict::excused;
 use crate::read::{Pass, Run};
 use crate::words::{clip, count, of, outcome_of, plainly, seconds};
 
@@ -138,6 +139,9 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     let mut lines: Vec<String> = locks
         .flat_map(|lock| wrap("Leaders: ", &sentences(lock)))
         .collect();
+    for line in excused(verdict.checks.iter().map(|(name, c)| (name.as_str(), c))) {
+        lines.extend(wrap("", &headline::sentence(&line)));
+    }
     lines.extend(wrap("Data: ", &data(verdict)));
     let violated = violated(verdict);
     let reason = |text: &str| clip(&plainly(text), REASON);

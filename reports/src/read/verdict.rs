@@ -1,9 +1,9 @@
 //! Reads `verdict.json`, and orders the results of the checks for display.
 
-use fencepost_checker::checks::told;
-use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Verdict, VerdictFile};
+use fencepost_checker::checks::{DOUBLE_HOLDER, told};
+use fencepost_checker::verdict::{CheckResult, Excuse, Expected, Outcome, Verdict, VerdictFile};
 
-use crate::words::clip;
+use crate::words::{clip, count, seconds};
 
 /// A [`VerdictFile`] in the order and at the length in which it is shown.
 #[derive(Clone, Debug)]
@@ -11,7 +11,8 @@ pub struct Answers {
     pub outcome: Outcome,
     /// What decided the outcome.
     pub reason: String,
-    /// What decides first: unexpected, then violated, holds, unknown; then by name.
+    /// What decides first: unexpected, then violated, holds, unknown. Violations are in the
+    /// order of [`told`], and the others by name.
     pub checks: Vec<Check>,
 }
 
@@ -52,7 +53,9 @@ impl Answers {
             result,
         };
         let mut checks: Vec<Check> = file.checks.into_iter().map(check).collect();
-        checks.sort_by_key(Check::rank);
+        let named = checks.iter().map(|c| (c.name.as_str(), &c.result));
+        let order: Vec<String> = told(named).iter().map(|(n, _)| (*n).into()).collect();
+        checks.sort_by_key(|c| (c.rank(), order.iter().position(|name| *name == c.name)));
         Answers {
             outcome: file.outcome,
             reason: clip(&file.reason, 600),
@@ -76,6 +79,40 @@ impl Answers {
             .into_iter()
             .filter_map(|name| self.checks.iter().find(|c| c.name == name))
     }
+}
+
+/// The prefix of the lines that [`excused`] returns.
+pub const EXCUSED: &str = "excused: ";
+
+/// One line for each reason by which faults excused violations, with their counts.
+pub(crate) fn excused<'a>(
+    checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
+) -> Vec<String> {
+    let mut checks = told(checks);
+    // Its classes have the same violations.
+    checks.retain(|(name, _)| *name != DOUBLE_HOLDER);
+    let line = |excuse: &Excuse| {
+        let (mut counts, mut faults) = (Vec::new(), Vec::new());
+        for (name, check) in &checks {
+            let own = || check.details.excused.iter().filter(|e| e.excuse == *excuse);
+            let total = own().fold(0, |sum: u64, e| sum.saturating_add(e.count));
+            counts.extend((total > 0).then(|| format!("{name} ({})", count(total))));
+            faults.extend(own().map(|e| &e.fault));
+        }
+        faults.sort_by_key(|fault| fault.start.index);
+        faults.dedup();
+        let (first, counts) = (faults.first()?, counts.join(", "));
+        let (name, at) = (clip(&first.name, 40), seconds(first.start.time));
+        let more = match faults.len() - 1 {
+            0 => String::new(),
+            n => format!(" and {n} more"),
+        };
+        let why = excuse.describe();
+        Some(format!(
+            "{EXCUSED}{counts}, by the {name} fault at {at}{more}, because {why}"
+        ))
+    };
+    Excuse::ALL.iter().filter_map(line).collect()
 }
 
 pub(crate) fn expected_word(expected: Expected) -> &'static str {

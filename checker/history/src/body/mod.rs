@@ -5,6 +5,7 @@
 //! only in this module. A field that is missing or has the wrong type is treated as absent.
 //! Histories of other objects keep their untyped [`Value`](crate::Value)s.
 
+mod claimants;
 mod decode;
 mod encode;
 mod output_empty;

@@ -358,9 +358,9 @@ impl Check for DoubleHolder {
         .collect()
     }
 
-    fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
+    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
         let (exercised, otherwise) = self.met.conclude(self.handovers, self.permits);
-        let service = self.service.finish().conclude(exercised, otherwise);
+        let service = self.service.finish(fold).conclude(exercised, otherwise);
         let why = plural(self.takeovers, "takeover")
             + " of an unreleased lock, and no later use by its holder";
         let none = "no lock was taken over from a client that had not released it";
@@ -376,7 +376,8 @@ impl Check for DoubleHolder {
 
 /// Violated if any class is; else what the service's class says.
 fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
-    let worst = classes.iter().find(|c| c.verdict == Verdict::Violated);
+    let violated = classes.iter().filter(|c| c.verdict == Verdict::Violated);
+    let worst = violated.min_by_key(|c| c.details.all_excused);
     let mut all = (*worst.unwrap_or(&classes[0])).clone();
     all.count = classes.iter().map(|c| c.count).sum();
     all

@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, KeyId, Mode, What};
+use crate::fold::{Candidate, F, Fold, Grant, Harm, KeyId, Mode, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "fence-monotonic",
@@ -59,16 +59,12 @@ impl FenceMonotonic {
         };
         self.fences += 1;
         let b = Arc::new(b.clone());
-        if let Some(a) = floor
-            && let Some(low) = a.fence
-        {
+        if let Some(top) = floor.filter(|a| a.fence.is_some()) {
             self.ordered += 1;
-            // Who holds a lock together may have one fence, and so has who takes it once more.
-            let together = a.mode == Mode::Shared && b.mode == Mode::Shared;
-            let again = fence == low && (together || a.same_owner(&b));
-            if fence <= low && !again {
-                self.findings
-                    .add(story(fold, &a, &b, "which is not higher than"));
+            if is_not_higher(&b, &top) {
+                let a = least_excusable(fold, &top, &b);
+                let finding = story(fold, a, &b, "which is not higher than");
+                self.findings.add_excusable(finding, excuses(fold, a, &b));
             }
         }
         let slot = (b.key, fence);
@@ -77,7 +73,8 @@ impl FenceMonotonic {
             && !a.same_owner(&b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            self.findings.add(story(fold, a, &b, "which repeats"));
+            let finding = story(fold, a, &b, "which repeats");
+            self.findings.add_excusable(finding, excuses(fold, a, &b));
         }
         if self.young.len() >= RECENT {
             self.old = std::mem::take(&mut self.young);
@@ -88,6 +85,29 @@ impl FenceMonotonic {
             *top = b;
         }
     }
+}
+
+/// Whether the token of `b` is wrong after that of `a`. Shared holders may have the same token, and
+/// so may an owner that acquires its lock again.
+fn is_not_higher(b: &Grant, a: &Grant) -> bool {
+    let together = a.mode == Mode::Shared && b.mode == Mode::Shared;
+    b.fence < a.fence || (b.fence == a.fence && !together && !a.same_owner(b))
+}
+
+fn excuses(fold: &Fold, a: &Grant, b: &Grant) -> Vec<Candidate> {
+    let since = std::cmp::min_by_key(a.asked, b.asked, |sent| sent.index);
+    fold.excuses(Harm::Forgotten, since, b.ok)
+}
+
+/// The grant to compare `b` with. If a crash may have reset the tokens since `top`, they must still
+/// rise after it, so the latest earlier grant that `b` contradicts is the better evidence.
+fn least_excusable<'g>(fold: &'g Fold, top: &'g Grant, b: &Grant) -> &'g Grant {
+    if excuses(fold, top, b).is_empty() {
+        return top;
+    }
+    let earlier = |a: &&Grant| a.ok.index < b.acquire.index && is_not_higher(b, a);
+    let contradicted = fold.grants_of(b.key).filter(earlier).chain([top]);
+    contradicted.max_by_key(|a| a.asked.index).unwrap_or(top)
 }
 
 /// Of one that waited: the highest that was answered before the try that was granted. Where several
@@ -142,7 +162,7 @@ impl Check for FenceMonotonic {
         Some((ENTRY.name, &self.findings))
     }
 
-    fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
+    fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers {
         let (with, without) = (self.fences, self.fenceless);
         if with == 0 && self.findings.is_empty() && (without > 0 || !run.system.fence) {
             return not_applicable("no grant has a fencing token").into();
@@ -157,6 +177,7 @@ impl Check for FenceMonotonic {
         let unmet = "no lock was granted twice in succession";
         let why = format!("{} in order", plural(self.ordered, "token"));
         let otherwise = holds_if(self.ordered, why, unmet);
-        self.findings.conclude(self.ordered, otherwise).into()
+        let findings = self.findings.settle(fold);
+        findings.conclude(self.ordered, otherwise).into()
     }
 }

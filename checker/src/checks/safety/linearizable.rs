@@ -14,9 +14,9 @@ use fencepost_history::{Event, F, Process, RunFile};
 use hashbrown::HashMap;
 
 use super::overlapping_grants::OverlappingGrants;
-use crate::checks::finding::{Otherwise, not_applicable, plural, result, unknown};
-use crate::checks::{Answers, Check, Cx, Entry};
-use crate::fold::{Fold, Mode, What};
+use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, result, unknown};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::fold::{Fold, Harm, Mode, Stamp, What};
 use crate::verdict::{CheckResult, Step, Verdict};
 use crate::{CheckError, Options, Outcome, Report, check_events};
 
@@ -197,6 +197,24 @@ fn conclude(answer: Answer, workers: &HashMap<u64, String>) -> CheckResult {
     }
 }
 
+/// Adds the excuse of the engine's counterexample, if it has one. The engine stops at its first, so
+/// it is left to the other checks to find a later violation without an excuse.
+fn with_excuse(mut result: CheckResult, fold: &Fold) -> CheckResult {
+    let stamp = |index: &u64| Stamp {
+        index: *index,
+        time: 0,
+    };
+    let events = || result.evidence.iter();
+    if let Some((since, at)) = events().min().map(stamp).zip(events().max().map(stamp)) {
+        let mut found = Findings::default();
+        let excuses = fold.excuses(Harm::Forgotten, since, at);
+        found.add_excusable(Finding::new(String::new()), excuses);
+        let otherwise = Otherwise::Unknown(String::new());
+        result.details = found.settle(fold).conclude(0, otherwise).details;
+    }
+    result
+}
+
 impl Check for Linearizable {
     fn event(&mut self, cx: &Cx<'_>) {
         if let Some(overlapping) = &mut self.overlapping {
@@ -225,7 +243,7 @@ impl Check for Linearizable {
         }
     }
 
-    fn finish(mut self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
+    fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
         if !self.batch.is_empty() {
             self.hand_over();
         }
@@ -243,12 +261,12 @@ impl Check for Linearizable {
             (Ok(_), Some((to, thread))) => {
                 drop(to);
                 match thread.join() {
-                    Ok(answer) => conclude(answer, &self.workers),
+                    Ok(answer) => with_excuse(conclude(answer, &self.workers), fold),
                     Err(_) => unknown("the engine failed; please report this history"),
                 }
             }
         };
-        let overlapping = self.overlapping.take().map(OverlappingGrants::finish);
+        let overlapping = self.overlapping.take().map(|o| o.finish(fold));
         let answer = match overlapping {
             Some(found) if answer.verdict != Verdict::Violated && found.count > 0 => {
                 let exercised = answer.exercised;

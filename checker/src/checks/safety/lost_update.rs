@@ -17,7 +17,9 @@ use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, GrantId, Mode, Naming, Op, Seen, Stamp, What, Who, value_hash};
+use crate::fold::{
+    Candidate, F, Fold, GrantId, Harm, Mode, Naming, Op, Seen, Stamp, What, Who, value_hash,
+};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -41,6 +43,28 @@ struct Update {
     naming: Naming,
     fence: Option<u64>,
     grant: Option<GrantId>,
+    /// When its lock was requested.
+    since: Stamp,
+}
+
+impl Update {
+    fn new(fold: &Fold, op: &Op, done: Stamp) -> Update {
+        let grant = op.grant.and_then(|id| fold.grant(id));
+        Update {
+            invoke: op.invoke,
+            done,
+            who: op.who,
+            naming: fold.naming,
+            fence: op.fence,
+            grant: op.grant,
+            since: grant.map_or(op.invoke, |g| g.asked),
+        }
+    }
+
+    fn excuses(&self, fold: &Fold, at: Stamp) -> Vec<Candidate> {
+        let has_token = self.fence.is_some();
+        fold.excuses(Harm::LostUpdate { has_token }, self.since, at)
+    }
 }
 
 /// A write that has not been acknowledged: `prev`, and whether a later write shows that it applied.
@@ -82,6 +106,8 @@ struct LostUpdate {
     elements: HashMap<u32, Vec<(u64, Stamp, Stamp)>>,
     last: HashMap<u32, Last>,
     updates: u64,
+    /// Whether an element was added with a fencing token.
+    has_tokens: bool,
 }
 
 impl LostUpdate {
@@ -96,24 +122,15 @@ impl LostUpdate {
 
     fn acknowledged(&mut self, fold: &Fold, op: &Op, done: Stamp) {
         self.updates += 1;
-        let update = Update {
-            invoke: op.invoke,
-            done,
-            who: op.who,
-            naming: fold.naming,
-            fence: op.fence,
-            grant: op.grant,
-        };
+        let update = Update::new(fold, op, done);
         let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
         let slot = (op.key, prev);
         match self.young.get(&slot).or_else(|| self.old.get(&slot)) {
-            Some(first) => self.findings.add(with_grants(
-                shared(op, first, &update),
-                fold,
-                first,
-                op,
-                done,
-            )),
+            Some(first) => {
+                let finding = with_grants(shared(op, first, &update), fold, first, op, done);
+                let excuses = [first.excuses(fold, done), update.excuses(fold, done)];
+                self.findings.add_excusable(finding, excuses.concat());
+            }
             None => {
                 let room = if self.to_the_end {
                     CONSUMED
@@ -157,7 +174,8 @@ impl LostUpdate {
             if let Some(register) = self.registers.get_mut(key) {
                 register.cover(value_hash(&end.value));
                 for tip in register.tips.values() {
-                    self.gone.add(gone(name, tip, end.at));
+                    let excuses = tip.excuses(fold, tip.done);
+                    self.gone.add_excusable(gone(name, tip, end.at), excuses);
                 }
             }
             let (Some(set), Some(added)) = (&end.set, self.elements.get(key)) else {
@@ -171,7 +189,11 @@ impl LostUpdate {
                 .cite(*invoke)
                 .tell(*done, "an add is acknowledged")
                 .tell(end.at, "the final set lacks its element");
-                self.gone.add(f);
+                let harm = Harm::LostUpdate {
+                    has_token: self.has_tokens,
+                };
+                let excuses = fold.excuses(harm, *invoke, *done);
+                self.gone.add_excusable(f, excuses);
             }
         }
         self.last = last;
@@ -286,6 +308,7 @@ impl Check for LostUpdate {
                 }
                 (F::Add, EventType::Ok) => {
                     self.updates += 1;
+                    self.has_tokens |= op.fence.is_some();
                     if !self.to_the_end {
                         return;
                     }
@@ -337,10 +360,11 @@ impl Check for LostUpdate {
                 plural(self.updates, "acknowledged update")
             ))
         };
-        let (findings, gone) = (self.findings, self.gone);
+        let (findings, gone) = (self.findings.settle(fold), self.gone.settle(fold));
         // An update that another overwrote is also missing at the end, and must count only once.
         let count = findings.count.max(gone.count);
-        let best = if findings.is_empty() { gone } else { findings };
+        let shows_more = findings.is_empty() || (gone.has_unexcused() && !findings.has_unexcused());
+        let best = if shows_more { gone } else { findings };
         let mut result = best.conclude(self.updates, otherwise);
         result.count = count;
         result.into()

@@ -10,6 +10,7 @@ pub(super) mod lost_update;
 mod overlapping_grants;
 pub(super) mod owner_only;
 pub(super) mod reentrant;
+pub(super) mod revoked_early;
 pub(super) mod stale_fence;
 mod stale_operations;
 mod store_order;

@@ -17,7 +17,9 @@ use hashbrown::HashMap;
 use super::stale_operations::StaleOperations;
 use crate::checks::finding::{Findings, with_token};
 use crate::checks::{Cx, Finding};
-use crate::fold::{Belief, Fault, Fold, Grant, GrantId, KeyId, Mode, Scope, Stamp, What};
+use crate::fold::{
+    Belief, Candidate, Fault, Fold, Grant, GrantId, Harm, KeyId, Mode, Scope, Stamp, What,
+};
 use crate::verdict::{Culprit, Role};
 
 /// Certain unless a loss that was noticed earlier is reported later.
@@ -27,6 +29,7 @@ struct Pending {
     unsure: Vec<GrantId>,
     at: Stamp,
     finding: Finding,
+    excuses: Vec<Candidate>,
 }
 
 /// Findings that may still be taken back, at most.
@@ -161,14 +164,17 @@ impl OverlappingGrants {
         let finding = finding.at(at, &cx.fold.faults);
         if self.pending.len() >= PENDING {
             let sure = self.pending.remove(0);
-            self.sure.add(sure.finding);
+            self.sure.add_excusable(sure.finding, sure.excuses);
         }
+        let confirmed = others.iter().chain([&b]).map(|g| g.last_confirmed());
+        let since = confirmed.min_by_key(|sent| sent.index).unwrap_or(at);
         let holders: Vec<GrantId> = others.iter().map(|g| g.id).chain([b.id]).collect();
         self.pending.push(Pending {
             unsure: holders.clone(),
             holders,
             at,
             finding,
+            excuses: cx.fold.excuses(Harm::EndedEarly, since, at),
         });
     }
 
@@ -191,7 +197,7 @@ impl OverlappingGrants {
             p.unsure.is_empty()
         };
         for p in self.pending.extract_if(.., confirmed) {
-            self.sure.add(p.finding);
+            self.sure.add_excusable(p.finding, p.excuses);
         }
     }
 
@@ -201,10 +207,10 @@ impl OverlappingGrants {
     }
 
     /// All, at the end of the record.
-    pub(crate) fn finish(mut self) -> Findings {
+    pub(crate) fn finish(mut self, fold: &Fold) -> Findings {
         for p in std::mem::take(&mut self.pending) {
-            self.sure.add(p.finding);
+            self.sure.add_excusable(p.finding, p.excuses);
         }
-        self.sure
+        self.sure.settle(fold)
     }
 }

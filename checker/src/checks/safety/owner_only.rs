@@ -8,7 +8,7 @@ use fencepost_history::{EventType, RunFile};
 use super::unreturned_grants::UnreturnedGrants;
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, Mode, Op, What};
+use crate::fold::{Candidate, F, Fold, Grant, Harm, Mode, Op, What};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -25,7 +25,7 @@ const LOOK_BACK: usize = 8;
 struct OwnerOnly {
     findings: Findings,
     /// Those that rest on the order of fences: nothing if any went back.
-    by_fence: Vec<Finding>,
+    by_fence: Vec<(Finding, Vec<Candidate>)>,
     pending: UnreturnedGrants,
     /// Releases and renewals of what was not held, whatever the answer.
     exercised: u64,
@@ -53,7 +53,9 @@ impl OwnerOnly {
                     .tell(cx.seen.now, "the operation succeeds")
                     .caused_by(operation)
                     .at(cx.seen.now, &cx.fold.faults);
-                self.findings.add(f);
+                let released = a.release.unwrap_or(freed);
+                let excuses = cx.fold.excuses(Harm::Forgotten, released, cx.seen.now);
+                self.findings.add_excusable(f, excuses);
             }
             return;
         }
@@ -93,12 +95,13 @@ impl OwnerOnly {
         .tell(cx.seen.now, "the operation succeeds")
         .caused_by(operation)
         .at(cx.seen.now, &cx.fold.faults);
+        let excuses = cx.fold.excuses(Harm::Forgotten, a.asked, cx.seen.now);
         if b.asked.index >= a.ok.index {
-            self.findings.add(f);
+            self.findings.add_excusable(f, excuses);
         } else {
             f.reason += ", unless the tokens were issued out of order";
             f.details.assumes_token_order = true;
-            self.by_fence.push(f);
+            self.by_fence.push((f, excuses));
         }
     }
 
@@ -203,7 +206,9 @@ impl Check for OwnerOnly {
 
     fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
         if !fold.disordered {
-            self.findings.extend(self.by_fence);
+            for (finding, excuses) in self.by_fence {
+                self.findings.add_excusable(finding, excuses);
+            }
         }
         if self.silent > 0 && self.exercised == 0 {
             return not_applicable("the lock does not report a release of a grant that has ended")
@@ -219,6 +224,7 @@ impl Check for OwnerOnly {
             why,
             "no client released or renewed a lock that it did not hold; leave this check out of `expect`, or set `story.again`",
         );
-        self.findings.conclude(self.exercised, otherwise).into()
+        let findings = self.findings.settle(fold);
+        findings.conclude(self.exercised, otherwise).into()
     }
 }

@@ -34,6 +34,7 @@ impl Fold {
             Body::Queued { process: Some(p) } => seen.what = What::Queued(*p),
             Body::Woken { process: Some(p) } => seen.what = What::Woken(*p),
             Body::Fault(told) => self.fault(told, seen),
+            Body::Leader { node } => self.leaders.event(e, node.as_ref(), seen.now),
             Body::Phase { phase, .. } => {
                 if phase.is_some_and(Phase::ends_all) {
                     self.end_holds(None, seen.now);

@@ -50,7 +50,7 @@ fn who_lost_it_to_another_is_not_accused() {
     released(stolen, "true").holds(CHECK);
     let told = script().grant(0, "a", 1).t(400);
     let told = told.lost_for(0, "a", 1, 400, "not-held");
-    released(told, "true").clean();
+    released(told, "true").holds(CHECK);
 }
 
 #[test]

@@ -25,18 +25,18 @@ pub enum Bug {
 const MS: i64 = 1_000_000;
 const TTL: i64 = 1000 * MS;
 
-struct Rng(u64);
+pub(super) struct Rng(pub u64);
 
 impl Rng {
     /// Below `n`.
-    fn up_to(&mut self, n: i64) -> i64 {
+    pub(super) fn up_to(&mut self, n: i64) -> i64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
         (self.0 % n as u64) as i64
     }
 
-    fn one_in(&mut self, n: i64) -> bool {
+    pub(super) fn one_in(&mut self, n: i64) -> bool {
         self.up_to(n) == 0
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct Settings {
     /// Longest time that a service may take to grant again once every fault is healed.
     pub recovery: i64,
     pub story: Option<StoryClients>,
+    /// Whether each worker has a keeper and a prober.
+    pub held: bool,
     /// Where the standard error of workers goes, for messages.
     pub log_dir: std::path::PathBuf,
 }
@@ -131,7 +133,7 @@ pub(crate) enum Command {
     /// A server ended, and no fault ended it.
     NodeEnded(Box<Ended>),
     /// Another server leads, or none.
-    Leads(Option<Arc<str>>),
+    Leads(fencepost_nemesis::env::LeaderClaims),
     /// End in order, now.
     Interrupt,
     /// This entry is surely violated, and the scenario wants to end then.

@@ -36,6 +36,13 @@ impl Index<usize> for Clients {
     }
 }
 
+/// How often a prober tries a lock, and a keeper looks whether it has lost its own, in one lease.
+const PROBES_PER_LEASE: u32 = 8;
+
+fn held_lock(worker: usize) -> Arc<str> {
+    format!("held-{worker}").into()
+}
+
 /// All clients of all workers: on each worker the story's client first, where it has one.
 fn slots(cfg: &Settings) -> Vec<Slot> {
     let mut all = Vec::new();
@@ -52,6 +59,13 @@ fn slots(cfg: &Settings) -> Vec<Slot> {
                 Role::Load,
                 lock_name(0),
             ));
+        }
+        // All keepers have the same client number, so that they spread evenly over the servers if
+        // a worker chooses a server by its own number plus the client's.
+        let mut roles = [Role::Keeper, Role::Prober];
+        roles.rotate_left(usize::from(cfg.story.is_some() && story.is_none()));
+        for (client, role) in (first + cfg.clients..).zip(roles).filter(|_| cfg.held) {
+            all.push(Slot::parked(worker, client, role, held_lock(worker)));
         }
     }
     for (n, s) in all.iter_mut().enumerate() {
@@ -123,7 +137,7 @@ impl Clients {
         self.slots[slot].drop_all();
     }
 
-    /// The load begins: its clients wait for cycles. Returns those of the story.
+    /// The load begins: its clients wait for cycles. Returns the others.
     pub(crate) fn begin(&mut self) -> Vec<usize> {
         let ready = (0..self.slots.len()).filter(|s| self.slots[*s].step == Step::Idle);
         let (mut load, story): (Vec<usize>, Vec<usize>) =
@@ -216,13 +230,41 @@ impl Clients {
         Some(op)
     }
 
-    /// Begins the next cycle of a story's client, or releases once more what it has released.
+    fn probe_interval(&self) -> i64 {
+        (self.cfg.ttl / PROBES_PER_LEASE).as_nanos() as i64
+    }
+
+    /// Begins the next cycle of a keeper or a prober. Neither uses the store.
+    fn held_cycle(&mut self, slot: usize, now: i64) -> Op {
+        let ttl_ms = self.cfg.ttl.as_millis() as u64;
+        let mut ask = Ask {
+            ttl_ms: self.cfg.promised.lease(ttl_ms),
+            ..Ask::default()
+        };
+        let mut work = 0;
+        if self.slots[slot].role == Role::Keeper {
+            ask.wait_ms = ttl_ms / u64::from(PROBES_PER_LEASE);
+            work = self.probe_interval();
+            self.slots[slot].term = Some(Term::Open);
+        } else {
+            let (s, workers) = (&mut self.slots[slot], self.cfg.workers);
+            s.probes += 1;
+            s.key = held_lock((s.worker + 1 + s.probes % (workers - 1).max(1)) % workers);
+        }
+        self.acquire(slot, Job::Nothing, work, ask, now)
+    }
+
+    /// Begins the next cycle of a client outside the load. A story's client may first release once
+    /// more what it has released.
     pub(crate) fn story_cycle(&mut self, slot: usize, now: i64) -> Option<Op> {
-        let cfg = self.cfg.clone();
-        let story = cfg.story.as_ref()?;
         if self.slots[slot].step != Step::Idle {
             return None;
         }
+        if self.slots[slot].role.is_of_held_lock() {
+            return Some(self.held_cycle(slot, now));
+        }
+        let cfg = self.cfg.clone();
+        let story = cfg.story.as_ref()?;
         if story.again
             && let Some(op) = self.slots[slot].again()
         {
@@ -265,8 +307,13 @@ impl Clients {
         s.begin(ask)
     }
 
-    /// How long a story's client waits until its next cycle, in nanoseconds.
-    pub(crate) fn story_pause(&mut self) -> Option<i64> {
+    /// How long a client outside the load waits until its next cycle, in nanoseconds.
+    pub(crate) fn story_pause(&mut self, slot: usize) -> Option<i64> {
+        match self.slots[slot].role {
+            Role::Keeper => return Some(self.probe_interval() / 2),
+            Role::Prober => return Some(self.probe_interval()),
+            Role::Load | Role::Story => {}
+        }
         let cfg = self.cfg.clone();
         let story = cfg.story.as_ref()?;
         let pause = story.pause.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;

@@ -74,3 +74,35 @@ fn locks_that_are_held_together_are_different_and_in_order_where_it_is_kept() {
     assert_eq!(falls(true), 0);
     assert!(falls(false) > 20);
 }
+
+#[test]
+fn a_keeper_stays_with_its_lock_and_a_prober_tries_the_others() {
+    let mut all = Clients::new(Arc::new(Settings {
+        held: true,
+        ..settings(3)
+    }));
+    let slots = all.unpark(0, u32::MAX);
+    let [.., keeper, prober] = slots[..] else {
+        panic!("{slots:?}");
+    };
+    let granted = Answer::Granted(fencepost_workloads::protocol::Granted {
+        owner: "a".into(),
+        fence: None,
+        ttl_ms: None,
+        after: None,
+    });
+    all.story_cycle(keeper, 0).unwrap();
+    assert_eq!(&*all[keeper].key, "held-0");
+    assert_eq!(all.answered(keeper, &granted), Next::Work);
+    assert_eq!(all.worked(keeper, all[keeper].process), Some(Next::Work));
+    let mut probed = [0, 1].map(|_| {
+        all.story_cycle(prober, 0).unwrap();
+        all.answered(prober, &Answer::Fail("busy".into()));
+        all[prober].key.to_string()
+    });
+    probed.sort();
+    assert_eq!(probed, ["held-1", "held-2"]);
+    all.end_terms(|_| true);
+    let next = all.worked(keeper, all[keeper].process);
+    assert!(matches!(next, Some(Next::Ask(Op::Release(_)))));
+}

@@ -118,7 +118,9 @@ impl Load {
         self.figures.requests += 1;
         let s = &self.clients[slot];
         matches!(op, Op::Acquire(_)).then(|| {
-            self.holders.waits(&s.key, s.worker as u32);
+            if !s.role.is_of_held_lock() {
+                self.holders.waits(&s.key, s.worker as u32);
+            }
             self.cue(CueKind::Acquire, slot)
         })
     }
@@ -133,8 +135,12 @@ impl Load {
     ) -> (Next, Option<Cue>) {
         let s = &self.clients[slot];
         let (worker, key) = (s.worker as u32, s.key.clone());
-        self.figures.answered(op, answer, at - s.op_start);
+        let is_counted = !s.role.is_of_held_lock();
+        if is_counted {
+            self.figures.answered(op, answer, at - s.op_start);
+        }
         match op {
+            _ if !is_counted => {}
             OpName::Acquire => {
                 self.figures.busy += u64::from(matches!(answer, Answer::Fail(_)));
                 self.holders
@@ -184,7 +190,7 @@ impl Load {
         let wait = (Wait::Pause, slot, s.process);
         if s.role == Role::Load {
             self.clients.rest(slot);
-        } else if let Some(pause) = self.clients.story_pause() {
+        } else if let Some(pause) = self.clients.story_pause(slot) {
             self.waits.set(now + pause, wait);
         }
     }

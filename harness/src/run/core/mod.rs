@@ -187,8 +187,13 @@ impl Core {
                 router.progress.set_note(note);
                 router.recording.record(events::node_exit(&ended));
             }
-            Command::Leads(node) => {
-                router.recording.record(events::leader(node));
+            Command::Leads(claims) => {
+                let name = |id: &fencepost_nemesis::ProcId| Arc::from(id.to_string());
+                let mut event = events::leader(claims.leader.as_ref().map(name));
+                if claims.claimants.len() > 1 {
+                    event.set_claimants(&claims.claimants.iter().map(name).collect::<Vec<_>>());
+                }
+                router.recording.record(event);
             }
             Command::Interrupt if !router.early.interrupted => {
                 router.early.interrupted = true;

@@ -14,6 +14,17 @@ pub(crate) enum Role {
     Load,
     /// Cycles on the story's lock, one after another.
     Story,
+    /// Holds one lock for as long as it can, so that renewals continue through every fault.
+    Keeper,
+    /// Tries once to take the lock of each other worker's keeper in turn.
+    Prober,
+}
+
+impl Role {
+    /// Whether it belongs to `load.held`, which the figures and the fault targets leave out.
+    pub(crate) fn is_of_held_lock(self) -> bool {
+        matches!(self, Role::Keeper | Role::Prober)
+    }
 }
 
 /// Where a slot is.
@@ -107,8 +118,10 @@ pub(crate) struct Slot {
     pub read: Option<Item>,
     /// How often it works and writes once more under this grant.
     pub more_writes: u32,
-    /// `None` unless it is a candidate in an election.
+    /// `None` unless it is a keeper, or a candidate in an election.
     pub term: Option<Term>,
+    /// How many locks it has tried as a prober.
+    pub probes: usize,
     /// Nothing was refused in this cycle.
     whole: bool,
 }
@@ -149,6 +162,7 @@ impl Slot {
             read: None,
             more_writes: 0,
             term: None,
+            probes: 0,
             whole: true,
         }
     }

@@ -121,6 +121,7 @@ pub(crate) fn settings(workers: usize) -> Settings {
         calm: 0,
         recovery: 0,
         story: None,
+        held: false,
         log_dir: "logs".into(),
     }
 }

@@ -7,6 +7,9 @@ use super::definition::Definition;
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
+/// A batch allows each run only ten minutes more than its scenario plans.
+const MAX_RECOVERY_S: u64 = 60;
+
 /// Reads a file of its own.
 ///
 /// # Errors
@@ -80,6 +83,11 @@ fn wrong(d: &Definition) -> Wrong {
 
 /// Refuses a readiness check that could only time out.
 fn wrong_readiness(d: &Definition) -> Wrong {
+    let too_long = Some(std::time::Duration::from_secs(MAX_RECOVERY_S));
+    if d.ready_checks().any(|ready| ready.recovery > too_long) {
+        let what = format!("`ready.recovery` is too long; it must be at most {MAX_RECOVERY_S}s");
+        return said("recovery", what);
+    }
     for index in 0..d.size() {
         let Some(path) = &d.ready_check(index).http else {
             continue;

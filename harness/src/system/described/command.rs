@@ -117,6 +117,11 @@ pub struct Ready {
     pub says: Option<String>,
     /// A text in the node's log.
     pub log: Option<String>,
+    /// How long the service may take to serve again after a fault, such as an election.
+    #[serde(deserialize_with = "fencepost_history::units::optional_duration")]
+    #[serde(serialize_with = "humantime_serde::serialize")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Duration>,
 }
 
 /// Runs commands and keeps what they print in `logs/commands.log`.

@@ -250,6 +250,19 @@ impl Definition {
         }
     }
 
+    /// The same system with `size` servers, or `None` if its servers are not all alike.
+    pub(super) fn resized(&self, size: usize) -> Option<Definition> {
+        let nodes = match self.node_tables() {
+            [] => Nodes::Count(size),
+            [only] => Nodes::Each(vec![only.clone(); size]),
+            _ => return None,
+        };
+        Some(Definition {
+            nodes,
+            ..self.clone()
+        })
+    }
+
     /// Whether only the command line can give it a worker.
     pub(crate) fn lacks_client(&self) -> bool {
         self.like.is_empty() && self.client.is_empty() && self.worker.is_empty()

@@ -3,11 +3,13 @@
 //! hooks `setup` and `serves` are run by `system.rs` instead.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
-use fencepost_nemesis::env::{Deed, Elsewhere, LeaderHint, Promote, ServerClock, TransferLeader};
+use fencepost_nemesis::env::{
+    Deed, Elsewhere, LeaderClaims, LeaderHint, Promote, ServerClock, TransferLeader,
+};
 
 use super::command::{Command, Runner};
 use super::fill::{Filler, Known};
@@ -114,6 +116,34 @@ impl LeaderHint for Hooks {
     async fn leader(&self) -> Option<ProcId> {
         let index = self.leading().await?;
         Some(ProcId::Node(u32::try_from(index).ok()?))
+    }
+
+    async fn claims(&self) -> LeaderClaims {
+        let Some(command) = &self.system.definition.hooks.leader else {
+            return LeaderClaims::default();
+        };
+        let ask = |node| async move {
+            let began = Instant::now();
+            let answer = self.run(command, node, None).await;
+            (answer, began.elapsed() >= command.within)
+        };
+        let answers = futures_util::future::join_all((0..self.system.size).map(ask)).await;
+        let (mut claimants, mut timed_out) = (Vec::new(), Vec::new());
+        for (node, (answer, is_late)) in answers.iter().enumerate() {
+            match answer {
+                Ok(_) if command.says.is_some() => claimants.push(node),
+                Ok(said) if claimants.is_empty() => claimants.extend(self.named(said)),
+                Err(_) if *is_late => timed_out.push(format!("node:{node}")),
+                _ => {}
+            }
+        }
+        let claimants = claimants.into_iter().map(|n| ProcId::Node(n as u32));
+        let mut claims = LeaderClaims::of(claimants.collect());
+        claims.error = (!timed_out.is_empty()).then(|| {
+            let (within, nodes) = (command.within, timed_out.join(", "));
+            format!("the leader hook timed out after {within:?} on {nodes}")
+        });
+        claims
     }
 }
 

@@ -117,9 +117,21 @@ impl Described {
             _ => d.size(),
         };
         if count(like.as_ref()) != wanted {
-            given.insert("nodes".into(), wanted.into());
             let why = format!("`{}` cannot run with {wanted} servers", d.like);
-            like = by_name(&d.like, given).map_err(|_| self.wrong(why))?;
+            let file = files::find(&d.like).and_then(Result::ok);
+            let alike = file.filter(|_| d.running().is_none());
+            like = match alike.and_then(|file| file.resized(wanted)) {
+                Some(resized) => open(&Arc::new(resized), given, by_name)?,
+                None => {
+                    given.insert("nodes".into(), wanted.into());
+                    by_name(&d.like, given).map_err(|_| self.wrong(why.clone()))?
+                }
+            };
+            let lacks_program = |node| d.program.is_empty() && d.node(node).program.is_empty();
+            if d.running().is_none() && (count(like.as_ref())..wanted).any(lacks_program) {
+                let advice = "remove `nodes`, or give each further node a `program`";
+                return Err(self.wrong(format!("{why}, because its servers differ; {advice}")));
+            }
         }
         self.known.size = wanted;
         self.known.like = Some(like.into());
@@ -302,6 +314,12 @@ impl System for Described {
         let like = self.known.like.as_ref().is_none_or(|like| like.leads());
         let said = self.known.definition.promises.leaderless;
         said.map_or(like, |leaderless| !leaderless)
+    }
+
+    fn recovery(&self) -> Option<Duration> {
+        let stated = self.known.definition.ready_checks().map(|r| r.recovery);
+        let inherited = || self.known.like.as_ref()?.recovery();
+        stated.max().flatten().or_else(inherited)
     }
 
     fn worker(&self, dir: &Path) -> std::io::Result<Option<String>> {

@@ -287,3 +287,29 @@ fn a_system_like_a_file_inherits_its_worker_and_its_parameters() {
     assert!(client.params.contains_key("kubeconfig") && client.endpoints.len() == 1);
     assert!(own.server_info(0).tls);
 }
+
+#[test]
+fn more_nodes_of_a_file_inherit_its_program_or_are_refused() {
+    for like in ["nats", "mongodb", "mariadb"] {
+        let system = made(&format!("like = \"{like}\"\nnodes = 3"), "{}").unwrap();
+        let site = Site::planned(HostKind::Local);
+        let nodes = system.nodes(&site);
+        assert!(!nodes[2].program.is_empty() && nodes[2].program == nodes[0].program);
+        assert_eq!(system.client(&site).endpoints.len(), 3);
+    }
+    let why = made("like = \"kubernetes\"\nnodes = 5", "{}")
+        .err()
+        .unwrap();
+    assert!(
+        why.to_string().contains("cannot run with 5 servers"),
+        "{why}"
+    );
+}
+
+#[test]
+fn a_system_states_its_recovery_time() {
+    let file = |time: &str| format!("like = \"etcd\"\nready.recovery = \"{time}\"");
+    let stated = made(&file("12s"), "{}").unwrap().recovery();
+    assert_eq!(stated.map(|time| time.as_secs()), Some(12));
+    assert!(check::read("box.toml", &file("1h")).is_err());
+}

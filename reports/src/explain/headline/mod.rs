@@ -136,7 +136,12 @@ fn add_missing_token(line: &mut Headline, run: &Run) {
         return;
     }
     line.what.push_str(" The lock has no fencing token.");
-    if run.token == Token::MissingAndWaived && damage(run) {
+    let mut violated = run.verdicts.iter().flat_map(|v| v.violated());
+    let has_other_cause = violated.any(|c| {
+        c.name == checks::DOUBLE_HOLDER_SERVICE
+            || (c.name == checks::LOST_UPDATE && !c.as_expected())
+    });
+    if run.token == Token::MissingAndWaived && damage(run) && !has_other_cause {
         line.how.push_str(
             " Without a token, the store cannot reject a late write, so lost-update is waived and does not fail the run.",
         );
@@ -232,6 +237,11 @@ fn broken(run: &Run, check: &Check) -> String {
                 _ => "release or renewal",
             };
             format!("A {call} reported success although the client did not hold the lock.")
+        }
+        checks::REVOKED_EARLY => {
+            let faults = fault_list(run.server_faults(details).map(|(_, told)| told));
+            let after = faults.map_or(String::new(), |faults| format!(", after {faults}"));
+            format!("A client lost its lock although its lease had not expired: {service} revoked it{after}.")
         }
         checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
         checks::STALE_FENCE_ACCEPTED => "The store accepted a write with an old fencing token after it had seen a newer one.".into(),

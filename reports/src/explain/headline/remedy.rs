@@ -168,9 +168,10 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
         _ if role == Some(Role::StaleRelease) => Some(OWNER),
         _ if role == Some(Role::StaleRenewal) => Some(RENEW_OWNER),
         _ if role == Some(Role::IgnoredRenewal) => Some(RENEW_IN_FULL),
-        checks::DOUBLE_HOLDER_SERVICE | checks::DOUBLE_HOLDER | checks::LINEARIZABLE => {
-            for_lost_grant(run, details)
-        }
+        checks::DOUBLE_HOLDER_SERVICE
+        | checks::DOUBLE_HOLDER
+        | checks::LINEARIZABLE
+        | checks::REVOKED_EARLY => for_lost_grant(run, details),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run)
             .filter(Cause::crashed_without_lease)
             .map(|_| LEASE),

@@ -11,6 +11,8 @@ use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
 use crate::read::batch::limits::{Figures, Limit, Measured};
+pub use crate::read::verdict::EXCUSED;
+use crate::read::verdict::excused;
 
 /// The arguments of one `fencepost run` or `fencepost test`, and the thresholds that it must meet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -201,7 +203,7 @@ pub struct Row {
     pub servers: Option<u64>,
     #[serde(default)]
     pub checks: BTreeMap<String, Verdict>,
-    /// What was not demanded of the service, and why.
+    /// What was waived or excused, and why.
     #[serde(default)]
     pub undemanded: Vec<String>,
     /// Reasons of tries that the harness failed before this one.
@@ -245,6 +247,7 @@ impl Row {
         let checks = verdict.checks.iter();
         row.checks = checks.map(|(name, c)| (name.clone(), c.verdict)).collect();
         row.tried = verdict.tried.clone();
+        row.undemanded = excused(verdict.checks.iter().map(|(name, c)| (name.as_str(), c)));
         row
     }
 

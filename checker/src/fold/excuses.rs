@@ -1,0 +1,157 @@
+//! Decides which fault, if any, excuses a violation. No other module makes that decision.
+//!
+//! An excuse belongs to one violation, and names the fault that caused it. For example, the crash
+//! of a server that is not durable excuses the loss of a grant from before the crash. It does not
+//! excuse two overlapping grants that were both requested after it.
+//!
+//! An excused violation is still detected and counted. A history has no excuses unless its
+//! `run.json` lists them in `scenario.allow.excuses`.
+
+use fencepost_history::{Expected, FaultKind, RunFile, Stamp, words};
+
+use super::faults::{Fault, Faults};
+use super::leaders::Leaders;
+
+words! {
+    /// A reason for which a fault can excuse a violation.
+    #[non_exhaustive]
+    Excuse {
+        /// A server crashed, and the system does not promise `durable`.
+        Crash = "crash",
+        /// Another server took over, and the system is `asynchronous`.
+        Failover = "failover",
+        /// A server's clock was skewed, which can end its leases early.
+        Clock = "clock",
+        /// A fault delayed a write past its lease, and the store cannot reject such a write.
+        LateWrite = "late-write",
+    }
+}
+
+impl Excuse {
+    /// The reason as a clause, for a person.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Excuse::Crash => "the system does not promise `durable`",
+            Excuse::Failover => "the system is `asynchronous`, so a failover can lose writes",
+            Excuse::Clock => "a server's clock decides when its leases end",
+            Excuse::LateWrite => "the store cannot reject a late write",
+        }
+    }
+}
+
+/// What a violation shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Harm {
+    /// A grant ended before its earliest possible expiry.
+    EndedEarly,
+    /// The service forgot a token or a release.
+    Forgotten,
+    /// The store lost an update that was made with a fencing token, or without one.
+    LostUpdate { has_token: bool },
+}
+
+/// A fault that may excuse a violation, by its position in [`Faults::all`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Candidate {
+    pub excuse: Excuse,
+    pub fault: usize,
+}
+
+/// How long after a heal a delayed write may arrive, or a deposed leader may serve before the
+/// controller has seen it, in nanoseconds.
+const SETTLING: i64 = 3_000_000_000;
+
+/// The excuses that a run allows, and that fit what its system promises.
+#[derive(Default)]
+pub(super) struct Excuses {
+    allowed: Vec<Excuse>,
+    /// The scenario relies on a fencing token, but the user's lock need not have one.
+    token_is_optional: bool,
+}
+
+/// Whether the scenario requires a fenced store to protect a user's lock that declares no token.
+pub(crate) fn token_is_optional(run: &RunFile) -> bool {
+    let relies_on_fencing = run.store.fenced && run.faults_planned > 0;
+    let is_required = run.expect.get("lost-update") == Some(&Expected::Holds);
+    let may_lack_token = run.foreign_worker && !run.fence_declared;
+    may_lack_token && relies_on_fencing && is_required && !run.is_test_case()
+}
+
+impl Excuses {
+    pub(super) fn new(run: &RunFile, allowed: &[Excuse]) -> Excuses {
+        let fits = |excuse: &Excuse| match excuse {
+            Excuse::Crash => !run.system.durable,
+            Excuse::Failover => run.system.asynchronous,
+            Excuse::Clock => true,
+            Excuse::LateWrite => !run.store.fenced || !run.system.fence,
+        };
+        Excuses {
+            allowed: allowed.iter().copied().filter(fits).collect(),
+            token_is_optional: token_is_optional(run),
+        }
+    }
+
+    /// The faults that may have caused a violation, the latest first. `since` is when the client
+    /// sent the last request whose effect was lost, and `at` completes the violation.
+    pub(super) fn candidates(
+        &self,
+        (faults, leaders): (&Faults, &Leaders),
+        harm: Harm,
+        since: Stamp,
+        at: Stamp,
+    ) -> Vec<Candidate> {
+        let allows = |excuse| self.allowed.contains(&excuse);
+        let not_before = |event: Option<Stamp>| event.is_none_or(|e| since.index < e.index);
+        let excuse = |fault: &Fault| {
+            let on_server = fault.targets.iter().any(|t| t.starts_with("node:"));
+            let has_settled = fault.end.is_some_and(|end| {
+                since.time > end.time.saturating_add(SETTLING) && !leaders.were_several(since)
+            });
+            match harm {
+                Harm::LostUpdate { has_token } => {
+                    let is_tokenless = self.token_is_optional && !has_token;
+                    (!has_settled && (is_tokenless || allows(Excuse::LateWrite)))
+                        .then_some(Excuse::LateWrite)
+                }
+                _ if !on_server => None,
+                _ if fault.is(FaultKind::ends)
+                    && allows(Excuse::Crash)
+                    && not_before(fault.sure.or(fault.end)) =>
+                {
+                    Some(Excuse::Crash)
+                }
+                Harm::EndedEarly if fault.kind == Some(FaultKind::Clock) => {
+                    (allows(Excuse::Clock) && not_before(fault.end)).then_some(Excuse::Clock)
+                }
+                _ => {
+                    let may_depose = fault.is(FaultKind::may_end_connections);
+                    (may_depose && allows(Excuse::Failover) && !has_settled)
+                        .then_some(Excuse::Failover)
+                }
+            }
+        };
+        if self.allowed.is_empty() && !self.token_is_optional {
+            return Vec::new();
+        }
+        let all = faults.all.iter().enumerate().rev();
+        all.filter(|(_, fault)| !fault.skipped && fault.start.index < at.index)
+            .filter_map(|(n, fault)| Some((excuse(fault)?, n)))
+            .map(|(excuse, fault)| Candidate { excuse, fault })
+            .collect()
+    }
+}
+
+/// The first candidate that the whole history supports. If the controller knew the leader, a
+/// failover counts only if it saw another server lead afterwards.
+pub(super) fn confirmed(
+    (faults, leaders): (&Faults, &Leaders),
+    candidates: &[Candidate],
+) -> Option<Candidate> {
+    candidates.iter().copied().find(|candidate| {
+        let fault = &faults.all[candidate.fault];
+        let is_verified = fault.kind == Some(FaultKind::Failover) && fault.sure.is_some();
+        candidate.excuse != Excuse::Failover
+            || is_verified
+            || leaders.changed(fault.start, u64::MAX) != Some(false)
+    })
+}
