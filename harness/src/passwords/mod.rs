@@ -82,7 +82,7 @@ pub(crate) fn mask_json(text: &str) -> String {
 fn mask_json_bytes(text: &[u8]) -> Vec<u8> {
     let mask_value = |field: &str, value: &str| match field {
         // Owners that differ only in their secrets must remain different.
-        "owner" => refer(value),
+        "owner" | "owners" => refer(value),
         _ if json::is_identifier(field, value) => value.into(),
         _ => mask_known(value),
     };

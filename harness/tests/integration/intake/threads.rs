@@ -76,6 +76,14 @@ fn a_thread_that_waits_does_not_hide_an_overlap_of_two_processes() {
 }
 
 #[test]
+fn a_thread_that_is_refused_does_not_hide_an_overlap_of_two_processes() {
+    let steps = "11 Acquiring, 11 Acquired, 12 Acquiring, 21 Acquiring, 21 Acquired, \
+        12 Failed to acquire, 11 Releasing";
+    let text = log("PID INFO", REDIS_LOCK, steps);
+    expect(text, OWNED, 1, "while 4101 held it");
+}
+
+#[test]
 fn a_watchdog_thread_renews_for_the_holder() {
     let log = |steps| log(PREFIXES[0], PLAIN, steps);
     let correct = "11 acquired, 19 renewed, 19 renewed, 11 released, 21 acquired, 21 released";

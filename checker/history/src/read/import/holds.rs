@@ -108,7 +108,10 @@ impl Sweep<'_> {
             self.grant(n, holder);
         } else if &**f == "acquire" {
             // An owner that asks for the lock again has given up the hold that a rival followed.
-            if holder.has_rival {
+            // If the log shows its request and the refusal, another of its threads may have asked.
+            let response = call.last.filter(|last| *last != call.first);
+            let kind = response.and_then(|last| self.entries[last].action.kind);
+            if holder.has_rival && kind != Some(EventType::Fail) {
                 self.close(holder, Source::MissingRelease);
             }
         } else if let Some(grant) = self.grant_of(n, holder) {
