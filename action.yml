@@ -45,14 +45,28 @@ runs:
       run: |
         cd "$GITHUB_ACTION_PATH"
         sum=$(tar --sort=name --mtime=@0 --owner=0 --group=0 --exclude=./.git --exclude=./target --exclude=./bin -cf - . | sha256sum)
-        printf 'sum=%s\npath=%s\n' "${sum%% *}" "$(pwd -P)/bin/fencepost" >> "$GITHUB_OUTPUT"
+        # A binary does not start with an older glibc than the one that it was built with.
+        libc=$(getconf GNU_LIBC_VERSION 2>/dev/null || echo other)
+        printf 'sum=%s\nlibc=%s\npath=%s\n' "${sum%% *}" "${libc// /-}" "$(pwd -P)/bin/fencepost" >> "$GITHUB_OUTPUT"
     - name: Restore the build
       id: cache
       if: inputs.binary == ''
       uses: actions/cache/restore@v6
       with:
         path: ${{ steps.source.outputs.path }}
-        key: fencepost-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.sum }}
+        key: fencepost-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.libc }}-${{ steps.source.outputs.sum }}
+    - name: Build Fencepost
+      if: inputs.binary == '' && steps.cache.outputs.cache-hit != 'true'
+      shell: bash
+      run: |
+        FENCEPOST="$GITHUB_ACTION_PATH/bin/fencepost" "$GITHUB_ACTION_PATH/.ci/gate" --build-only
+    # The build is saved before the gate, so that it survives a job that is cancelled or times out.
+    - name: Save the build
+      if: inputs.binary == '' && steps.cache.outputs.cache-hit != 'true'
+      uses: actions/cache/save@v6
+      with:
+        path: ${{ steps.source.outputs.path }}
+        key: ${{ steps.cache.outputs.cache-primary-key }}
     - name: Run the gate
       shell: bash
       env:
@@ -71,13 +85,6 @@ runs:
         # shellcheck disable=SC2086 # OPTIONS is a list of words.
         "$GITHUB_ACTION_PATH/.ci/gate" ${GATE:+"$GATE"} ${SYSTEM:+"--system=$SYSTEM"} ${WORKER:+"--worker=$WORKER"} \
           ${KNOWN:+"--known=$KNOWN"} --out "$OUT" --format github $OPTIONS
-    # actions/cache itself would save nothing after a gate that fails.
-    - name: Save the build
-      if: ${{ !cancelled() && inputs.binary == '' && steps.cache.outputs.cache-hit != 'true' }}
-      uses: actions/cache/save@v6
-      with:
-        path: ${{ steps.source.outputs.path }}
-        key: ${{ steps.cache.outputs.cache-primary-key }}
     - name: Upload the results
       if: always()
       uses: actions/upload-artifact@v7

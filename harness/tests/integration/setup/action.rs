@@ -47,7 +47,12 @@ fn action(dir: &Path, inputs: &[(&str, &str)]) -> Output {
         let (variable, input) = line.trim().split_once(": ${{ inputs.")?;
         Some((variable, value(input.strip_suffix(" }}")?)))
     });
-    let mut step = step(dir, &format!("({})", scripts(&yaml).join("\n)\n(")));
+    let mut scripts = scripts(&yaml);
+    if !value("binary").is_empty() {
+        // A runner then skips the steps that build Fencepost.
+        scripts.retain(|script| script.contains("--format github"));
+    }
+    let mut step = step(dir, &format!("({})", scripts.join("\n)\n(")));
     step.env("GITHUB_ACTION_PATH", dir.join("./fencepost"));
     step.envs(variables).output().unwrap()
 }
@@ -79,6 +84,30 @@ fn the_action_uses_its_cached_build_under_a_path_without_dots() {
         output.ends_with(&format!("\npath={}\n", cached.display())),
         "{output}"
     );
+}
+
+#[test]
+fn the_action_caches_its_build_by_glibc_version_before_the_gate() {
+    let dir = workspace();
+    let dir = dir.path();
+    fs::write(dir.join("fencepost/Cargo.toml"), "rust-version = \"1.0\"\n").unwrap();
+    let cargo = "[ \"$1\" != --version ] || exec echo cargo 1.0\n\
+                 mkdir -p built/release && echo program > built/release/fencepost";
+    tool(dir, "cargo", cargo);
+    tool(dir, "getconf", "echo glibc 2.39");
+    let yaml = read(&repo("."), "action.yml");
+    let (before_saving, _) = yaml.split_once("actions/cache/save").unwrap();
+    let script = format!("({})", scripts(before_saving).join("\n)\n("));
+    let out = step(dir, &script)
+        .env("GITHUB_ACTION_PATH", dir.join("fencepost"))
+        .env("CARGO_TARGET_DIR", "built")
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert_eq!(read(dir, "fencepost/bin/fencepost"), "program\n");
+    assert!(!before_saving.contains("Run the gate"));
+    assert!(read(dir, "output").contains("\nlibc=glibc-2.39\n"));
+    assert!(before_saving.contains("-${{ steps.source.outputs.libc }}-"));
 }
 
 #[test]
