@@ -267,7 +267,11 @@ fn a_gate_that_is_stopped_says_so_and_goes_on_later() {
     let runs = "scenarios = [\"short.toml\"]\nseeds = 3\n";
     write(dir.path(), "gate.toml", &format!("[[runs]]\n{runs}"));
     let gate = start(dir.path(), "ci");
-    wait_for_load(&dir.path().join("runs/ci/raftlock-short-1"));
+    // `wait_for_load` needs more events than so short a run records on a busy machine.
+    let history = dir.path().join("runs/ci/raftlock-short-1/history.jsonl");
+    wait_until("the load begins", || {
+        std::fs::read_to_string(&history).is_ok_and(|text| text.contains(r#""phase":"load""#))
+    });
     let pid = nix::unistd::Pid::from_raw(gate.id().cast_signed());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
     let out = gate.wait_with_output().unwrap();

@@ -170,21 +170,25 @@ fn ends_early(expect: &str, check: &str) {
     nothing_left(&run);
 }
 
-/// A25 of the known bugs is a worker's, whatever the service: its twin is the control run,
-/// `healthy`.
+/// The client's write arrives 50 ms after its release, so the next holder must read within that
+/// time. All clients therefore queue for one lock, and the run lasts until an update is lost.
 #[test]
 fn work_that_goes_on_after_the_release_loses_updates() {
     let dir = tempfile::tempdir().unwrap();
-    let seeded = "run healthy --seed 7 --out seeded --param bug=A25 --fail-fast";
-    let out = fencepost(dir.path(), seeded);
+    let scenario = "about = 'queue'\nworkers = 2\nclients = 2\n[lease]\nttl = '30s'\n\
+        [load]\nrate = 50.0\nlocks = 1\nwork = '30ms'\nwait = '30s'\nduration = '120s'\n\
+        [allow]\nmin_grants = 1\n";
+    std::fs::write(dir.path().join("queue.toml"), scenario).unwrap();
+    let buggy = "run queue.toml --out buggy --param bug=early-release --fail-fast";
+    let out = fencepost(dir.path(), buggy);
     assert_eq!(code(&out), 1, "{}", told(&out));
     assert_eq!(
-        verdict(&dir.path().join("seeded"), "lost-update"),
+        verdict(&dir.path().join("buggy"), "lost-update"),
         "violated"
     );
-    let out = fencepost(dir.path(), "run healthy --seed 7 --out twin --fail-fast");
+    let out = fencepost(dir.path(), "run queue.toml --out correct --duration 2s");
     assert_eq!(code(&out), 0, "{}", told(&out));
-    assert_eq!(verdict(&dir.path().join("twin"), "lost-update"), "holds");
+    assert_eq!(verdict(&dir.path().join("correct"), "lost-update"), "holds");
 }
 
 /// The other half of the check `lost-early`: a lease that stands is given up, and what follows is
