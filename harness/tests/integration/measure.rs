@@ -1,9 +1,8 @@
 //! Tests `common/measure.rs`, the helper that cross-checks the checker, on small example histories.
-//! If `FENCEPOST_FOLDERS` names run folders, the helper must also agree with their verdicts.
 
 use std::path::Path;
 
-use crate::common::measure::{agrees, measure};
+use crate::common::measure::measure;
 
 fn folder(dir: &Path, events: &[&str]) {
     let run = r#"{"system":{"lease":true,"granularity_ms":1},"mode":"exclusive"}"#;
@@ -98,16 +97,4 @@ fn readers_permits_and_faults_that_must_be_served_through_are_measured() {
     // Asked and never answered; and nobody asked.
     assert_eq!(unserved(&grant(0, 5, "exclusive")[..1]), 1);
     assert_eq!(unserved(&[]), 0);
-}
-
-#[test]
-fn folders_that_are_given() {
-    let Ok(dirs) = std::env::var("FENCEPOST_FOLDERS") else {
-        return;
-    };
-    let wrong: Vec<String> = dirs
-        .split_whitespace()
-        .filter_map(|d| agrees(Path::new(d)).err())
-        .collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

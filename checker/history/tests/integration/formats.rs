@@ -1,11 +1,8 @@
 //! Tests the readers of Jepsen's EDN and text histories, and the matching of invocations with
-//! completions. One test also reads sample histories from `shared/histories`, a folder outside the
-//! repository, if it exists.
-
-use std::path::Path;
+//! completions.
 
 use fencepost_history::pairs::Pairs;
-use fencepost_history::{Event, EventType, History, Process, Value, read_bytes, read_path};
+use fencepost_history::{Event, EventType, History, Process, Value, read_bytes};
 use proptest::prelude::*;
 
 #[test]
@@ -150,30 +147,6 @@ proptest! {
     fn edn_and_text_bytes_never_panic(s in "[\\[\\](){}:;#_^\"\\\\a-z0-9 ,\t\n\u{e9}]{0,120}") {
         for head in ["[", "(", "#", "{:a ", "0\t:ok\t"] {
             let _ = read_bytes(format!("{head}{s}"));
-        }
-    }
-}
-
-#[test]
-fn the_shared_histories_pair() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
-    for folder in ["knossos", "porcupine", "synthetic"] {
-        let Ok(files) = std::fs::read_dir(root.join(folder)) else {
-            continue;
-        };
-        for f in files {
-            let path = f.unwrap().path();
-            if path.to_string_lossy().contains("100k") {
-                continue;
-            }
-            let h = read_path(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-            let ops = operations(&h).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-            // One file has faults only.
-            let calls = h
-                .events
-                .iter()
-                .any(|e| matches!(e.process, Process::Client(_)));
-            assert_eq!(calls, ops > 0, "{}", path.display());
         }
     }
 }

@@ -1,8 +1,5 @@
 //! Runs `fencepost check` on the kinds of histories and logs that users bring, and compares its
 //! exit code and output with the expected ones.
-//!
-//! One test also checks the sample histories that `../shared/histories/intake/wanted.tsv` lists, if
-//! that file exists. It is outside the repository.
 
 mod cases;
 mod doubts;
@@ -14,10 +11,10 @@ mod leases;
 mod libraries;
 mod logs;
 mod mutilated;
+mod samples;
 mod threads;
 
 use std::io::Write;
-use std::path::Path;
 use std::process::Stdio;
 
 use crate::common::check::{of_file, program, said, through_pipe};
@@ -160,41 +157,6 @@ fn every_kind_gets_its_answer_from_a_pipe_and_from_a_file() {
                     c.what
                 ));
             }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn every_row_of_the_shared_list() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/intake");
-    let Ok(rows) = std::fs::read_to_string(dir.join("wanted.tsv")) else {
-        return;
-    };
-    let mut wrong = Vec::new();
-    for row in rows.lines().skip(1) {
-        let columns: Vec<&str> = row.split('\t').collect();
-        let (file, model, flags, exit) = (columns[0], columns[1], columns[2], columns[3]);
-        let model = if model.starts_with("re-entrant") {
-            "reentrant-shared"
-        } else {
-            model
-        };
-        let mut args = vec!["--model", model];
-        args.extend(flags.starts_with("independent").then_some("--independent"));
-        let Ok(exit) = exit.parse::<i32>() else {
-            let codes = ["auto", "search", "both"].map(|engine| {
-                let args = [&args[..], &["--engine", engine]].concat();
-                of_file(&dir.join(file), &args).0
-            });
-            if codes[0] != codes[1] || codes[0] != codes[2] {
-                wrong.push(format!("{file}: {codes:?}"));
-            }
-            continue;
-        };
-        let (code, text) = of_file(&dir.join(file), &args);
-        if code != exit {
-            wrong.push(format!("{file}: exit {code}, wanted {exit}: {text}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
