@@ -4,25 +4,13 @@
 use fencepost_nemesis::release::{Release, is_release};
 use fencepost_nemesis::schedule::Plan;
 
-use crate::host::{HostKind, NodeSpec, OwnImage};
-use crate::images;
+use crate::host::{HostKind, NodeSpec};
 use crate::system::Service;
+use crate::testbed::env::node_in;
 
 pub(crate) fn wanted(plans: &[Plan]) -> Vec<Release> {
     let faults = plans.iter().flat_map(Plan::faults);
     faults.filter_map(|(fault, _)| fault.release()).collect()
-}
-
-/// The same node in that release; `None` where no image has it.
-pub(crate) fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
-    let mut node = node.clone();
-    node.image = release.image.clone().map(OwnImage::Named);
-    if node.image.is_none() {
-        node.recipe = images::recipe_in(&node.recipe, &release.number)?
-            .name
-            .into();
-    }
-    Some(node)
 }
 
 /// Each node in each of these releases. `host` is `None` where somebody else started the servers.

@@ -11,10 +11,9 @@ use fencepost_nemesis::schedule::{Plan, Scheduler};
 use fencepost_workloads::protocol::{self, Init, StoreConf};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
-use parking_lot::Mutex;
 
 use super::core::{Core, CoreHandle, Holders, Progress, Wiring, clients_of_each};
-use super::env::RunEnv;
+use super::env::RunWorkers;
 use super::launch::Launcher;
 use super::options::Options;
 use super::promised::Promised;
@@ -25,6 +24,7 @@ use crate::images::Say;
 use crate::record::{self, Recorder, RunFolder};
 use crate::scenario::Scenario;
 use crate::system::System;
+use crate::testbed::env::FaultEnv;
 use crate::testbed::{self, RunError, Testbed, programs};
 
 /// A run's folder, processes and addresses.
@@ -309,24 +309,16 @@ impl Setup {
         options: &Options,
         workers: Arc<Launcher>,
         core: CoreHandle,
-    ) -> Arc<RunEnv> {
-        let Testbed {
-            host,
-            nodes,
-            service,
-        } = (self.testbed()).expect("invariant: the launcher was made from the same host");
-        Arc::new(RunEnv {
-            run_id: self.file.run_id.clone(),
-            ttl: options.scenario.ttl(),
-            host: host.clone(),
-            ports: (0..nodes.len()).map(|n| self.system.port(n)).collect(),
-            nodes: nodes.clone(),
-            workers,
-            service: service.clone(),
+    ) -> Arc<FaultEnv> {
+        let testbed = self.testbed();
+        let testbed = testbed.expect("invariant: the launcher was made from the same host");
+        let mut env = testbed.env(&*self.system, &self.file.run_id, options.scenario.ttl());
+        env.workers = Some(Box::new(RunWorkers {
+            launcher: workers,
             holders: self.holders.clone(),
             core,
-            down: Mutex::default(),
-        })
+        }));
+        Arc::new(env)
     }
 
     /// A client of the store for the end of the run.

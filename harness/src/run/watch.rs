@@ -9,13 +9,9 @@ use std::time::{Duration, Instant};
 use fencepost_nemesis::Env;
 
 use super::core::{Command, CoreHandle};
-use super::env::RunEnv;
-use crate::host::log::last_lines;
-use crate::record::events::Ended;
+use crate::testbed::env::FaultEnv;
 
 const EVERY: Duration = Duration::from_millis(100);
-/// How long its host is asked how a server ended, before nobody knows.
-const ASKED: Duration = Duration::from_secs(2);
 
 /// How often a service is asked who leads it, at most.
 const LEADER: Duration = Duration::from_millis(250);
@@ -24,7 +20,7 @@ const LEADER_QUERY: Duration = Duration::from_secs(10);
 
 /// Reports each change of leader. The fastest query so far sets the interval, so that a costly hook
 /// takes a twentieth of the time, but one timeout does not hide the next election.
-pub(crate) async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
+pub(crate) async fn leader(env: Arc<FaultEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;
     };
@@ -44,7 +40,7 @@ pub(crate) async fn leader(env: Arc<RunEnv>, core: CoreHandle) {
 }
 
 /// Watches until it is aborted.
-pub(crate) async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
+pub(crate) async fn nodes(env: Arc<FaultEnv>, core: CoreHandle) {
     let mut told = BTreeSet::new();
     let mut each = tokio::time::interval(EVERY);
     loop {
@@ -56,23 +52,8 @@ pub(crate) async fn nodes(env: Arc<RunEnv>, core: CoreHandle) {
         told.retain(|n| dead.contains(n));
         for n in dead {
             if told.insert(n) {
-                core.tell(Command::NodeEnded(Box::new(ended(&env, n).await)));
+                core.tell(Command::NodeEnded(Box::new(env.exit_of(n).await)));
             }
         }
-    }
-}
-
-async fn ended(env: &RunEnv, n: usize) -> Ended {
-    let how = env.host.node_exit_within(n, ASKED).await;
-    let node = format!("node:{n}");
-    let log = env.host.logs().join(format!("node-{n}.log"));
-    Ended {
-        name: env
-            .nodes
-            .get(n)
-            .map_or_else(String::new, |u| u.name().into()),
-        how: how.unwrap_or_else(|| "cause unknown".into()),
-        log: last_lines(&log),
-        node,
     }
 }

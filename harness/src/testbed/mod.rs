@@ -2,6 +2,7 @@
 //! it. `run/` and `suite/` differ only in what drives it: a load and a fault schedule, or the cases
 //! of `fencepost test`.
 
+pub(crate) mod env;
 mod error;
 pub(crate) mod network;
 pub(crate) mod programs;
@@ -11,6 +12,7 @@ pub(crate) mod store;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::env::FaultEnv;
 pub(crate) use self::error::RunError;
 use crate::host::{self, Host, HostError, HostKind, HostOptions, Unit};
 use crate::system::{Service, System, requirements};
@@ -67,5 +69,19 @@ impl Testbed {
         self.nodes = started?;
         self.service = system.join(&self.host, READY).await?;
         Ok(())
+    }
+
+    /// The running servers as faults see them, without workers.
+    pub(crate) fn env(&self, system: &dyn System, run_id: &str, ttl: Duration) -> FaultEnv {
+        FaultEnv {
+            run_id: run_id.into(),
+            ttl,
+            host: self.host.clone(),
+            ports: (0..self.nodes.len()).map(|n| system.port(n)).collect(),
+            nodes: self.nodes.clone(),
+            service: self.service.clone(),
+            workers: None,
+            down: Default::default(),
+        }
     }
 }
