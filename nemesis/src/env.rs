@@ -158,6 +158,12 @@ pub trait LeaderHint: Send + Sync {
     async fn claims(&self) -> LeaderClaims {
         LeaderClaims::of(self.leader().await.into_iter().collect())
     }
+
+    /// Returns the one of `nodes` that claims to lead. An implementation may ask only these nodes,
+    /// so that a paused server does not delay the result.
+    async fn leader_among(&self, nodes: &[ProcId]) -> Option<ProcId> {
+        self.claims().await.leader_among(nodes)
+    }
 }
 
 /// What the servers report about their leader.
@@ -179,6 +185,13 @@ impl LeaderClaims {
             claimants,
             error: None,
         }
+    }
+
+    /// The leader if it is one of `nodes`, or else the only one of them that claims to lead.
+    pub fn leader_among(mut self, nodes: &[ProcId]) -> Option<ProcId> {
+        self.claimants.retain(|node| nodes.contains(node));
+        let named = self.leader.filter(|leader| nodes.contains(leader));
+        named.or(LeaderClaims::of(self.claimants).leader)
     }
 
     /// Why no single server leads, as a phrase.

@@ -76,6 +76,12 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// The parameters that `fencepost test --servers` sets unless the user does, such as a lower
+    /// snapshot threshold.
+    fn server_test_params(&self) -> Params {
+        Params::new()
+    }
+
     /// The command line of the system's own worker, if no built-in client can use the system. The
     /// worker's files may be written into `dir`.
     ///
@@ -245,6 +251,11 @@ pub struct SystemEntry {
     pub about: &'static str,
     pub make: fn(Params) -> Result<Box<dyn System>, SystemError>,
 }
+
+/// The parameter with which a system states after how many writes it takes a snapshot.
+pub(crate) const SNAPSHOT_WRITES: &str = "snapshot_writes";
+/// The number that is assumed if a system states none.
+pub(crate) const USUAL_SNAPSHOT_WRITES: u64 = 100;
 
 #[cfg(test)]
 mod tests {

@@ -119,6 +119,10 @@ impl System for Configured {
         self.inner.server_info(node)
     }
 
+    fn server_test_params(&self) -> Params {
+        self.inner.server_test_params()
+    }
+
     fn leads(&self) -> bool {
         self.inner.leads()
     }

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::{
-    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http, servers,
-    until_ready, voting,
+    Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
+    USUAL_SNAPSHOT_WRITES, addr, http, servers, until_ready, voting,
 };
 use crate::host::{Host, NodeSpec, Site};
 
@@ -29,6 +29,8 @@ struct Etcd {
     nodes: usize,
     heartbeat_ms: u64,
     election_ms: u64,
+    /// The number of writes between two snapshots, instead of the server's default.
+    snapshot_writes: Option<u64>,
     #[serde(skip)]
     client: Params,
 }
@@ -39,6 +41,7 @@ impl Default for Etcd {
             nodes: 3,
             heartbeat_ms: 100,
             election_ms: 1000,
+            snapshot_writes: None,
             client: Params::new(),
         }
     }
@@ -74,18 +77,23 @@ impl System for Etcd {
         let cluster: Vec<String> = (0..self.nodes).map(member).collect();
         let node = |i: usize| {
             let client = format!("http://{}", addr(site, i, PORT));
-            NodeSpec::new(format!("etcd-{i}"), "etcd", "etcd").args([
-                format!("--name=etcd-{i}"),
-                format!("--data-dir={}/etcd", site.node_data_dir(i)),
-                format!("--listen-peer-urls={}", peer(i)),
-                format!("--initial-advertise-peer-urls={}", peer(i)),
-                format!("--listen-client-urls={client}"),
-                format!("--advertise-client-urls={client}"),
-                format!("--initial-cluster={}", cluster.join(",")),
-                format!("--heartbeat-interval={}", self.heartbeat_ms),
-                format!("--election-timeout={}", self.election_ms),
-                "--logger=zap".into(),
-            ])
+            NodeSpec::new(format!("etcd-{i}"), "etcd", "etcd")
+                .args([
+                    format!("--name=etcd-{i}"),
+                    format!("--data-dir={}/etcd", site.node_data_dir(i)),
+                    format!("--listen-peer-urls={}", peer(i)),
+                    format!("--initial-advertise-peer-urls={}", peer(i)),
+                    format!("--listen-client-urls={client}"),
+                    format!("--advertise-client-urls={client}"),
+                    format!("--initial-cluster={}", cluster.join(",")),
+                    format!("--heartbeat-interval={}", self.heartbeat_ms),
+                    format!("--election-timeout={}", self.election_ms),
+                    "--logger=zap".into(),
+                ])
+                .args(
+                    self.snapshot_writes
+                        .map(|writes| format!("--snapshot-count={writes}")),
+                )
         };
         (0..self.nodes).map(node).collect()
     }
@@ -96,6 +104,10 @@ impl System for Etcd {
             endpoints: servers("etcd", self.nodes, site, PORT),
             params: self.client.clone(),
         }
+    }
+
+    fn server_test_params(&self) -> Params {
+        Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

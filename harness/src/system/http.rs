@@ -9,21 +9,32 @@ use serde_json::Value;
 use super::api::cause;
 use crate::certificates::authority;
 
-/// Checks that a GET of the URL returns a 2xx status. The body is ignored.
+/// Succeeds if a URL is answered with a 2xx, whatever the body is.
 pub(crate) async fn get(url: &str, token: Option<&str>) -> Result<(), String> {
+    request("GET", url, "", token).await.map(drop)
+}
+
+/// Returns the body of a 2xx. An `https` server must have a certificate from the run's authority.
+pub(crate) async fn request(
+    method: &str,
+    url: &str,
+    body: &str,
+    token: Option<&str>,
+) -> Result<String, String> {
     let token = token.map(Into::into);
     let mut security = Security { token, ca: None };
-    if !url.starts_with("https:") {
-        return send(security.http(None).map_err(cause)?.get(url))
-            .await
-            .map(drop);
+    let ca = url.starts_with("https:").then(tempfile::NamedTempFile::new);
+    let ca = ca.transpose().map_err(cause)?;
+    if let Some(ca) = &ca {
+        std::fs::write(ca, authority().ca_pem()).map_err(cause)?;
+        security.ca = Some(ca.path().into());
     }
-    let ca = tempfile::NamedTempFile::new().map_err(cause)?;
-    std::fs::write(&ca, authority().ca_pem()).map_err(cause)?;
-    security.ca = Some(ca.path().into());
-    send(security.http(None).map_err(cause)?.get(url))
-        .await
-        .map(drop)
+    let client = security.http(None).map_err(cause)?;
+    let mut request = client.request(method.parse().map_err(cause)?, url);
+    if serde_json::from_str::<Value>(body).is_ok() {
+        request = request.header("content-type", "application/json");
+    }
+    send(request.body(body.to_owned())).await
 }
 
 /// Sends one request on a new connection, and parses the JSON body of a 2xx response.

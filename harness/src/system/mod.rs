@@ -31,7 +31,10 @@ mod zookeeper;
 pub use self::api::{
     Endpoint, Facts, Params, ServerInfo, Service, System, SystemConf, SystemEntry, SystemError,
 };
-pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
+pub(crate) use self::api::{
+    SNAPSHOT_WRITES, USUAL_SNAPSHOT_WRITES, addr, client_params, odd, params, servers, until_ready,
+    voting,
+};
 pub(crate) use self::common::is_of_disk;
 pub(crate) use self::described::fill::{fill, names as placeholders};
 pub use self::described::{Definition, Promises};

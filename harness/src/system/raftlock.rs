@@ -124,6 +124,11 @@ impl System for Raftlock {
         }
     }
 
+    fn server_test_params(&self) -> Params {
+        let settings = [("nodes", 3), ("snapshot_kb", 4)];
+        Params::from_iter(settings.map(|(name, value)| (name.into(), value.into())))
+    }
+
     fn port(&self, node: usize) -> Option<u16> {
         (node < self.nodes).then_some(PORT)
     }

@@ -161,8 +161,13 @@ impl System for Failover {
         for i in 0..SERVERS {
             version = redis::ready("redis-failover", redis::addr(site, i), within).await?;
         }
-        let primary = redis::addr(site, 0);
-        until_ready("redis-failover", within, || replicas_online(primary)).await?;
+        // After a failover, any of the servers can be the primary.
+        let has_primary = || async {
+            let each = (0..SERVERS).map(|i| replicas_online(redis::addr(site, i)));
+            let results = join_all(each).await;
+            results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+        };
+        until_ready("redis-failover", within, has_primary).await?;
         let ours = host.owns_nodes();
         for sentinel in sentinels(site) {
             if ours {

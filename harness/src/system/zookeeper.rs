@@ -15,8 +15,8 @@ use zookeeper_client::{Client, EnsembleUpdate};
 
 use super::cluster::Cluster;
 use super::{
-    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, servers, until_ready,
-    voting,
+    Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
+    USUAL_SNAPSHOT_WRITES, servers, until_ready, voting,
 };
 use crate::host::spec::IMAGE_WORKDIR;
 use crate::host::{FileSpec, Host, NodeSpec, Site};
@@ -43,6 +43,8 @@ struct ZooKeeper {
     tick_ms: u64,
     /// Whether its members can be changed while it runs.
     reconfig: bool,
+    /// The number of writes between two snapshots, instead of the server's default.
+    snapshot_writes: Option<u64>,
     #[serde(skip)]
     client: Params,
 }
@@ -53,6 +55,7 @@ impl Default for ZooKeeper {
             nodes: 3,
             tick_ms: 200,
             reconfig: false,
+            snapshot_writes: None,
             client: Params::new(),
         }
     }
@@ -115,10 +118,14 @@ impl ZooKeeper {
             true => "reconfigEnabled=true\nskipACL=yes\n",
             false => "",
         };
+        let snapshots = self
+            .snapshot_writes
+            .map(|writes| format!("snapCount={writes}\n"));
+        let snapshots = snapshots.unwrap_or_default();
         format!(
             "tickTime={tick}\ninitLimit={}\nsyncLimit={}\ndataDir={dir}\n\
              clientPort={PORT}\nclientPortAddress={}\nmaxClientCnxns=0\nmaxSessionTimeout={}\n\
-             4lw.commands.whitelist=srvr,ruok,mntr\nadmin.enableServer=false\n{reconfig}{servers}",
+             4lw.commands.whitelist=srvr,ruok,mntr\nadmin.enableServer=false\n{reconfig}{snapshots}{servers}",
             (10_000 / tick).max(1),
             (2_000 / tick).max(1),
             site.node_addr(index),
@@ -174,6 +181,10 @@ impl System for ZooKeeper {
             endpoints: servers("zookeeper", self.nodes, site, PORT),
             params: self.client.clone(),
         }
+    }
+
+    fn server_test_params(&self) -> Params {
+        Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

@@ -27,6 +27,8 @@ pub(crate) struct Failover {
     how: How,
     /// The node that should become the leader. By default the service chooses.
     to: Option<ProcId>,
+    /// How long the new leader may take to appear. The default is [`WAIT`].
+    wait_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -93,7 +95,8 @@ impl Fault for Failover {
             let r = Reason(format!("the system refused: {e}"));
             return Installed::new(Receipt::indeterminate(r).proof("was", before), Moved);
         }
-        Installed::new(changed(hint, before, self.to, WAIT).await, Moved)
+        let wait = self.wait_ms.map_or(WAIT, Duration::from_millis);
+        Installed::new(changed(hint, before, self.to, wait).await, Moved)
     }
 }
 

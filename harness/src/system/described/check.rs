@@ -3,6 +3,7 @@
 
 use fencepost_workloads::locks;
 
+use super::command::Place;
 use super::definition::Definition;
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
@@ -108,6 +109,12 @@ fn wrong_readiness(d: &Definition) -> Wrong {
 /// Checks the keys that say how servers are reached.
 fn wrong_access(d: &Definition) -> Wrong {
     let nodes = d.node_tables();
+    for (name, hook) in [("resume", &d.hooks.resume), ("start", &d.hooks.start)] {
+        if hook.as_ref().is_some_and(|hook| hook.on == Place::Http) {
+            let why = "because `fencepost heal` runs it after a crash";
+            return said(name, format!("the hook `{name}` must be a command, {why}"));
+        }
+    }
     if d.ready_checks()
         .any(|r| r.token.is_some() && r.http.is_none())
     {

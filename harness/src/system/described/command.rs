@@ -10,6 +10,7 @@ use serde::de::{self, MapAccess, SeqAccess, Visitor, value};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::host::{Host, Ran};
+use crate::system::http;
 
 /// Longest time that a command may take where its table says nothing.
 const WITHIN: Duration = Duration::from_secs(2);
@@ -33,6 +34,9 @@ pub enum Place {
     Node,
     /// This machine, from where every server is reached.
     Controller,
+    /// An HTTP request from this machine. Its words are the method, the URL, the body and the
+    /// bearer token, of which the last two may be empty.
+    Http,
 }
 
 impl fmt::Display for Place {
@@ -40,14 +44,21 @@ impl fmt::Display for Place {
         f.write_str(match self {
             Self::Node => "beside the server",
             Self::Controller => "on this machine",
+            Self::Http => "as an HTTP request",
         })
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {
+    #[serde(default)]
     run: Vec<String>,
+    /// A URL, or a path at the node's own port.
+    http: Option<String>,
+    method: Option<String>,
+    body: Option<String>,
+    token: Option<String>,
     #[serde(default)]
     on: Place,
     says: Option<String>,
@@ -58,14 +69,39 @@ struct Table {
     within: Option<Duration>,
 }
 
-impl From<Table> for Command {
-    fn from(t: Table) -> Self {
-        Self {
-            run: t.run,
-            on: t.on,
+impl TryFrom<Table> for Command {
+    type Error = &'static str;
+
+    fn try_from(t: Table) -> Result<Self, Self::Error> {
+        let (run, on) = match t.http {
+            Some(_) if !t.run.is_empty() => return Err("it has both `run` and `http`; remove one"),
+            Some(url) => {
+                let url = if url.starts_with('/') {
+                    format!("http://{{addr}}{url}")
+                } else if url.starts_with("http://") || url.starts_with("https://") {
+                    url
+                } else {
+                    return Err("`http` must be a path such as \"/status\", or a whole URL");
+                };
+                let usual = if t.body.is_some() { "POST" } else { "GET" };
+                let method = t.method.map_or(usual.into(), |name| name.to_uppercase());
+                let (body, token) = (t.body.unwrap_or_default(), t.token.unwrap_or_default());
+                (vec![method, url, body, token], Place::Http)
+            }
+            None if t.method.or(t.body).or(t.token).is_some() => {
+                return Err("`method`, `body` and `token` belong to a request; set `http` too");
+            }
+            None => (t.run, t.on),
+        };
+        if run.first().is_none_or(String::is_empty) {
+            return Err("the command is empty");
+        }
+        Ok(Self {
+            run,
+            on,
             says: t.says,
             within: t.within.unwrap_or(WITHIN),
-        }
+        })
     }
 }
 
@@ -76,16 +112,14 @@ impl<'de> Deserialize<'de> for Command {
             type Value = Table;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a command, as a list of words or a table with `run`")
+                f.write_str("a command, as a list of words or a table with `run` or `http`")
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, words: A) -> Result<Table, A::Error> {
                 let run = Vec::deserialize(value::SeqAccessDeserializer::new(words))?;
                 Ok(Table {
                     run,
-                    on: Place::default(),
-                    says: None,
-                    within: None,
+                    ..Table::default()
                 })
             }
 
@@ -94,10 +128,7 @@ impl<'de> Deserialize<'de> for Command {
             }
         }
         let table = d.deserialize_any(Either)?;
-        match table.run.first() {
-            Some(program) if !program.is_empty() => Ok(table.into()),
-            _ => Err(de::Error::custom("the command is empty")),
-        }
+        table.try_into().map_err(de::Error::custom)
     }
 }
 
@@ -142,6 +173,7 @@ impl Runner {
         let ran = match command.on {
             Place::Node => self.0.run_beside(node, words, command.within).await,
             Place::Controller => self.0.run_here(words, command.within).await,
+            Place::Http => Ok(request(words, command.within).await),
         };
         let line = crate::passwords::outline(words);
         let ran = ran.map_err(|e| format!("`{line}`: {e}"))?;
@@ -180,6 +212,23 @@ impl Runner {
             tracing::warn!("the output of `{line}` could not be saved: {e}");
         }
     }
+}
+
+/// Sends the request that the words of a [`Place::Http`] command describe.
+async fn request(words: &[String], within: Duration) -> Ran {
+    let word = |nth: usize| words.get(nth).map_or("", String::as_str);
+    let token = Some(word(3)).filter(|token| !token.is_empty());
+    let sent = tokio::time::timeout(within, http::request(word(0), word(1), word(2), token));
+    let (ok, how, output) = match sent.await {
+        Ok(Ok(body)) => (true, "succeeded".into(), body),
+        Ok(Err(why)) => (false, "failed".into(), why),
+        Err(_) => (
+            false,
+            format!("no response within {within:?}"),
+            String::new(),
+        ),
+    };
+    Ran { ok, how, output }
 }
 
 #[cfg(test)]

@@ -49,6 +49,35 @@ struct Hooks {
 const MISSING: &str = "there is no such hook";
 
 impl Hooks {
+    /// Runs the leader hook on these nodes.
+    async fn claims_of(&self, nodes: Vec<usize>) -> LeaderClaims {
+        let Some(command) = &self.system.definition.hooks.leader else {
+            return LeaderClaims::default();
+        };
+        let ask = |node| async move {
+            let began = Instant::now();
+            let answer = self.run(command, node, None).await;
+            (answer, began.elapsed() >= command.within)
+        };
+        let answers = futures_util::future::join_all(nodes.iter().copied().map(ask)).await;
+        let (mut claimants, mut timed_out) = (Vec::new(), Vec::new());
+        for (node, (answer, is_late)) in nodes.into_iter().zip(&answers) {
+            match answer {
+                Ok(_) if command.says.is_some() => claimants.push(node),
+                Ok(said) if claimants.is_empty() => claimants.extend(self.named(said)),
+                Err(_) if *is_late => timed_out.push(format!("node:{node}")),
+                _ => {}
+            }
+        }
+        let claimants = claimants.into_iter().map(|n| ProcId::Node(n as u32));
+        let mut claims = LeaderClaims::of(claimants.collect());
+        claims.error = (!timed_out.is_empty()).then(|| {
+            let (within, nodes) = (command.within, timed_out.join(", "));
+            format!("the leader hook timed out after {within:?} on {nodes}")
+        });
+        claims
+    }
+
     async fn run(
         &self,
         command: &Command,
@@ -119,31 +148,12 @@ impl LeaderHint for Hooks {
     }
 
     async fn claims(&self) -> LeaderClaims {
-        let Some(command) = &self.system.definition.hooks.leader else {
-            return LeaderClaims::default();
-        };
-        let ask = |node| async move {
-            let began = Instant::now();
-            let answer = self.run(command, node, None).await;
-            (answer, began.elapsed() >= command.within)
-        };
-        let answers = futures_util::future::join_all((0..self.system.size).map(ask)).await;
-        let (mut claimants, mut timed_out) = (Vec::new(), Vec::new());
-        for (node, (answer, is_late)) in answers.iter().enumerate() {
-            match answer {
-                Ok(_) if command.says.is_some() => claimants.push(node),
-                Ok(said) if claimants.is_empty() => claimants.extend(self.named(said)),
-                Err(_) if *is_late => timed_out.push(format!("node:{node}")),
-                _ => {}
-            }
-        }
-        let claimants = claimants.into_iter().map(|n| ProcId::Node(n as u32));
-        let mut claims = LeaderClaims::of(claimants.collect());
-        claims.error = (!timed_out.is_empty()).then(|| {
-            let (within, nodes) = (command.within, timed_out.join(", "));
-            format!("the leader hook timed out after {within:?} on {nodes}")
-        });
-        claims
+        self.claims_of((0..self.system.size).collect()).await
+    }
+
+    async fn leader_among(&self, nodes: &[ProcId]) -> Option<ProcId> {
+        let asked = (0..self.system.size).filter(|n| nodes.contains(&ProcId::Node(*n as u32)));
+        self.claims_of(asked.collect()).await.leader_among(nodes)
     }
 }
 

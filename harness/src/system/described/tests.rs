@@ -35,6 +35,30 @@ fn made(text: &str, params: &str) -> Result<Box<dyn System>, SystemError> {
 }
 
 #[test]
+fn a_hook_can_be_an_http_request() {
+    let read = |hook: &str| check::read("box.toml", &format!("{CLUSTER}[hooks]\n{hook}"));
+    let hooks = read("transfer = { http = '/lead', body = '{to}' }")
+        .unwrap()
+        .hooks;
+    assert_eq!(
+        hooks.transfer.unwrap().run,
+        ["POST", "http://{addr}/lead", "{to}", ""]
+    );
+    for (hook, expected) in [
+        ("leader = { http = 'status' }", "must be a path"),
+        (
+            "leader = { http = '/', run = ['true'] }",
+            "both `run` and `http`",
+        ),
+        ("leader = { run = ['true'], body = 'x' }", "set `http` too"),
+        ("resume = { http = '/resume' }", "must be a command"),
+    ] {
+        let error = read(hook).unwrap_err().to_string();
+        assert!(error.contains(expected), "{hook}: {error}");
+    }
+}
+
+#[test]
 fn placeholders_stand_for_each_node() {
     let system = made(CLUSTER, r#"{"beat": 7, "watchdog": false}"#).unwrap();
     let site = Site::planned(HostKind::Docker);
