@@ -36,13 +36,13 @@ impl Behaviour {
     /// # Errors
     /// Fails if a parameter has the wrong type.
     pub(crate) fn from(params: &Params, mistake: Option<&Mistake>) -> Result<Self, ConfError> {
-        let margin: Option<u64> = param(params, "margin_ms", None)?;
+        let margin: Option<i64> = param(params, "margin_ms", None)?;
         let errs = |name| mistake.is_some_and(|m| m.name == name);
         let (dead, hangs) = (errs("dead-watchdog"), errs("hung-renewal"));
         Ok(Behaviour {
             watchdog: param(params, "watchdog", true)?,
             deadline_check: param(params, "deadline_check", true)?,
-            margin: Margin(margin.map(Duration::from_millis)),
+            margin: Margin(margin),
             grace: Duration::from_millis(param::<u32>(params, "grace_ms", 0)?.into()),
             own_deadline: !(dead || hangs || errs("told-losses")),
             renewals: dead.then_some(1),

@@ -21,11 +21,16 @@ use crate::protocol::{Claim, WorkerEvent};
 /// The safety margin that a client subtracts from its lease, so that it stops before the service
 /// expires the lease. The default is 5% of the TTL plus 10 ms.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Margin(pub Option<Duration>);
+pub(crate) struct Margin(pub Option<i64>);
 
 impl Margin {
-    fn of(self, ttl: Duration) -> Duration {
-        self.0.unwrap_or(ttl / 20 + Duration::from_millis(10))
+    /// How long the client trusts a lease. A negative margin, in milliseconds, extends it.
+    fn shorten(self, ttl: Duration) -> Duration {
+        match self.0 {
+            None => ttl.saturating_sub(ttl / 20 + Duration::from_millis(10)),
+            Some(ms @ 0..) => ttl.saturating_sub(Duration::from_millis(ms.unsigned_abs())),
+            Some(ms) => ttl + Duration::from_millis(ms.unsigned_abs()),
+        }
     }
 }
 
@@ -58,7 +63,7 @@ impl Grants {
     }
 
     fn deadline(&self, sent: Instant, ttl: Option<Duration>) -> Option<Instant> {
-        ttl.map(|ttl| sent + ttl.saturating_sub(self.margin.of(ttl)))
+        ttl.map(|ttl| sent + self.margin.shorten(ttl))
     }
 
     /// Records a new grant, and returns the cancellation token that stops its watchdog.
@@ -206,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_renewal_counts_from_its_sending_and_revives_nothing() {
-        let mut g = Grants::new(Margin(Some(Duration::ZERO)), Duration::ZERO);
+        let mut g = Grants::new(Margin(Some(0)), Duration::ZERO);
         let t = Instant::now();
         g.insert(0, grant("a", t, Some(TTL)));
         g.extend("a", t + TTL / 2, TTL);
@@ -225,7 +230,7 @@ mod tests {
 
     #[test]
     fn in_jeopardy_a_grant_is_neither_held_nor_lost() {
-        let mut g = Grants::new(Margin(Some(Duration::ZERO)), TTL * 2);
+        let mut g = Grants::new(Margin(Some(0)), TTL * 2);
         let t = Instant::now();
         g.insert(0, grant("a", t, Some(TTL)));
         let late = t + TTL * 2;
