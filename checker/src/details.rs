@@ -32,7 +32,7 @@ pub struct Details {
     /// real bug may instead be that the service issued the tokens out of order.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumes_token_order: bool,
-    /// How the lock stopped working. Only the `usable` check sets this.
+    /// How the lock stopped working. Only the checks `usable` and `servers-run-on` set this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,
     /// The violations of this check that a fault excuses, counted for each fault.
@@ -125,6 +125,8 @@ words! {
         Refused = "refused",
         /// A wait was refused long before its timeout.
         EarlyTimeout = "early-timeout",
+        /// A server did not serve again after its faults had ended.
+        NoRecovery = "no-recovery",
     }
 }
 

@@ -265,6 +265,12 @@ impl RunFile {
         self.command.get(1).is_some_and(|word| word == "test")
     }
 
+    /// Whether this is a case of `fencepost test --servers`.
+    pub fn is_server_case(&self) -> bool {
+        let mut options = self.command.iter().take_while(|word| *word != "--");
+        self.is_test_case() && options.any(|word| word == "--servers")
+    }
+
     /// The safety margin before a lease's end, in nanoseconds, in which the checks do not rely on
     /// the lease. It is 1% of the TTL, plus 5 ms, plus the granularity of the server's expiry.
     pub fn margin(&self, ttl_ns: i64) -> i64 {

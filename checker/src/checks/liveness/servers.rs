@@ -4,15 +4,19 @@
 //! Some faults, such as a full disk or lost writes, can make a server exit as a side effect. The
 //! history marks such a fault with the field `may_end`, and any later exit of a server that the
 //! fault targeted is excused.
+//!
+//! A server case also gives up on a server that never serves again after its faults. It records an
+//! exit whose reason starts with `overdue:`.
 
 use std::sync::Arc;
 
-use fencepost_history::RunFile;
 use fencepost_history::body::{Body, FaultStatus, NodeExit, Told};
+use fencepost_history::{RunFile, names};
 use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, Otherwise, plural, seconds};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::details::Symptom;
 use crate::fold::{Fold, Stamp};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -58,6 +62,13 @@ impl Servers {
             Some([]) => "; its log is empty".to_owned(),
             Some(lines) => format!("; its log ends: {}", lines.join(" | ")),
         };
+        if let Some(what) = how.strip_prefix(names::OVERDUE) {
+            let mut finding = Finding::new(format!("{name} {what}{last_words}"));
+            finding.details.symptom = Some(Symptom::NoRecovery);
+            return self
+                .findings
+                .add(finding.tell(now, format!("{name} {what}")));
+        }
         let f = Finding::new(format!(
             "{name} exited unexpectedly at {}, {how}{last_words}",
             seconds(now.time),

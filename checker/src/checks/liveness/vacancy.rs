@@ -54,6 +54,8 @@ struct Lock {
     retransmitted_by: Option<i64>,
     /// When its last exclusive grant was requested. Nothing older can still block it.
     last_exclusive: Stamp,
+    /// Whether a request for it has failed during a fault, and may have left something behind.
+    has_failed_in_fault: bool,
 }
 
 /// TCP's first retransmission timeout on a new connection, in nanoseconds.
@@ -120,6 +122,7 @@ fn is_being_killed(fold: &Fold, g: &Grant, now: Stamp) -> bool {
 pub(super) struct Vacancies {
     locks: Vec<Lock>,
     fault_free: FaultFree,
+    is_server_case: bool,
     /// The longest lease of any lock, in nanoseconds. It applies to locks that were never granted.
     pub longest_ttl: i64,
 }
@@ -129,6 +132,7 @@ impl Vacancies {
         Vacancies {
             locks: Vec::new(),
             fault_free: FaultFree::new(),
+            is_server_case: run.is_server_case(),
             longest_ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
         }
     }
@@ -163,7 +167,10 @@ impl Vacancies {
             healed
         }
         .0;
-        let disturbed = Some(disturbed).filter(|at| at.index > lock.last_exclusive.index);
+        // A server case leaves its released locks alone, to see whether a fault brings them back.
+        let may_have_leftovers = lock.has_failed_in_fault || !self.is_server_case;
+        let disturbed =
+            Some(disturbed).filter(|at| may_have_leftovers && at.index > lock.last_exclusive.index);
         let leftovers = [
             disturbed.and_then(|at| after(at, timeout)).map(Some),
             lock.orphan.map(|(.., at)| after(at, timeout)),
@@ -213,6 +220,12 @@ impl Vacancies {
     pub(super) fn event(&mut self, cx: &Cx<'_>) {
         let now = cx.seen.now;
         self.fault_free.event(cx);
+        if let What::Done(op, EventType::Fail | EventType::Info) = &cx.seen.what
+            && self.is_server_case
+        {
+            let mut faults = (cx.fold.faults).affecting(Scope::Any, op.invoke.time, now.time);
+            self.lock(op.key).has_failed_in_fault |= faults.any(Fault::is_on_servers);
+        }
         match &cx.seen.what {
             What::Done(op, EventType::Info) if op.f == F::Acquire => {
                 let lock = self.lock(op.key);

@@ -153,8 +153,13 @@ impl Fold {
         let (fault, first) = self.faults.event(said, seen.now);
         seen.what = What::Fault(fault);
         let Some(i) = fault else { return };
+        // A lock may be granted between the start of a fault's injection and its effect.
+        let takes_effect = self.faults.all[i].sure == Some(seen.now);
         match first {
-            First::Begins if self.ends_with_connection => {
+            First::Begins | First::Neither
+                if self.ends_with_connection
+                    && (takes_effect || matches!(first, First::Begins)) =>
+            {
                 let fault = self.faults.all[i].clone();
                 if fault.is(FaultKind::may_end_connections) {
                     if fault.nodes && !fault.is(FaultKind::stops) {

@@ -35,6 +35,7 @@ mod refusals;
 mod revoked_early;
 mod script;
 mod self_renewing;
+mod server_cases;
 mod servers;
 mod serving;
 mod simulation;

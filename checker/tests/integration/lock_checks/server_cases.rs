@@ -1,0 +1,71 @@
+//! Tests the rules on which the cases of `fencepost test --servers` rely.
+
+use fencepost_checker::verdict::Symptom;
+use fencepost_history::EventType;
+
+use super::asking::Asking;
+use super::script::{Script, with};
+
+const LEAK: &str = "freed-in-time.leak";
+
+/// A lock with a long lease is released, and a partition then comes and goes.
+fn released(command: &str, during_fault: fn(Script) -> Script) -> Script {
+    let run =
+        format!(r#"{{"system":{{"lease":true}},"lease":{{"ttl_ms":60000}},"command":{command}}}"#);
+    let s = with(&run).grant(0, "a", 1).gives_back(0, "a", 1);
+    let s = during_fault(s.t(100).fault_on("partition", "node:0"));
+    s.t(500)
+        .fault_off("partition", "node:0")
+        .tries(1, 2000, "busy")
+}
+
+#[test]
+fn a_released_lock_that_comes_back_after_a_fault_is_a_leak() {
+    let server_case = r#"["fencepost","test","--servers"]"#;
+    released(server_case, |s| s).violates(LEAK);
+    // A request that failed during the fault may have left a queue entry behind.
+    released(server_case, |s| s.tries(2, 200, "no leader")).clean();
+    released(r#"["fencepost","test","--","worker","--servers"]"#, |s| s).clean();
+}
+
+#[test]
+fn a_session_lock_that_is_granted_while_its_server_is_being_killed_ends_with_it() {
+    let take = |s: Script, p: u64| {
+        let asked = s.invoke(
+            p,
+            "acquire",
+            format!(r#"{{"worker":{p},"ttl_ms":null}}"#).as_str(),
+        );
+        asked.done(
+            p,
+            EventType::Ok,
+            format!(r#"{{"owner":"o{p}"}}"#).as_str(),
+            None,
+        )
+    };
+    let kill = |s: Script, action, status| s.fault_event("f", "kill", action, status, "node:0");
+    let s = kill(
+        with(r#"{"system":{"ends_with_connection":true}}"#),
+        "install",
+        "started",
+    );
+    let s = kill(take(s.t(10), 0).t(20), "install", "installed");
+    let s = take(kill(kill(s, "heal", "started"), "heal", "healed").t(500), 1);
+    let results = s.judge();
+    let service = results
+        .iter()
+        .find(|(name, _)| *name == "double-holder.service");
+    assert_eq!(service.unwrap().1.count, 0);
+}
+
+#[test]
+fn a_server_that_is_overdue_has_its_own_symptom() {
+    let exit = r#"{"node":"node:1","reason":"overdue: granted no lock","log":["stuck"]}"#;
+    let results = with(r#"{"nodes":3}"#).named("n1", "exit", exit).judge();
+    let (_, result) = results
+        .iter()
+        .find(|(name, _)| *name == "servers-run-on")
+        .unwrap();
+    assert_eq!(result.details.symptom, Some(Symptom::NoRecovery));
+    assert_eq!(result.reason, "node:1 granted no lock; its log ends: stuck");
+}
