@@ -1,6 +1,6 @@
-//! Lets a batch include `fencepost test` alongside its scenarios, under the names `test` and
-//! `test-thorough`. This module plans such a run, and turns its `test.json` into one row of the
-//! batch's results.
+//! Lets a batch include `fencepost test` alongside its scenarios, under the names `test`,
+//! `test-thorough` and `test-servers`. This module plans such a run, and turns its `test.json` into
+//! one row of the batch's results.
 
 use std::path::{Path, PathBuf};
 
@@ -20,9 +20,10 @@ pub(crate) const THOROUGH: &str = "test-thorough";
 /// Rough lengths of a test and of a thorough one, in leases. They also extend the batch's timeout.
 const LEASES: u64 = 30;
 const LEASES_THOROUGH: u64 = 180;
+const LEASES_OF_SERVERS: u64 = 600;
 
 pub(crate) fn is_named(word: &str) -> bool {
-    [NAME, THOROUGH].contains(&word)
+    [NAME, THOROUGH, Planned::SERVER_TEST].contains(&word)
 }
 
 /// Plans the test that `name` stands for.
@@ -43,7 +44,11 @@ pub(crate) fn planned(
     let lease = fencepost_history::units::duration(ttl.unwrap_or("1s"))
         .map_err(|e| format!("`ttl` must be a duration: {e}"))?;
     let thorough = name == THOROUGH;
-    let leases = if thorough { LEASES_THOROUGH } else { LEASES };
+    let leases = match name {
+        THOROUGH => LEASES_THOROUGH,
+        Planned::SERVER_TEST => LEASES_OF_SERVERS,
+        _ => LEASES,
+    };
     Ok(Planned {
         system: system.into(),
         scenario: name.into(),

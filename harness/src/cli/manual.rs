@@ -19,6 +19,7 @@ macro_rules! pages {
 pages! {
     "guides" / "install",
     "guides" / "testing-a-lock",
+    "guides" / "testing-a-service",
     "guides" / "kits",
     "guides" / "leader-election",
     "guides" / "concepts",
@@ -30,6 +31,7 @@ pages! {
     "guides" / "patterns",
     "reference" / "test",
     "reference" / "cases",
+    "reference" / "server-cases",
     "reference" / "known-findings",
     "reference" / "promises",
     "reference" / "protocols",

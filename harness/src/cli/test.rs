@@ -1,4 +1,5 @@
-//! `fencepost test`: finds bugs in a lock client by disturbing each of its requests.
+//! `fencepost test`: finds bugs in a lock client by disturbing each of its requests, or in a lock
+//! service by faulting its servers.
 
 mod thorough;
 
@@ -21,7 +22,7 @@ use crate::host::HostKind;
 use crate::out::raw;
 use crate::suite::known::KnownFindings;
 use crate::suite::{self, NO_SYSTEM, Options, Selection};
-use crate::system::{System, SystemError, Which};
+use crate::system::{Params, System, SystemError, Which};
 use crate::testbed::network;
 use crate::worker::launch;
 use crate::{outputs, passwords};
@@ -30,7 +31,7 @@ use crate::{outputs, passwords};
 const LEASES: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// Find bugs in a lock client by disturbing each of its requests
+/// Find bugs in a lock client, or with --servers in a lock service
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
 /// and release, while two rivals compete for the lock. The client is then used again, to expose
@@ -41,6 +42,10 @@ pub(crate) struct Args {
     /// `none` for a lock without a server
     #[arg(long)]
     system: String,
+    /// Test the lock service instead of the client: keep locks in every state while its servers
+    /// are partitioned, paused, killed and restarted
+    #[arg(long)]
+    servers: bool,
     /// Where the servers run
     #[arg(long, value_name = "HOST", value_parser = ["local", "docker"])]
     on: Option<String>,
@@ -67,7 +72,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
     /// Print the cases of this lock, and run only those that record its requests
-    #[arg(long, conflicts_with_all = ["thorough", "repeat", "out"])]
+    #[arg(long, conflicts_with_all = ["repeat", "out"])]
     list_cases: bool,
     /// A file from `fencepost accept`, whose findings do not fail the test
     #[arg(long, value_name = "FILE")]
@@ -76,7 +81,7 @@ pub(crate) struct Args {
     #[arg(long, requires = "known")]
     strict_known: bool,
     /// Also combine steps and disturbances, then kill, partition and skew the clocks of the
-    /// servers
+    /// servers; with --servers, add second faults and membership changes
     #[arg(long, conflicts_with = "case")]
     thorough: bool,
     /// Run the first stage of --thorough, and print its results for the parent process
@@ -115,7 +120,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         known.apply(&mut results);
         conclude(&dir, &results, args.json)
     };
-    if args.thorough && !args.first_stage {
+    if args.thorough && !args.first_stage && !args.servers && !args.list_cases {
         let request = thorough::Request {
             system: &args.system,
             on: args.on.as_deref(),
@@ -240,38 +245,26 @@ fn worker(args: &Args) -> Result<Vec<String>, String> {
     Ok([args.env.clone(), words].concat())
 }
 
-fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
-    if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
-        return Err("--ttl must be between 100ms and 10min".into());
-    }
-    if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
-        return Err(format!(
-            "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
-        ));
-    }
-    let (params, worker) = (parameters(&args.params)?, worker(args)?);
-    let which = match args.system.as_str() {
-        NO_SYSTEM if worker.is_empty() => {
-            return Err(
-                "--system none has no built-in client; give your worker's command after --".into(),
-            );
+/// Opens a system. For a test of its servers, `params` gets that test's defaults.
+fn open(which: &Which, params: &mut Params, servers: bool) -> Result<Box<dyn System>, String> {
+    let open = |params: &Params| {
+        which.open(params.clone()).map_err(|e| match e {
+            SystemError::Unknown { .. } => {
+                format!("{e}, or {NO_SYSTEM} for a lock without a server")
+            }
+            _ => e.to_string(),
+        })
+    };
+    if servers {
+        for (name, value) in open(params)?.server_test_params() {
+            params.entry(name).or_insert(value);
         }
-        NO_SYSTEM => None,
-        word => Some(Which::find(word, Path::new("")).map_err(|e| e.to_string())?),
-    };
-    if worker.is_empty() {
-        which.iter().try_for_each(Which::require_client)?;
     }
-    let system = which.as_ref().map(|which| which.open(params.clone()));
-    let system = system.transpose().map_err(|e| match e {
-        SystemError::Unknown { .. } => format!("{e}, or {NO_SYSTEM} for a lock without a server"),
-        _ => e.to_string(),
-    })?;
-    let on = if args.on.as_deref() == Some("docker") {
-        On::Docker
-    } else {
-        On::Local
-    };
+    open(params)
+}
+
+/// The flags that select the lock, for the command that repeats a case.
+fn flags(args: &Args) -> Vec<String> {
     let ttl = args
         .ttl
         .map(|ttl| humantime::format_duration(ttl).to_string().replace(' ', ""));
@@ -285,6 +278,44 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         .into_iter()
         .chain(args.params.iter().map(|param| ("--param", Some(param))));
     let flags = given.filter_map(|(flag, value)| Some([flag.to_owned(), value?.clone()]));
+    let servers = args.servers.then(|| "--servers".to_owned());
+    passwords::refer_in_words(&Vec::from_iter(servers.into_iter().chain(flags.flatten())))
+}
+
+fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
+    if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
+        return Err("--ttl must be between 100ms and 10min".into());
+    }
+    if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
+        return Err(format!(
+            "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
+        ));
+    }
+    let (mut params, worker) = (parameters(&args.params)?, worker(args)?);
+    let which = match args.system.as_str() {
+        NO_SYSTEM if args.servers => {
+            return Err("--servers needs a system with servers, not --system none".into());
+        }
+        NO_SYSTEM if worker.is_empty() => {
+            return Err(
+                "--system none has no built-in client; give your worker's command after --".into(),
+            );
+        }
+        NO_SYSTEM => None,
+        word => Some(Which::find(word, Path::new("")).map_err(|e| e.to_string())?),
+    };
+    if worker.is_empty() {
+        which.iter().try_for_each(Which::require_client)?;
+    }
+    let system = which
+        .as_ref()
+        .map(|which| open(which, &mut params, args.servers));
+    let system = system.transpose()?;
+    let on = if args.on.as_deref() == Some("docker") {
+        On::Docker
+    } else {
+        On::Local
+    };
     let options = Options {
         system: which,
         params,
@@ -297,7 +328,12 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         start_timeout: args.start_timeout,
         jobs: args.jobs.map(NonZeroUsize::get),
         fail_fast: args.fail_fast,
-        cases: Selection::new(&args.case)?,
+        servers: args.servers,
+        cases: if args.servers {
+            Selection::of_servers(&args.case)?
+        } else {
+            Selection::new(&args.case)?
+        },
         repeat: args.repeat,
         only_lists: args.list_cases,
         known: KnownFindings {
@@ -306,7 +342,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         },
         thorough: args.thorough,
         out: args.out.clone(),
-        flags: passwords::refer_in_words(&Vec::from_iter(flags.flatten())),
+        flags: flags(args),
     };
     Ok((options, system))
 }

@@ -16,7 +16,7 @@ const MAX_EXCHANGES: usize = 20_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
     pub server: usize,
-    pub(super) connection: u64,
+    pub connection: u64,
     /// The proxy answered it with an error, and the server did not get it.
     pub is_refused: bool,
     /// `None` for a notification.

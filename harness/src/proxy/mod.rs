@@ -14,9 +14,11 @@ mod tls;
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::sys::socket::{Shutdown, setsockopt, shutdown, sockopt};
 use parking_lot::MutexGuard;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -36,6 +38,8 @@ pub(crate) struct Server {
     pub address: SocketAddr,
     /// Whether it speaks TLS with the run's certificate. If so, the proxy decrypts its traffic.
     pub tls: bool,
+    /// Connections to it are refused, as if it were down.
+    pub is_closed: bool,
 }
 
 impl From<SocketAddr> for Server {
@@ -43,6 +47,7 @@ impl From<SocketAddr> for Server {
         Self {
             address,
             tls: false,
+            is_closed: false,
         }
     }
 }
@@ -52,6 +57,7 @@ pub(crate) struct Proxy {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     _listeners: JoinSet<()>,
+    _closed: Vec<std::net::TcpListener>,
 }
 
 impl Proxy {
@@ -70,9 +76,17 @@ impl Proxy {
             activity,
         });
         let (mut addresses, mut tasks) = (Vec::new(), JoinSet::new());
+        let mut closed = Vec::new();
         for (server, listener) in listeners.into_iter().enumerate() {
-            let (own, Server { address, tls }) = (listener.local_addr()?, servers[server]);
+            let (own, Server { address, tls, .. }) = (listener.local_addr()?, servers[server]);
             addresses.push(own);
+            if servers[server].is_closed {
+                // The socket stays bound, so that no other proxy can take its address.
+                setsockopt(&listener, sockopt::ReuseAddr, &false)?;
+                shutdown(listener.as_raw_fd(), Shutdown::Read)?;
+                closed.push(listener);
+                continue;
+            }
             let tls = tls.then(|| Terminator::new(own.ip(), address.ip()));
             let route = Route {
                 server,
@@ -87,6 +101,7 @@ impl Proxy {
             shared,
             addresses,
             _listeners: tasks,
+            _closed: closed,
         })
     }
 

@@ -24,7 +24,14 @@ impl Wired {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let activity = Arc::new(Notify::new());
-        let proxy = Proxy::start(&[Server { address, tls }], activity.clone()).unwrap();
+        let proxy = Proxy::start(
+            &[Server {
+                tls,
+                ..address.into()
+            }],
+            activity.clone(),
+        )
+        .unwrap();
         let client = TcpStream::connect(proxy.addresses()[0]).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
         Wired {

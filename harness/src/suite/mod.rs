@@ -1,6 +1,7 @@
 //! Implements `fencepost test`, which tests a lock client with many short cases. It records the
 //! requests that each lock operation sends, and then disturbs each request in turn, for example by
-//! delaying or dropping it. Other cases run fixed orders of operations and faults.
+//! delaying or dropping it. Other cases run fixed orders of operations and faults. With `--servers`
+//! it tests the service instead, by keeping locks in every state through faults of its servers.
 //!
 //! | part | job |
 //! |---|---|
@@ -59,9 +60,25 @@ pub(crate) async fn run(
         Some(dir) => RunFolder::at(dir)?,
         None => RunFolder::fresh(Path::new("runs"), "test", &run_id)?,
     };
+    let results = if options.servers {
+        schedule::test_servers(options, &folder.dir, bar).await
+    } else {
+        test_client(options, system, &run_id, &folder, bar).await
+    };
+    crate::passwords::mask_logs(&folder.file("cases"));
+    Ok((folder.dir, results?))
+}
+
+async fn test_client(
+    options: Options,
+    system: Option<&Arc<dyn System>>,
+    run_id: &str,
+    folder: &RunFolder,
+    bar: &ProgressBar,
+) -> Result<Results, RunError> {
     let progress = bar.clone();
     let host_options = HostOptions {
-        run_id: run_id.clone(),
+        run_id: run_id.into(),
         run_dir: folder.dir.clone(),
         image: options.image.clone(),
         running: system.and_then(|system| system.running()),
@@ -70,19 +87,18 @@ pub(crate) async fn run(
     };
     let mut testbed = Testbed::open(options.host, host_options).await?;
     let logs = LogLimiter::start(folder.file("logs"));
-    let results = schedule::test(options, system, &mut testbed, &run_id, &folder.dir, bar).await;
+    let results = schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
     let stopped = testbed.host.stop().await;
     for warning in logs.stop().await {
         eprintln!("warning: {warning}");
     }
-    crate::passwords::mask_logs(&folder.file("cases"));
     let mut results = results?;
     if let Err(e) = stopped {
         results
             .failure
             .get_or_insert(format!("stopping the servers: {e}"));
     }
-    Ok((folder.dir, results))
+    Ok(results)
 }
 
 /// Checks every case of a saved test again.
@@ -94,7 +110,7 @@ pub(crate) fn check_again(dir: &Path) -> Result<Results, String> {
     for case in &mut results.cases {
         match case.dir(dir) {
             Some(folder) if case.evidence.is_some() => verdict::judge_case(&folder, case, None)?,
-            // Earlier releases saved no evidence, and a server case has none.
+            // Earlier releases saved no evidence, and a scenario of `--thorough` has none.
             Some(folder) => verdict::check_history(&folder, case, None)?,
             None => {}
         }

@@ -24,6 +24,8 @@ pub(crate) struct Options {
     pub jobs: Option<usize>,
     /// Stop at the first finding.
     pub fail_fast: bool,
+    /// Test the service instead of the client.
+    pub servers: bool,
     pub cases: Selection,
     /// How often each selected case runs alone, if the user wants to know how often it fails.
     pub repeat: Option<u32>,

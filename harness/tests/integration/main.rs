@@ -40,6 +40,7 @@ mod test_diagnosis;
 mod test_evidence;
 mod test_findings;
 mod test_gate;
+mod test_servers;
 mod tidy;
 mod tutorial;
 mod worker_check;

@@ -6,10 +6,11 @@ use super::headline::remedy;
 use super::suite::findings::Finding;
 use crate::read::{Pass, Run};
 
-/// The fix of the finding's diagnosis. A server case and the cases of earlier releases have none,
-/// so their history may point to one instead. `test` is the folder of the test.
+/// The fix of the finding's diagnosis. A scenario of `--thorough` and the cases of earlier releases
+/// have none, so their history may point to one instead. `test` is the folder of the test.
 pub(crate) fn likely_fix<'a>(finding: &Finding<'a>, test: &Path) -> Option<&'a str> {
-    if finding.case.advice.is_some() || finding.failure.trigger.is_some() {
+    let is_diagnosed = finding.failure.trigger.is_some() || finding.failure.fault.is_some();
+    if finding.case.advice.is_some() || is_diagnosed {
         return finding.case.advice.as_deref();
     }
     let run = Run::load(&finding.case.dir(test)?, Pass::default()).ok()?;

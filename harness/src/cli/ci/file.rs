@@ -195,7 +195,12 @@ impl Runs {
                     test::NAME
                 ));
             }
-            Selection::new(&self.cases).map_err(|e| format!("`cases` has a wrong entry: {e}"))?;
+            let select = if word == Planned::SERVER_TEST {
+                Selection::of_servers
+            } else {
+                Selection::new
+            };
+            select(&self.cases).map_err(|e| format!("`cases` has a wrong entry: {e}"))?;
             test.case = Some(self.cases.join(","));
         }
         Ok(planned)

@@ -5,7 +5,7 @@ use std::fmt;
 
 /// A client's role in a case. A is the client under test, B and C are its rivals, and D is a holder
 /// that crashes. A2, B2 and C2 are second callers in the processes of A, B and C.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::suite) enum Actor {
     A,
     A2,
@@ -14,6 +14,8 @@ pub(in crate::suite) enum Actor {
     C,
     C2,
     D,
+    /// A client of a server case, which has many, by its [`Actor::slot`].
+    Numbered(u16),
 }
 
 impl Actor {
@@ -24,9 +26,35 @@ impl Actor {
     /// The number of clients of each worker, for `run.json`.
     pub(in crate::suite) const SLOTS: [u32; 4] = [2, 2, 2, 1];
 
+    /// The most clients that a worker of a server case has.
+    pub(in crate::suite) const CLIENTS: u32 = 32;
+
+    pub(in crate::suite) fn numbered(worker: usize, client: u32) -> Actor {
+        Actor::Numbered((worker as u32 * Actor::CLIENTS + client) as u16)
+    }
+
+    /// The clients that a worker of a server case can have.
+    pub(in crate::suite) fn all_of(worker: usize) -> impl Iterator<Item = Actor> {
+        (0..Actor::CLIENTS).map(move |client| Actor::numbered(worker, client))
+    }
+
+    /// Its position among the clients of its case, which is its first process number.
+    pub(in crate::suite) fn slot(self) -> usize {
+        match self {
+            Actor::Numbered(slot) => slot.into(),
+            named => Actor::ALL
+                .iter()
+                .take_while(|actor| **actor != named)
+                .count(),
+        }
+    }
+
     /// The number of its process.
     pub(in crate::suite) fn worker(self) -> usize {
-        self as usize / 2
+        match self {
+            Actor::Numbered(_) => self.slot() / Actor::CLIENTS as usize,
+            _ => self.slot() / 2,
+        }
     }
 
     /// Whether it runs in the process under test.
@@ -42,6 +70,14 @@ impl Actor {
 
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
+        let Actor::Numbered(slot) = self else {
+            return fmt::Debug::fmt(self, f);
+        };
+        // The checker names a client in the same way.
+        let letter = ('A'..='Z').nth(self.worker()).unwrap_or('?');
+        match u32::from(*slot) % Actor::CLIENTS {
+            0 => write!(f, "{letter}"),
+            client => write!(f, "{letter}{}", client + 1),
+        }
     }
 }

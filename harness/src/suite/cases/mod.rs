@@ -9,6 +9,8 @@
 //!
 //! Every case closes with the same [`ending`], which tests that the lock still works. The [`plan`]
 //! derives the cases from what a lock promises and from the requests that it sends.
+//!
+//! The cases of `fencepost test --servers` are in [`servers`].
 
 mod action;
 mod actor;
@@ -26,6 +28,7 @@ pub(super) mod plan;
 mod polling;
 pub(crate) mod selection;
 mod sequences;
+pub(super) mod servers;
 
 pub(super) use self::action::{Action, Name, Passage, Race, Reach, Target, Terms, Trap};
 pub(super) use self::actor::Actor;
@@ -35,3 +38,7 @@ pub(crate) use self::lock::NO_SYSTEM;
 pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK};
 pub(super) use self::operation::Operation;
 pub(super) use self::sequences::{Lease, Waiver};
+pub(super) use self::servers::{
+    CLOCK_JUMP, FAILOVER, FREED_FACTOR, Role, Routing, ServerAction, ServerFault, ServerList,
+    ServerStep, Servers,
+};

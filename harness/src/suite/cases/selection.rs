@@ -5,6 +5,7 @@ use glob::Pattern;
 
 use super::list::List;
 use super::lock::Lock;
+use super::servers::ServerList;
 
 /// An empty selection has every case.
 #[derive(Default)]
@@ -31,13 +32,34 @@ fn list_of(word: &str, lock: Option<&Lock>) -> Result<Option<List>, String> {
     checked.map(Some).map_err(refuse)
 }
 
+fn check_patterns(words: &[String]) -> Result<(), String> {
+    for word in words {
+        Pattern::new(word).map_err(|e| format!("--case {word:?} is not a pattern: {}", e.msg))?;
+    }
+    Ok(())
+}
+
 impl Selection {
+    /// The selection of `fencepost test --servers`.
+    ///
+    /// # Errors
+    /// If a word is neither a pattern nor a valid list of server actions.
+    pub(crate) fn of_servers(words: &[String]) -> Result<Selection, String> {
+        check_patterns(words)?;
+        for word in words.iter().filter(|word| !is_pattern(word)) {
+            let refuse =
+                |why| format!("--case {word}: {why}. See `fencepost explain server-cases`");
+            word.parse::<ServerList>().map_err(refuse)?;
+        }
+        Ok(Selection(words.into()))
+    }
+
     /// # Errors
     /// If a word is not a valid pattern or list.
     pub(crate) fn new(words: &[String]) -> Result<Selection, String> {
-        for word in words {
-            Pattern::new(word)
-                .map_err(|e| format!("--case {word:?} is not a pattern: {}", e.msg))?;
+        check_patterns(words)?;
+        if let Some(word) = words.iter().find(|word| word.parse::<ServerList>().is_ok()) {
+            return Err(format!("--case {word} is a server case; add --servers"));
         }
         // A file of known findings writes `N` for any request.
         let as_pattern = |word: &String| word.replace("/N/", "/*/");

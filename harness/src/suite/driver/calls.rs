@@ -71,7 +71,7 @@ impl Driver {
     fn start(&mut self, actor: Actor, op: impl FnOnce(u32) -> Op) -> Result<Call, Stop> {
         self.absorb();
         let unavailable = || Stop::Missing(format!("{actor} is gone, or stuck in a call"));
-        let seat = self.seats[actor as usize].as_ref();
+        let seat = self.seats[actor.slot()].as_ref();
         let seat = seat
             .filter(|_| self.is_idle(actor))
             .ok_or_else(unavailable)?;
@@ -96,7 +96,7 @@ impl Driver {
         let mode = terms
             .mode
             .unwrap_or(if writes { Mode::Exclusive } else { self.mode });
-        let ttl = self.seats[actor as usize].as_ref().and_then(|s| s.ttl);
+        let ttl = self.seats[actor.slot()].as_ref().and_then(|s| s.ttl);
         let ttl = ttl.map(|ttl| if terms.is_long { ttl * LONG_LEASE } else { ttl });
         let wait = if self.lock.cannot_wait {
             Duration::ZERO

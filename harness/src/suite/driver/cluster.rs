@@ -19,13 +19,15 @@ use tokio::sync::{Notify, Semaphore};
 use super::worker::Worker;
 use crate::host::{Host, Unit, UnitId, spawn};
 use crate::proxy::{Proxy, Server, replace_address};
-use crate::suite::cases::NO_SYSTEM;
+use crate::suite::cases::{NO_SYSTEM, SLACK};
 use crate::suite::options::Options;
-use crate::system::{Facts, System};
+use crate::system::{Facts, Params, System};
+use crate::testbed::env::FaultEnv;
 use crate::testbed::{RunError, Testbed, programs};
 use crate::worker::command_lock::RENEWS;
 
 /// What a worker is started with.
+#[derive(Default)]
 pub(in crate::suite) struct WorkerSpec {
     /// Its number in the histories.
     pub number: usize,
@@ -35,6 +37,10 @@ pub(in crate::suite) struct WorkerSpec {
     pub timeout: Duration,
     pub log: PathBuf,
     pub activity: Arc<Notify>,
+    /// These replace the parameters of the same names.
+    pub params: Params,
+    /// The nodes that refuse its connections.
+    pub closed_nodes: Vec<usize>,
 }
 
 #[derive(Clone)]
@@ -49,6 +55,8 @@ pub(in crate::suite) struct Cluster {
     /// How many servers the test has started itself.
     pub own_nodes: usize,
     pub service: Option<Arc<dyn System>>,
+    /// The servers as faults see them.
+    pub env: Option<Arc<FaultEnv>>,
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
@@ -87,6 +95,7 @@ impl Cluster {
             host: testbed.host.clone(),
             own_nodes: 0,
             service: None,
+            env: None,
             system: SystemConf {
                 name: NO_SYSTEM.into(),
                 endpoints: Vec::new(),
@@ -129,6 +138,7 @@ impl Cluster {
             version: testbed.service.version.clone(),
             ..system.facts()
         };
+        self.env = Some(Arc::new(testbed.env(&**system, &self.run_id, SLACK)));
         self.system = system.client(testbed.host.site());
         self.servers = servers(&self.system, &testbed.nodes, &**system)?;
         Ok(())
@@ -156,6 +166,13 @@ impl Cluster {
         self.system.endpoints.len()
     }
 
+    /// The node behind a server of a worker's proxy.
+    pub(super) fn node_of(&self, server: usize) -> Option<usize> {
+        let address = self.servers.get(server)?.address.ip();
+        let mut nodes = self.env.as_ref()?.nodes.iter();
+        nodes.position(|node| node.addr() == address)
+    }
+
     /// Starts a worker behind a new proxy.
     ///
     /// # Errors
@@ -165,7 +182,13 @@ impl Cluster {
         spec: WorkerSpec,
     ) -> Result<(Arc<Worker>, Hello), String> {
         let _turn = self.starting.acquire().await;
-        let proxy = Proxy::start(&self.servers, spec.activity)
+        let mut servers = self.servers.clone();
+        for (index, server) in servers.iter_mut().enumerate() {
+            server.is_closed = self
+                .node_of(index)
+                .is_some_and(|node| spec.closed_nodes.contains(&node));
+        }
+        let proxy = Proxy::start(&servers, spec.activity)
             .map_err(|e| format!("the proxy cannot listen on loopback: {e}"))?;
         let mut system = self.system.clone();
         for (endpoint, address) in system.endpoints.iter_mut().zip(proxy.addresses()) {
@@ -177,6 +200,7 @@ impl Cluster {
                 }
             }
         }
+        system.params.extend(spec.params);
         if self.is_unrenewed.load(Relaxed) {
             system.params.insert(RENEWS.into(), false.into());
         }
@@ -226,6 +250,7 @@ fn servers(
     let server = |address| Server {
         address,
         tls: encrypted.contains(&address),
+        is_closed: false,
     };
     Ok(servers.into_iter().map(server).collect())
 }

@@ -119,7 +119,7 @@ pub(in crate::suite) struct Driver {
     pub(super) trace_from: i64,
     /// A's proxy notifies this of its traffic.
     pub activity: Arc<Notify>,
-    pub(super) seats: [Option<Seat>; Actor::ALL.len()],
+    pub(super) seats: Vec<Option<Seat>>,
     pub(super) servers: Option<Arc<Cluster>>,
     pub(super) faults: Vec<Fault>,
     /// The positions in `faults` of the active fault of the proxy, and of the active pause.
@@ -146,7 +146,10 @@ impl Driver {
         let (sender, reports) = unbounded_channel();
         Driver {
             lock: lock.clone(),
-            state: State::new(Duration::from_millis(lock.facts.granularity_ms)),
+            state: State::new(
+                Duration::from_millis(lock.facts.granularity_ms),
+                Actor::ALL.into(),
+            ),
             prefix: name.into(),
             name: name.into(),
             mode: Mode::Exclusive,
@@ -160,7 +163,7 @@ impl Driver {
             sent_from: Vec::new(),
             trace_from: 0,
             activity: Arc::default(),
-            seats: Default::default(),
+            seats: Actor::ALL.map(|_| None).into(),
             servers,
             faults: Vec::new(),
             proxy_fault: None,
@@ -174,6 +177,15 @@ impl Driver {
             sender,
             reports,
         }
+    }
+
+    /// Replaces the named actors by the many clients of a server case. Their claims would fill the
+    /// history, and tell about the service only if the lock renews by itself.
+    pub(super) fn use_numbered_clients(&mut self, workers: usize) {
+        let actors: Vec<Actor> = (0..workers).flat_map(Actor::all_of).collect();
+        self.seats = actors.iter().map(|_| None).collect();
+        self.state = State::new(self.state.granularity, actors);
+        self.state.keeps_claims = self.lock.facts.self_renewing;
     }
 
     /// Replaces what is known about the lock.
@@ -192,7 +204,7 @@ impl Driver {
     ) {
         process.join(self.subscriber(actors[0]));
         for (actor, client) in actors.iter().zip(first_client..) {
-            self.seats[*actor as usize] = Some(Seat {
+            self.seats[actor.slot()] = Some(Seat {
                 process: process.clone(),
                 client,
                 ttl,
@@ -204,7 +216,7 @@ impl Driver {
     /// Sets the lease that the acquires of these seated actors request.
     pub(in crate::suite) fn request_lease(&mut self, actors: &[Actor], ttl: Option<Duration>) {
         for actor in actors {
-            if let Some(seat) = &mut self.seats[*actor as usize] {
+            if let Some(seat) = &mut self.seats[actor.slot()] {
                 seat.ttl = ttl;
             }
         }
@@ -219,7 +231,7 @@ impl Driver {
     }
 
     pub(in crate::suite) fn process(&self, actor: Actor) -> Option<&Arc<dyn Process>> {
-        let seat = self.seats[actor as usize].as_ref();
+        let seat = self.seats[actor.slot()].as_ref();
         seat.map(|seat| &seat.process)
     }
 
@@ -235,7 +247,7 @@ impl Driver {
 
     /// Whether the actor is alive, and not stuck in a call that was given up.
     pub(super) fn is_usable(&self, actor: Actor) -> bool {
-        let seat = self.seats[actor as usize].as_ref();
+        let seat = self.seats[actor.slot()].as_ref();
         seat.is_some_and(|seat| !seat.is_stuck) && !self.state.has_exited[actor.worker()]
     }
 
@@ -273,6 +285,13 @@ impl Driver {
     /// Records the reports that have arrived.
     pub(super) fn absorb(&mut self) {
         while let Ok(report) = self.reports.try_recv() {
+            self.state.absorb(report);
+        }
+    }
+
+    /// Waits for the next report, and records it.
+    pub(super) async fn absorb_next(&mut self) {
+        if let Some(report) = self.reports.recv().await {
             self.state.absorb(report);
         }
     }

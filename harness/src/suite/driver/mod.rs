@@ -12,6 +12,7 @@
 //! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
 //! | `races` | loops whose order is left to chance |
+//! | `servers` | the actions of `fencepost test --servers` |
 
 mod call_site;
 mod calls;
@@ -29,6 +30,7 @@ mod races;
 mod releases;
 mod run;
 mod sender;
+mod servers;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -41,4 +43,5 @@ pub(super) use self::calls::Outcome;
 pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
 pub(super) use self::core::{Driver, Stop};
 pub(super) use self::process::{Process, now};
+pub(super) use self::servers::ServerCase;
 pub(super) use self::worker::Worker;

@@ -139,7 +139,7 @@ impl Driver {
                 // A response arrives only between these steps, so the client stays idle.
                 let grant = self.state.grant(actor, &key);
                 if grant.is_some_and(Grant::owes_release) {
-                    wins[actor as usize] += u32::from(grant.is_some_and(|g| !g.is_released));
+                    wins[actor.slot()] += u32::from(grant.is_some_and(|g| !g.is_released));
                     self.start_under_grant(actor, &key, Op::Release)?;
                 } else {
                     self.start_acquire(actor, &key, Terms::USUAL, self.lock.lease / 4)?;
@@ -172,7 +172,7 @@ impl Driver {
             self.observe(end, have_returned).await?;
             let winner: Option<Call> = winner(self);
             if let Some(call) = winner {
-                wins[self.state[call].actor as usize] += 1;
+                wins[self.state[call].actor.slot()] += 1;
                 rounds += 1;
             }
             self.release_all(Some(key)).await?;

@@ -75,7 +75,7 @@ impl Driver {
     }
 
     /// Adds actions to the evidence before they run, and returns the position of the first.
-    fn plan(&mut self, actions: impl IntoIterator<Item = String>) -> usize {
+    pub(super) fn plan(&mut self, actions: impl IntoIterator<Item = String>) -> usize {
         let first = self.evidence.steps.len();
         self.evidence
             .steps
@@ -101,7 +101,11 @@ impl Driver {
         self.conclude(step, result)
     }
 
-    fn conclude(&mut self, step: usize, result: Result<Proved, Stop>) -> Result<(), Stop> {
+    pub(super) fn conclude(
+        &mut self,
+        step: usize,
+        result: Result<Proved, Stop>,
+    ) -> Result<(), Stop> {
         let stop = match result {
             Ok(Proved(kind, text)) => {
                 let proof = Proof::new(kind, self.state.time(now()), text);
@@ -245,7 +249,7 @@ impl Driver {
         } else {
             "the case ended because a worker failed".into()
         };
-        if let Some(seat) = &mut self.seats[actor as usize]
+        if let Some(seat) = &mut self.seats[actor.slot()]
             && self.state[call].result.is_none()
         {
             seat.is_stuck = true;

@@ -28,7 +28,7 @@ pub(super) fn name_second_clients(lines: &mut [TraceLine], events: &[Event]) {
             continue;
         };
         for [first, second] in Actor::ALL.as_chunks::<2>().0 {
-            let is_alone = active[*second as usize] && !active[*first as usize];
+            let is_alone = active[second.slot()] && !active[first.slot()];
             if is_alone && line.actor == first.to_string() {
                 line.actor = second.to_string();
             }
@@ -44,7 +44,7 @@ fn timeline(events: &[Event]) -> Vec<(i64, Active)> {
         let Process::Client(process) = event.process else {
             continue;
         };
-        let client = Actor::of_process(process) as usize;
+        let client = Actor::of_process(process).slot();
         if let Body::Granted(_) = Body::decode(event) {
             held[client].insert(&event.key);
         } else if F::Release.is(&event.f) {

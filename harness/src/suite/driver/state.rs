@@ -80,17 +80,21 @@ pub(in crate::suite) struct State {
     pub(super) granularity: Duration,
     calls: Vec<CallRecord>,
     /// The last call of each actor.
-    last_calls: [Option<Call>; Actor::ALL.len()],
+    last_calls: Vec<Option<Call>>,
     /// The process number of each actor, which changes after an unknown outcome.
-    processes: [u64; Actor::ALL.len()],
+    processes: Vec<u64>,
+    /// The actors of the case, in the order of their slots.
+    actors: Vec<Actor>,
+    /// Whether the history gets the workers' claims.
+    pub(super) keeps_claims: bool,
     pub(super) grants: Vec<Grant>,
     /// The renewals that A's worker has reported, and how many of them succeeded.
     pub renewals: u32,
     pub(super) good_renewals: u32,
     /// When the last ping that each worker has answered was sent. A worker reads its input in
     /// order, so it has read every earlier line.
-    pub(super) read_up_to: [Option<Instant>; Actor::SLOTS.len()],
-    pub(super) has_exited: [bool; Actor::SLOTS.len()],
+    pub(super) read_up_to: Vec<Option<Instant>>,
+    pub(super) has_exited: Vec<bool>,
     /// When something last happened to which a waiter might react.
     pub(super) changed_at: Instant,
     /// A worker died or broke the protocol.
@@ -112,19 +116,22 @@ impl std::ops::IndexMut<Call> for State {
 }
 
 impl State {
-    pub(super) fn new(granularity: Duration) -> State {
+    pub(super) fn new(granularity: Duration, actors: Vec<Actor>) -> State {
+        let workers = actors.last().map_or(0, |last| last.worker() + 1);
         State {
             events: Vec::new(),
             origin: now(),
             granularity,
             calls: Vec::new(),
-            last_calls: Default::default(),
-            processes: Actor::ALL.map(|actor| actor as u64),
+            last_calls: vec![None; actors.len()],
+            processes: (0..actors.len() as u64).collect(),
+            actors,
+            keeps_claims: true,
             grants: Vec::new(),
             renewals: 0,
             good_renewals: 0,
-            read_up_to: Default::default(),
-            has_exited: Default::default(),
+            read_up_to: vec![None; workers],
+            has_exited: vec![false; workers],
             changed_at: now(),
             failure: None,
         }
@@ -153,11 +160,21 @@ impl State {
     }
 
     pub(super) fn process(&self, actor: Actor) -> u64 {
-        self.processes[actor as usize]
+        self.processes[actor.slot()]
+    }
+
+    pub(super) fn actor_of(&self, process: u64) -> Actor {
+        self.actors[(process % self.actors.len() as u64) as usize]
+    }
+
+    /// The number of clients of each worker, for `run.json`.
+    pub(in crate::suite) fn slots(&self) -> Vec<u32> {
+        let workers = self.actors.chunk_by(|a, b| a.worker() == b.worker());
+        workers.map(|clients| clients.len() as u32).collect()
     }
 
     pub(in crate::suite) fn last_call(&self, actor: Actor) -> Option<Call> {
-        self.last_calls[actor as usize]
+        self.last_calls[actor.slot()]
     }
 
     pub(super) fn open_call(&self, actor: Actor) -> Option<Call> {
@@ -166,7 +183,9 @@ impl State {
     }
 
     pub(super) fn open_calls(&self) -> impl Iterator<Item = Call> {
-        Actor::ALL.iter().filter_map(|actor| self.open_call(*actor))
+        self.actors
+            .iter()
+            .filter_map(|actor| self.open_call(*actor))
     }
 
     pub(in crate::suite) fn answer(&self, call: Call) -> Option<&Answer> {
@@ -227,7 +246,7 @@ impl State {
             is_at_point: false,
             result: None,
         });
-        self.last_calls[actor as usize] = Some(call);
+        self.last_calls[actor.slot()] = Some(call);
         Some(call)
     }
 
@@ -277,7 +296,7 @@ impl State {
         match &answer {
             Answer::Granted(granted) => self.granted(call, granted, after, at),
             // After an unknown outcome a client continues as a new process.
-            Answer::Info(_) => self.processes[actor as usize] += Actor::ALL.len() as u64,
+            Answer::Info(_) => self.processes[actor.slot()] += self.actors.len() as u64,
             _ => {}
         }
         let is_released = matches!(answer, Answer::Released { .. });
@@ -382,6 +401,9 @@ impl State {
     /// long lease they would be most of it.
     fn claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         self.read_up_to[worker] = Some(pinged);
+        if !self.keeps_claims {
+            return;
+        }
         let is_own = |actor: Actor| actor.worker() == worker;
         let is_active = self.open_calls().any(|call| is_own(self[call].actor))
             || self.grants.iter().any(|g| is_own(g.actor) && g.depth > 0);

@@ -239,7 +239,7 @@ fn lock(event: &Event) -> &'static str {
 }
 
 /// The result of an operation, as a sentence whose subject is the client.
-fn result(event: &Event, body: &Body) -> (LineKind, String) {
+pub(super) fn result(event: &Event, body: &Body) -> (LineKind, String) {
     let error = event.error.as_deref().unwrap_or_default();
     let lock = lock(event);
     let text = match (body, event.kind) {

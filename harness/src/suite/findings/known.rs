@@ -38,6 +38,9 @@ pub(crate) struct Entry {
     pub(super) operation: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) triggers: BTreeSet<Trigger>,
+    /// The kinds of fault that a finding of a server case needs, joined by `+`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fault: Option<String>,
     /// Without it, the entry applies to every system.
     system: Option<String>,
     /// Names or patterns, in which `N` stands for any request number.
@@ -78,6 +81,7 @@ impl Entry {
             symptom: failure.map_or(NOT_REACHED, Failure::key_name).into(),
             operation: None,
             triggers: BTreeSet::new(),
+            fault: failure.and_then(|failure| failure.fault.clone()),
             system: Some(system.into()),
             cases: Vec::new(),
             reason: String::new(),
@@ -90,6 +94,7 @@ impl Entry {
                 entry.triggers.insert(trigger);
                 entry.operation = failure.and_then(|f| f.key().method).map(Into::into);
             }
+            None if entry.fault.is_some() => {}
             None => entry.cases.push(case.stable_id()),
         }
         entry
@@ -113,6 +118,17 @@ impl Entry {
         let Some(failure) = &case.failure else {
             return case.status == CaseStatus::NotReached && self.symptom == NOT_REACHED;
         };
+        match (&self.fault, &failure.fault) {
+            // The bug also fails a case that goes on to further faults.
+            (Some(needed), Some(had)) => {
+                let has_faults = needed
+                    .split('+')
+                    .all(|kind| had.split('+').any(|own| own == kind));
+                return has_faults && Key::of(&self.symptom, had) == failure.key();
+            }
+            (None, None) => {}
+            _ => return false,
+        }
         let operation = self.operation.as_deref().unwrap_or(&failure.method);
         if self.triggers.is_empty() {
             let has_symptom = [failure.symptom_name(), &failure.check].contains(&&*self.symptom);
@@ -133,7 +149,8 @@ impl Entry {
 
     fn describe(&self) -> String {
         let triggers = self.triggers.iter().map(Trigger::to_string);
-        let scope: Vec<String> = triggers.chain(self.cases.iter().cloned()).collect();
+        let scope = triggers.chain(self.fault.clone()).chain(self.cases.clone());
+        let scope: Vec<String> = scope.collect();
         let operation = self
             .operation
             .as_ref()
@@ -179,7 +196,9 @@ impl KnownFindings {
             let mut listed = results.cases.iter().filter(|case| entry.lists(case));
             let has_run =
                 |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
+            let is_of_this_test = entry.fault.is_some() == results.servers.is_some();
             entry.is_for(system)
+                && (is_of_this_test || entry.symptom == NOT_REACHED)
                 && listed.clone().any(has_run)
                 && !listed.any(|case| entry.has_key_of(case))
         };
@@ -355,6 +374,30 @@ mod tests {
             "release",
             expired
         )));
+    }
+
+    #[test]
+    fn accepting_a_power_cut_accepts_neither_a_partition_nor_a_bug_of_the_client() {
+        let failed = |check: &str, fault: Option<&str>| {
+            let mut case = CaseResult::new("power-cut.all", String::new(), "service");
+            let mut failure = Failure::new(check, "service", String::new(), 0);
+            failure.fault = fault.map(Into::into);
+            (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
+            case
+        };
+        let twice = "double-holder.service";
+        let known = KnownFindings {
+            entries: Entry::accepting("redis", &[&failed(twice, Some("power-cut"))]),
+            ..KnownFindings::default()
+        };
+        let known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
+        let is_known = |check, fault| known.of("redis", &failed(check, fault), false).is_some();
+        assert!(
+            is_known(twice, Some("power-cut"))
+                && is_known("revoked-early", Some("pause+power-cut"))
+        );
+        assert!(!is_known(twice, Some("partition")) && !is_known(twice, None));
+        assert!(!is_known("servers-run-on", Some("power-cut")));
     }
 
     #[test]

@@ -1,15 +1,17 @@
 //! Reads the file of known findings, which lists the test failures that a team has accepted. An
 //! entry that could never match a failure, such as one with a misspelt symptom, is an error.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::checks::result_names;
 use fencepost_reports::suite::Failure;
 
 use super::known::{Entry, KnownFindings, NOT_REACHED};
+use super::server_failure::NO_FAULT;
 use crate::refusal;
 use crate::suite::cases::selection::is_pattern;
-use crate::suite::cases::{List, Operation, plan};
+use crate::suite::cases::{FAILOVER, List, Operation, ServerFault, ServerStep, plan};
 
 impl KnownFindings {
     /// # Errors
@@ -52,6 +54,13 @@ impl Entry {
                 "has the unknown operation {name:?}; use acquire, renew or release"
             ));
         }
+        let kinds = ServerFault::ALL.iter().map(|fault| fault.kind());
+        let kinds: BTreeSet<&str> = kinds.chain([FAILOVER, NO_FAULT]).collect();
+        let mut named = self.fault.iter().flat_map(|fault| fault.split('+'));
+        if let Some(name) = named.find(|name| !kinds.contains(name)) {
+            let kinds = Vec::from_iter(kinds).join(", ");
+            return Some(format!("has the unknown fault {name:?}; use {kinds}"));
+        }
         let is_word = |word: &str| {
             ["N", "shared", "semaphore"]
                 .into_iter()
@@ -60,6 +69,7 @@ impl Entry {
                 || word.parse::<u32>().is_ok()
                 || is_pattern(word)
                 || word.parse::<List>().is_ok()
+                || word.parse::<ServerStep>().is_ok()
         };
         // The cases under server/ are named after scenarios.
         let is_wrong = |id: &&String| {
@@ -70,7 +80,7 @@ impl Entry {
             Some(id) => Some(format!(
                 "lists {id:?}, which matches no case; `fencepost test --list-cases` prints their names"
             )),
-            None => (self.cases.is_empty() && self.triggers.is_empty())
+            None => (self.cases.is_empty() && self.triggers.is_empty() && self.fault.is_none())
                 .then(|| "lists no trigger and no case; use cases = [\"*\"] for all".into()),
         }
     }

@@ -8,5 +8,6 @@ mod free_lock;
 pub(crate) mod known;
 mod known_file;
 mod past;
+mod server_failure;
 pub(super) mod source;
 pub(super) mod verdict;

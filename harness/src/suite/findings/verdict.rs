@@ -8,14 +8,15 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::RunFile;
-use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, GapKind};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, GapKind, SERVICE};
 
 use super::diagnosis::diagnose;
-use super::fixes;
+use super::{fixes, server_failure};
 use crate::suite::cases::Waiver;
 
 /// Violations of these checks are proof on any machine.
-const SAFETY: [&str; 6] = [
+const SAFETY: [&str; 7] = [
+    checks::REVOKED_EARLY,
     checks::DOUBLE_HOLDER,
     checks::LINEARIZABLE,
     checks::FENCE_MONOTONIC,
@@ -46,7 +47,7 @@ pub(in crate::suite) fn judge_case(
         },
     };
     check_history(dir, result, waiver)?;
-    if let Some(failure) = &mut result.failure {
+    if let Some(failure) = result.failure.as_mut().filter(|f| f.fault.is_none()) {
         failure.trigger = Some(evidence.trigger_at(failure.time));
     }
     Ok(())
@@ -65,11 +66,18 @@ pub(in crate::suite) fn check_history(
     if let Err(e) = std::fs::write(dir.join("verdict.json"), verdict.to_json()) {
         tracing::warn!("{}", failed(&e));
     }
-    let diagnosis = diagnose(dir, &verdict, result);
+    let is_server_case = result.method == SERVICE;
+    let diagnosis = (!is_server_case)
+        .then(|| diagnose(dir, &verdict, result))
+        .flatten();
     let fix = diagnosis.as_ref().and_then(fixes::choose);
     result.fix = fix.map(|fix| fix.name.into());
     result.advice = fix.map(|fix| fix.text.into());
-    result.failure = diagnosis.map(|diagnosis| diagnosis.failure);
+    result.failure = if is_server_case {
+        server_failure::describe(dir, &verdict)
+    } else {
+        diagnosis.map(|diagnosis| diagnosis.failure)
+    };
     // The disturbed request says nothing about a failure that points to another method.
     if (result.failure.as_ref()).is_none_or(|failure| failure.method != result.method) {
         result.source = None;
@@ -85,7 +93,7 @@ pub(in crate::suite) fn check_history(
         _ => {}
     }
     for note in notes(&verdict, waiver) {
-        if result.failure.is_none() && !result.notes.contains(&note) {
+        if !is_server_case && result.failure.is_none() && !result.notes.contains(&note) {
             result.notes.push(note);
         }
     }

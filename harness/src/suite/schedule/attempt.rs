@@ -148,7 +148,10 @@ async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -
         result.source.get_or_insert_default().frames = driver.sent_from.clone();
     }
     let saved = tokio::task::block_in_place(|| {
-        let saved = cast.save_log(&dir).and(folder.save(driver, baseline, &dir));
+        let trace = driver.trace();
+        let saved = cast
+            .save_log(&dir)
+            .and(folder.save(driver, baseline, &trace, &dir));
         saved.map_err(|e| format!("{}: {e}", dir.display()))?;
         verdict::judge_case(&dir, &mut result, waiver)?;
         if result.status == CaseStatus::Passed {

@@ -6,6 +6,8 @@
 //! grows during the test, because each request that an operation is seen to send gets cases of its
 //! own. Each [`attempt`] at a case is saved as a [`folder`]. A busy machine can cause some
 //! failures, so [`confirm`] chooses which failed cases must run again alone.
+//!
+//! A server case needs a cluster of its own, so [`servers`] schedules those.
 
 mod attempt;
 mod calibrate;
@@ -21,8 +23,10 @@ mod queue;
 mod recordings;
 mod rivals;
 mod seating;
+mod servers;
 mod session;
 mod spare;
 mod waiting;
 
+pub(super) use self::servers::test as test_servers;
 pub(super) use self::session::test;

@@ -99,7 +99,7 @@ impl Rivals {
                 ttl: lock.ttl,
                 timeout: lock.timeout(),
                 log: self.logs.join(format!("rival-{rival}.log")),
-                activity: Arc::default(),
+                ..WorkerSpec::default()
             })
         };
         let ((b, _), (c, _)) = tokio::try_join!(start(Actor::B), start(Actor::C))?;

@@ -168,7 +168,7 @@ fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
 fn clients(actor: Actor, lock: &Lock) -> &'static [Actor] {
     match actor {
         A if lock.clients > 1 => &[A, A2],
-        _ => std::slice::from_ref(&Actor::ALL[actor as usize]),
+        _ => std::slice::from_ref(&Actor::ALL[actor.slot()]),
     }
 }
 
@@ -188,6 +188,7 @@ pub(super) async fn start(
         timeout: driver.lock.timeout(),
         log: log.into(),
         activity: driver.activity.clone(),
+        ..WorkerSpec::default()
     };
     let (worker, hello) = cluster.start_worker(spec).await?;
     driver.seat(actors, worker.clone(), 0, ttl);

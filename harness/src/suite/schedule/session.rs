@@ -109,7 +109,7 @@ fn jobs(options: &Options, lock: &Lock, system: Option<&Arc<dyn System>>) -> usi
     options.jobs.unwrap_or(default)
 }
 
-fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -> Results {
+pub(super) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -> Results {
     if options.ttl.is_some() && lock.ttl.is_none() {
         let advice = diagnose::NO_LEASE;
         bar.suspend(|| {

@@ -6,8 +6,10 @@ mod model;
 mod render;
 mod requests;
 mod rows;
+mod servers;
 
 pub(crate) use self::model::Row;
 pub(crate) use self::render::draw;
 pub(crate) use self::requests::requests;
 pub(crate) use self::rows::rows;
+pub(crate) use self::servers::servers;

@@ -10,6 +10,8 @@ pub(crate) enum Place {
     /// One of the clients, by number.
     Client(usize),
     Service,
+    /// One of the service's servers, if each has a lane.
+    Server(usize),
     Store,
 }
 
@@ -53,6 +55,7 @@ pub(crate) enum What {
     /// A request to the lock service. Its `outcome` is written below its text.
     Request {
         from: Place,
+        to: Place,
         answered: bool,
         outcome: String,
     },
@@ -107,6 +110,8 @@ pub(crate) struct Hold {
 pub(crate) struct Sequence {
     pub clients: Vec<Client>,
     pub service: String,
+    /// The number of servers that get a lane. If it is zero, the service has one lane.
+    pub servers: usize,
     pub store: Option<String>,
     pub rows: Vec<Row>,
     pub holds: Vec<Hold>,

@@ -53,10 +53,12 @@ pub(crate) fn draw(
     linked: &dyn Fn(u64) -> bool,
 ) -> String {
     let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
-    let has_requests = (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
-    let lane = if narrow { 36.0 } else { 84.0 };
+    let has_requests =
+        it.servers > 0 || (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
+    let (lane, most) = if narrow { (36.0, 180.0) } else { (84.0, 460.0) };
     let gutter = if narrow && has_requests { 0.0 } else { gutter };
-    let beside = gutter + lane * (it.clients.len() + 1) as f64;
+    let lanes = (it.clients.len() + it.servers.max(1)) as f64;
+    let beside = gutter + f64::min(lane * lanes, most);
     let mut pen = Pen {
         it,
         width,
@@ -100,12 +102,14 @@ impl Pen<'_> {
     /// Client A, the service, the other clients, the store.
     fn x(&self, place: Place) -> f64 {
         let clients = self.it.clients.len();
-        let columns = clients + 1 + usize::from(self.it.store.is_some());
+        let servers = self.it.servers.max(1);
+        let columns = clients + servers + usize::from(self.it.store.is_some());
         let at = match place {
             Place::Client(0) => 0,
-            Place::Client(n) => n + 1,
+            Place::Client(n) => n + servers,
             Place::Service => 1.min(clients),
-            Place::Store => clients + 1,
+            Place::Server(n) => 1.min(clients) + n,
+            Place::Store => clients + servers,
         };
         let room = (self.lanes_end - self.gutter) / columns as f64;
         self.gutter + room * (at as f64 + 0.5)
@@ -139,7 +143,8 @@ impl Pen<'_> {
     }
 
     fn lanes(&mut self, height: f64) {
-        let is_tight = self.narrow && self.has_side_labels();
+        let is_crowded = self.it.clients.len() + self.it.servers > 6;
+        let is_tight = (self.narrow || is_crowded) && self.has_side_labels();
         let mut heads: Vec<(Place, String, String)> = Vec::new();
         for (n, client) in self.it.clients.iter().enumerate() {
             let title = format!("{}{}", if is_tight { "" } else { "Client " }, client.name);
@@ -150,7 +155,13 @@ impl Pen<'_> {
         } else {
             "Lock service"
         };
-        heads.push((Place::Service, service.into(), self.it.service.clone()));
+        if self.it.servers == 0 {
+            heads.push((Place::Service, service.into(), self.it.service.clone()));
+        }
+        for n in 0..self.it.servers {
+            let title = format!("{}{n}", if is_tight { "S" } else { "Server " });
+            heads.push((Place::Server(n), title, String::new()));
+        }
         if let Some(store) = &self.it.store {
             heads.push((Place::Store, "Store".into(), store.clone()));
         }
@@ -291,9 +302,9 @@ impl Pen<'_> {
         let middle = match row.what {
             What::Call { from, to, answered } => self.arrow((from, to), y, answered, row.tone),
             What::Answer { from, to, .. } => self.arrow((from, to), y, false, row.tone),
-            What::Request { from, answered, .. } => {
-                self.arrow((from, Place::Service), y, answered, row.tone)
-            }
+            What::Request {
+                from, to, answered, ..
+            } => self.arrow((from, to), y, answered, row.tone),
             What::Gap => self.gutter,
             What::Note(place) => {
                 let x = self.x(place);

@@ -28,15 +28,7 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
         name: name.to_string(),
         caption: if *name == 'A' { "under test" } else { "rival" }.into(),
     });
-    let holds = grants.iter().map(|(name, g)| Hold {
-        client: lane(*name),
-        from: g.ok,
-        until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
-        believed: believed(g),
-        fence: g.fence,
-        lock: g.name.clone(),
-        is_exclusive: g.mode == fencepost_history::Mode::Exclusive,
-    });
+    let holds = grants.iter().map(|(name, g)| hold(lane(*name), g));
     let drawn = rows.iter().flat_map(|row| {
         let gap = (row.cut_before > 0).then(|| {
             let text = format!("({} not shown)", of(row.cut_before, "line"));
@@ -48,10 +40,23 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
     Sequence {
         clients: clients.collect(),
         service: service.into(),
+        servers: 0,
         store: None,
         rows: drawn.collect(),
         holds: holds.collect(),
         left_out: 0,
+    }
+}
+
+pub(super) fn hold(client: usize, g: &Grant) -> Hold {
+    Hold {
+        client,
+        from: g.ok,
+        until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
+        believed: believed(g),
+        fence: g.fence,
+        lock: g.name.clone(),
+        is_exclusive: g.mode == fencepost_history::Mode::Exclusive,
     }
 }
 
@@ -60,7 +65,7 @@ fn believed(grant: &Grant) -> i64 {
 }
 
 /// `A` for both `A` and `A2`, because requests are attributed to processes.
-fn process(actor: &str) -> char {
+pub(super) fn process(actor: &str) -> char {
     actor.chars().next().unwrap_or('?')
 }
 
@@ -77,6 +82,7 @@ fn draw(row: &excerpt::Row, lane: usize) -> Row {
     }
     let what = What::Request {
         from: Place::Client(lane),
+        to: Place::Service,
         answered: line.response.is_some() && line.disturbed.is_none(),
         outcome: row.outcome("→"),
     };
@@ -88,7 +94,7 @@ fn draw(row: &excerpt::Row, lane: usize) -> Row {
     at(row.end, what, line.text.clone(), tone)
 }
 
-fn at(time: i64, what: What, text: String, tone: Tone) -> Row {
+pub(super) fn at(time: i64, what: What, text: String, tone: Tone) -> Row {
     Row {
         at: Stamp { index: 0, time },
         what,

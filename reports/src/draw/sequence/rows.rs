@@ -59,6 +59,7 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let holds = held.iter().filter_map(|g| it.hold(g));
     let store = rows.iter().any(|r| touches(r, Place::Store));
     Some(Sequence {
+        servers: 0,
         holds: holds.collect(),
         clients: it.clients.iter().map(|(_, lane)| lane.clone()).collect(),
         service: match run.facts.system.name.as_str() {

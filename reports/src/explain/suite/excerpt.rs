@@ -140,7 +140,7 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         LineKind::Refusal => under_test(line) || last == Some(line) || causes.contains(line),
         LineKind::Claim => line.time == end,
         LineKind::Renewal => under_test(line),
-        LineKind::Result | LineKind::Event => true,
+        LineKind::Result | LineKind::Event | LineKind::Server | LineKind::Log => true,
     };
     let (mut rows, mut aliases) = (
         shorten(merge_retries(&rows(trace.iter().filter(relevant)))),

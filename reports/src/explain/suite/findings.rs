@@ -10,9 +10,10 @@ use fencepost_checker::exit;
 
 use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
+use super::{server_story, servers};
 use crate::read::metadata::shell_line;
 use crate::read::suite::{
-    CaseResult, CaseStatus, Failure, Recorded, Results, Tally, Trigger, read_trace,
+    CaseResult, CaseStatus, Failure, Recorded, Results, Tally, TraceLine, Trigger, read_trace,
 };
 use crate::words::{Tone, of};
 
@@ -81,6 +82,9 @@ impl<'a> Finding<'a> {
 
     /// What it takes to make the bug show. The most serious trigger comes first.
     pub(crate) fn triggers(&self) -> Option<String> {
+        if let Some(fault) = &self.failure.fault {
+            return Some(servers::trigger(fault, self.failure));
+        }
         let cases = self.others.iter().chain([&self.case]);
         let triggers: BTreeSet<Trigger> =
             cases.filter_map(|c| c.failure.as_ref()?.trigger).collect();
@@ -101,6 +105,12 @@ impl<'a> Finding<'a> {
 
     /// The excerpt of its trace as lines of text, or one line that says why there is none.
     pub(crate) fn trace(&self, test: &Path, width: usize) -> Vec<String> {
+        if self.failure.fault.is_some()
+            && let Ok(trace) = self.whole_trace(test)
+        {
+            let table = server_story::table(&server_story::story(&trace, self.failure), width);
+            return [table, server_story::logs(&trace, self.failure, width)].concat();
+        }
         match self.rows(test) {
             Ok(rows) if rows.is_empty() => vec!["The trace is empty.".into()],
             Ok(rows) => excerpt::text(&rows, width),
@@ -112,10 +122,14 @@ impl<'a> Finding<'a> {
         self.failure.headline()
     }
 
+    pub(crate) fn whole_trace(&self, test: &Path) -> Result<Vec<TraceLine>, String> {
+        let dir = self.case.dir(test).ok_or("the case has no folder")?;
+        read_trace(&dir).map_err(|e| e.to_string())
+    }
+
     /// The excerpt of its trace, or why there is none. `test` is the folder of the test.
     pub(crate) fn rows(&self, test: &Path) -> Result<Vec<Row>, String> {
-        let dir = self.case.dir(test).ok_or("the case has no folder")?;
-        let trace = read_trace(&dir).map_err(|e| e.to_string())?;
+        let trace = self.whole_trace(test)?;
         // The rounds of a race that went well show nothing.
         let since = self.failure.since.unwrap_or(i64::MIN);
         let start = trace.partition_point(|line| line.time < since);
@@ -261,7 +275,10 @@ pub(crate) fn lock(results: &Results) -> String {
         (Some(ms), false) => format!("a {ms} ms lease that is not renewed"),
     };
     let token = if results.lock.fence { "a" } else { "no" };
-    format!("The lock has {lease} and {token} fencing token.")
+    format!(
+        "The lock has {lease} and {token} fencing token.{}",
+        servers::service(results)
+    )
 }
 
 /// The outcome of a test in one word.
@@ -391,74 +408,6 @@ pub(crate) fn counts(results: &Results) -> String {
         results.seconds,
         counts.collect::<Vec<_>>().join(", ")
     )
-}
-
-/// If a new finding resembles a known one, a sentence that says so and the command that accepts it.
-/// One bug can fail different cases from run to run. `test` is the folder of the test.
-pub(crate) fn like_known(
-    test: &Path,
-    results: &Results,
-    new: &Finding<'_>,
-) -> Option<(String, String)> {
-    let known = known_findings(results).into_iter().find(|known| {
-        known
-            .case
-            .known
-            .as_ref()
-            .is_some_and(|known| !known.by_chance)
-            && known.failure.key() == new.failure.key()
-    })?;
-    let mut accept = vec![
-        "fencepost".into(),
-        "accept".into(),
-        test.display().to_string(),
-    ];
-    let options = results.command.iter().take_while(|word| *word != "--");
-    accept.extend(
-        options
-            .skip_while(|word| *word != "--known")
-            .take(2)
-            .cloned(),
-    );
-    let hint = format!(
-        "The known finding {} has the same symptom in {}(), so this may be the same bug.",
-        known.case.id, new.failure.method
-    );
-    Some((hint, shell_line(&accept)))
-}
-
-/// Remarks on the test as a whole: that it is partial, how often repeated cases failed, and which
-/// known findings no longer occur or cannot apply.
-pub(crate) fn remarks(results: &Results) -> Vec<String> {
-    let selection = results.selection.join(", ");
-    let partial = format!("This test is partial: it ran only the cases that match {selection}.");
-    let repeated = results.cases.iter().filter_map(|case| {
-        let repeats = case.repeats?;
-        Some(format!(
-            "{} failed in {} of {}.",
-            case.id,
-            repeats.failed,
-            of(repeats.runs as usize, "run")
-        ))
-    });
-    let stale = (results.stale_known.iter()).map(|entry| {
-        format!("A known finding did not occur: {entry}. Remove its entry, unless the bug depends on timing.")
-    });
-    let ignored = results.unknown_systems.iter().map(|system| {
-        format!(
-            "The known findings of the system {system:?} were ignored, because it is not built in and this test is of {:?}.",
-            results.lock.name
-        )
-    });
-    let partial = (!selection.is_empty()).then_some(partial);
-    let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed or accepted.";
-    partial
-        .into_iter()
-        .chain(results.skipped_larger.then(|| skipped.into()))
-        .chain(repeated)
-        .chain(stale)
-        .chain(ignored)
-        .collect()
 }
 
 #[cfg(test)]

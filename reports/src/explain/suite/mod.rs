@@ -4,4 +4,7 @@ pub(crate) mod aliases;
 pub(crate) mod excerpt;
 pub(crate) mod findings;
 pub(crate) mod grid;
+pub(crate) mod remarks;
+pub(crate) mod server_story;
+mod servers;
 pub(crate) mod symptoms;

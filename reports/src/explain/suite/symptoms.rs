@@ -17,7 +17,8 @@ const TWO_HOLDERS: &str = "two-holders";
 #[non_exhaustive]
 pub struct Key<'a> {
     pub symptom: &'a str,
-    /// The method that did the damage, unless the symptom has only one cause.
+    /// The method that did the damage, unless the symptom has only one cause. In a server case, it
+    /// is the kind of fault.
     pub method: Option<&'a str>,
 }
 
@@ -59,6 +60,8 @@ impl Failure {
         "not-owner",
         "token-order",
         "unfair",
+        "crash",
+        "no-recovery",
     ];
 
     /// The name of the symptom in a file of known findings, such as `two-holders`.
@@ -83,7 +86,12 @@ impl Failure {
 
     /// The terminal, the reports, confirmation, known findings and `compare` all group by this.
     pub fn key(&self) -> Key<'_> {
-        Key::of(self.key_name(), &self.method)
+        Key::of(self.key_name(), self.fault.as_ref().unwrap_or(&self.method))
+    }
+
+    /// Whether a service that has lost an acknowledged write would explain it.
+    pub fn is_loss(&self) -> bool {
+        [TWO_HOLDERS, "token-order"].contains(&self.key().symptom)
     }
 
     fn named(&self) -> Option<Named> {
@@ -138,6 +146,10 @@ fn of_symptom(symptom: Symptom) -> Named {
             "A wait was refused long before its timeout.",
         ),
         Symptom::Wakeup => ("missed-wakeup", "A waiter slept through a release."),
+        Symptom::NoRecovery => (
+            "no-recovery",
+            "A server never served again after its faults.",
+        ),
         _ => ("refused", "A client could not get a free lock."),
     }
 }
@@ -161,6 +173,8 @@ fn of_check(check: &str) -> Option<Named> {
             "token-order",
             "A fencing token was missing, repeated or out of order.",
         ),
+        checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
+        checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),
         checks::FAIR => ("unfair", "A waiter lost its turn."),
         _ => return None,
     })

@@ -11,6 +11,7 @@ use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
+use crate::explain::suite::{remarks, server_story};
 use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
@@ -39,6 +40,8 @@ struct Section<'a> {
     /// The diagram for wide and for narrow screens. It is empty if there is nothing to draw.
     diagrams: String,
     trace: String,
+    /// What the servers logged, in a server case.
+    logs: String,
     remedy: Option<&'a str>,
     /// The link to the report of the case, or why there is none.
     report: Result<String, String>,
@@ -66,15 +69,37 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
 
 fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'a> {
     let run = write_case_report(dir, &finding);
-    let grants = (run.as_ref().ok().zip(finding.case.dir(dir)))
+    let mut grants = (run.as_ref().ok().zip(finding.case.dir(dir)))
         .map_or(Vec::new(), |(run, folder)| read_grants(&folder, &run.facts));
-    let rows = finding.rows(dir).unwrap_or_default();
-    let diagram = sequence::requests(&rows, &grants, &results.lock.name);
+    let (diagram, logs) = match results.servers {
+        Some(servers) => {
+            let (trace, failure) = (
+                finding.whole_trace(dir).unwrap_or_default(),
+                finding.failure,
+            );
+            grants.retain(|grant| failure.lock.as_deref() == Some(&grant.name));
+            let story = server_story::story(&trace, failure);
+            let logs = server_story::logs(&trace, failure, 120).join(
+                "
+",
+            );
+            (sequence::servers(&story, &grants, servers.nodes), logs)
+        }
+        None => {
+            let mut rows = finding.rows(dir).unwrap_or_default();
+            // The trace of a scenario has no actors, and the report of its case has the diagram.
+            rows.retain(|row| !row.line.actor.is_empty());
+            (
+                sequence::requests(&rows, &grants, &results.lock.name),
+                String::new(),
+            )
+        }
+    };
     let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
-    // The trace of a server fault has no actors, and the report of its case has the diagram.
-    let has_actors = rows.iter().any(|row| !row.line.actor.is_empty());
-    let diagrams = has_actors.then(|| draw(false) + &draw(true));
+    let has_clients = !diagram.rows.is_empty() && !diagram.clients.is_empty();
+    let diagrams = has_clients.then(|| draw(false) + &draw(true));
     Section {
+        logs,
         diagrams: diagrams.unwrap_or_default(),
         trace: finding.trace(dir, 120).join("\n"),
         remedy: likely_fix(&finding, dir),

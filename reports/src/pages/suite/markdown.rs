@@ -8,6 +8,7 @@ use fencepost_history::printable;
 use crate::ReportError;
 use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::findings::{self, Finding};
+use crate::explain::suite::remarks;
 use crate::pages::summary::md;
 use crate::read::metadata::shell_line;
 use crate::read::suite::Results;

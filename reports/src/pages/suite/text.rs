@@ -6,6 +6,7 @@ use fencepost_history::printable;
 
 use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::findings::{self, Finding, some_of};
+use crate::explain::suite::remarks;
 use crate::pages::wrap::{WIDTH, fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
 use crate::words::{clip, of};
@@ -22,7 +23,12 @@ pub fn text(dir: &Path, results: &Results) -> String {
         lines.extend(coverage(results));
     }
     for (status, reason, ids) in findings::without_verdict(results) {
-        if status != CaseStatus::NotApplicable {
+        if status == CaseStatus::NotApplicable && results.servers.is_some() {
+            lines.extend(wrap(
+                "Not tested: ",
+                &format!("{} ({reason})", some_of(&ids)),
+            ));
+        } else if status != CaseStatus::NotApplicable {
             let label = format!("{}: ", findings::label(status));
             lines.extend(wrap(&label, &format!("{} ({reason})", some_of(&ids))));
         }
@@ -34,7 +40,7 @@ pub fn text(dir: &Path, results: &Results) -> String {
     for finding in &findings {
         lines.push(String::new());
         lines.extend(of_finding(dir, finding));
-        if let Some((hint, accept)) = findings::like_known(dir, results, finding) {
+        if let Some((hint, accept)) = remarks::like_known(dir, results, finding) {
             lines.extend(wrap("", &hint));
             lines.push(format!("If it is: {accept}"));
         }
@@ -45,7 +51,7 @@ pub fn text(dir: &Path, results: &Results) -> String {
         lines.push(format!("{} findings:", findings.len()));
         lines.extend(findings.iter().flat_map(|finding| title("  ", finding)));
     }
-    let remarks = findings::remarks(results).into_iter();
+    let remarks = remarks::remarks(results).into_iter();
     let remarks = remarks.chain(findings::why_no_verdict(results));
     lines.extend(remarks.flat_map(|remark| wrap("", &remark)));
     let (status, _) = findings::status(results);
@@ -68,7 +74,7 @@ fn coverage(results: &Results) -> Vec<String> {
             _ => format!("{} ({reason})", of(ids.len(), "case")),
         })
         .collect();
-    if !skipped.is_empty() {
+    if !skipped.is_empty() && results.servers.is_none() {
         lines.extend(wrap("Not applicable: ", &skipped.join(", ")));
     }
     for (note, ids) in findings::notes(results) {

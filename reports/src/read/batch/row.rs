@@ -76,9 +76,15 @@ pub struct PlannedTest {
 }
 
 impl Planned {
+    /// The name that stands for `fencepost test --servers` in a list of scenarios.
+    pub const SERVER_TEST: &str = "test-servers";
+
     /// The arguments of `fencepost` that carry it out, its folder left out.
     pub fn command(&self) -> Vec<String> {
         let mut all = match self.test {
+            Some(_) if self.scenario == Self::SERVER_TEST => {
+                vec!["test".into(), "--servers".into()]
+            }
             Some(_) => vec!["test".to_owned()],
             None => vec!["run".to_owned(), self.found_by.clone()],
         };

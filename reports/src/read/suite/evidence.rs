@@ -70,6 +70,12 @@ pub struct Step {
     /// What the action adds to ordinary use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
+    /// The kind of fault that the action of a server case injects, such as `partition`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// The time from that fault, or from the end of an outage, to the next grant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unavailable_ms: Option<u64>,
 }
 
 words! {
@@ -127,6 +133,8 @@ impl Step {
             began: None,
             proof: None,
             trigger: None,
+            fault: None,
+            unavailable_ms: None,
         }
     }
 }
@@ -166,6 +174,23 @@ impl Evidence {
             .filter(has_begun)
             .filter_map(|step| step.trigger);
         triggers.max().unwrap_or(Trigger::OrdinaryUse)
+    }
+
+    /// The distinct kinds of fault that had been injected into the servers by this time.
+    pub fn faults_at(&self, time: i64) -> Vec<&str> {
+        let has_begun = |step: &&Step| step.began.is_some_and(|began| began <= time);
+        let mut kinds = Vec::new();
+        for kind in self
+            .steps
+            .iter()
+            .filter(has_begun)
+            .filter_map(|step| step.fault.as_deref())
+        {
+            if !kinds.contains(&kind) {
+                kinds.push(kind);
+            }
+        }
+        kinds
     }
 
     pub fn tally(&self) -> Tally {

@@ -13,6 +13,8 @@ use super::source::Source;
 use crate::error::ReportError;
 
 pub const RESULTS_FILE: &str = "test.json";
+/// The [`CaseResult::method`] of the cases of `fencepost test --servers`.
+pub const SERVICE: &str = "service";
 
 words! {
     /// How a case ended.
@@ -56,6 +58,15 @@ pub struct Failure {
     /// The earlier of two holders was dead by then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holder_was_killed: bool,
+    /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// In a server case, the lock whose story shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<String>,
+    /// Completes "The service does not promise …", if such a promise would rule the failure out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unpromised: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -145,6 +156,9 @@ pub struct Results {
     pub library: Option<String>,
     pub lease_ms: Option<u64>,
     pub renews: bool,
+    /// Present if this is a test of the servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<ServerSummary>,
     pub operations: Vec<Recorded>,
     /// From the simplest to the most involved.
     pub cases: Vec<CaseResult>,
@@ -185,7 +199,25 @@ impl Failure {
             trigger: None,
             since: None,
             holder_was_killed: false,
+            fault: None,
+            lock: None,
+            unpromised: None,
         }
+    }
+}
+
+/// What `fencepost test --servers` has learnt about a service before its cases.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServerSummary {
+    pub nodes: usize,
+    /// How long the service granted no lock after a server was isolated, if it failed over.
+    pub failover_ms: Option<u64>,
+}
+
+impl ServerSummary {
+    pub fn new(nodes: usize, failover_ms: Option<u64>) -> ServerSummary {
+        ServerSummary { nodes, failover_ms }
     }
 }
 
@@ -250,6 +282,7 @@ impl Results {
             library: None,
             lease_ms: None,
             renews: false,
+            servers: None,
             operations: Vec::new(),
             cases: Vec::new(),
             seconds: 0.0,

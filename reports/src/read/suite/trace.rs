@@ -39,6 +39,10 @@ words! {
         Event = "event",
         /// A client claims a lock that has since been granted to another.
         Claim = "claim",
+        /// Something that happened to the servers. The text is a whole sentence.
+        Server = "server",
+        /// A line of a server's log.
+        Log = "log",
     }
 }
 
@@ -65,6 +69,12 @@ pub struct TraceLine {
     pub invoked: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<Effect>,
+    /// In a server case, the lock that the line is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<String>,
+    /// In a server case, the server that was last seen to lead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<usize>,
 }
 
 impl TraceLine {
@@ -79,6 +89,8 @@ impl TraceLine {
             server: None,
             invoked: None,
             effect: None,
+            lock: None,
+            leader: None,
         }
     }
 }

@@ -1,0 +1,148 @@
+//! Defines `ServerList`, the steps of one server case, whose name spells them. It also derives the
+//! actions that the driver performs, which add the locks before those steps and the audit after.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::step::{Role, ServerFault, ServerStep};
+
+/// The most steps in a list. Each fault takes a worker process, and a trace names those by letter.
+const LONGEST: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::suite) struct ServerList(pub Vec<ServerStep>);
+
+/// What the driver does in a server case. Each variant's comment states its evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::suite) enum ServerAction {
+    /// A lock has been held for longer than a lease, so only its renewals keep it.
+    Populate,
+    /// The number of locks that are held and released.
+    AddLocks,
+    /// Every process of the nth worker that exists only to die is gone.
+    KillHolder(usize),
+    /// A fault's receipt, and what the service did next.
+    Step(ServerStep),
+    /// A rival was refused while the holder provably held its lock.
+    Audit,
+    /// The same under each faulted server as the leader.
+    AuditOtherLeaders,
+    /// The waiters were served, and the locks of dead holders were granted again.
+    AuditExpiry,
+}
+
+impl fmt::Display for ServerAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ServerAction::Step(step) => return f.write_str(&step.describe()),
+            ServerAction::Populate => "Clients hold, renew and await locks through each server",
+            ServerAction::AddLocks => "A client takes more locks, and releases some",
+            ServerAction::KillHolder(_) => "A client takes locks, and is killed",
+            ServerAction::Audit => "Rivals try the held and the released locks",
+            ServerAction::AuditOtherLeaders => "They do so again while each faulted server leads",
+            ServerAction::AuditExpiry => "The waiters are served, and dead holders' locks expire",
+        })
+    }
+}
+
+impl ServerList {
+    pub(in crate::suite) fn describe(&self) -> String {
+        let sentences: Vec<String> = self.0.iter().map(|step| step.describe()).collect();
+        sentences.join(". ") + "."
+    }
+
+    pub(in crate::suite) fn has(&self, is_wanted: impl Fn(ServerFault) -> bool) -> bool {
+        let is_such = |step: &_| matches!(step, ServerStep::Fault(fault, _) if is_wanted(*fault));
+        self.0.iter().any(is_such)
+    }
+
+    /// `can_expire` is false if the lock of a dead holder is never freed.
+    pub(in crate::suite) fn actions(&self, can_expire: bool) -> Vec<ServerAction> {
+        let mut steps = self.0.clone();
+        let after_last_heal = steps.iter().rev().take_while(|s| **s != ServerStep::Heal);
+        if ServerList(after_last_heal.copied().collect()).has(ServerFault::lasts) {
+            steps.push(ServerStep::Heal);
+        }
+        let (mut actions, mut dead_holders) = (vec![ServerAction::Populate], 0);
+        for step in steps {
+            let meets_dead_holder = match step {
+                ServerStep::Fault(_, role) => role != Role::Same,
+                ServerStep::Failover => true,
+                // The end of a skew is a jump in the other direction.
+                ServerStep::Heal => self.has(ServerFault::is_of_clock),
+                ServerStep::Outlast | ServerStep::Fill => false,
+            };
+            // Writes between a heal and a restart could repair what the restart is to reveal.
+            if !matches!(step, ServerStep::Fault(_, Role::Same)) {
+                actions.push(ServerAction::AddLocks);
+            }
+            if meets_dead_holder && can_expire {
+                actions.push(ServerAction::KillHolder(dead_holders));
+                dead_holders += 1;
+            }
+            actions.push(ServerAction::Step(step));
+        }
+        actions.extend([
+            ServerAction::Audit,
+            ServerAction::AuditOtherLeaders,
+            ServerAction::AuditExpiry,
+        ]);
+        actions
+    }
+
+    /// What is wrong with `step` after the steps of this list, as a predicate.
+    fn objection(&self, step: ServerStep) -> Option<&'static str> {
+        let since_heal = self.0.iter().rev().take_while(|s| **s != ServerStep::Heal);
+        let active: Vec<(ServerFault, Role)> = since_heal
+            .filter_map(|step| match step {
+                ServerStep::Fault(fault, role) if fault.lasts() => Some((*fault, *role)),
+                _ => None,
+            })
+            .collect();
+        let lacks_majority = (active.iter()).any(|(f, role)| f.takes_down() && role.is_most());
+        let has_fault = self.0.iter().any(|step| step.kind().is_some());
+        Some(match step {
+            _ if self.0.len() == LONGEST => "makes the list longer than 16 actions",
+            ServerStep::Heal if active.is_empty() => "has no active fault to end",
+            ServerStep::Outlast if !has_fault => "must follow a fault",
+            ServerStep::Fill | ServerStep::Failover if lacks_majority => {
+                "needs a majority of the servers, so `heal` must come first"
+            }
+            ServerStep::Fault(ServerFault::Isolate, Role::All) => {
+                "leaves no server on the other side"
+            }
+            ServerStep::Fault(_, Role::Same) if !has_fault => "must follow a fault",
+            ServerStep::Fault(_, role)
+                if lacks_majority
+                    || (!active.is_empty() && [Role::Same, Role::All].contains(&role)) =>
+            {
+                "hits a server that is under a fault, so `heal` must come first"
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl FromStr for ServerList {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<ServerList, String> {
+        let mut list = ServerList(Vec::new());
+        for (number, word) in (1..).zip(name.split('+')) {
+            let blame = |why: &str| format!("action {number}, {word:?}, {why}");
+            let step = word.parse().map_err(|why: String| blame(&why))?;
+            if let Some(why) = list.objection(step) {
+                return Err(blame(why));
+            }
+            list.0.push(step);
+        }
+        Ok(list)
+    }
+}
+
+impl fmt::Display for ServerList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words: Vec<String> = self.0.iter().map(ServerStep::to_string).collect();
+        f.write_str(&words.join("+"))
+    }
+}

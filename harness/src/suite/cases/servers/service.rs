@@ -1,0 +1,81 @@
+//! Describes the servers under test: how they are arranged, which faults they can be given, and
+//! their measured timing. This description decides which server cases apply.
+
+use std::time::Duration;
+
+use super::list::ServerList;
+use super::step::{Role, ServerFault, ServerStep};
+
+/// A lock that nobody holds may stay taken for this many leases. A new leader starts every lease
+/// again, and some services add an election timeout or a second lease to that.
+pub(in crate::suite) const FREED_FACTOR: u32 = 3;
+
+/// Through which servers a client is served if it can reach only one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::suite) enum Routing {
+    AnyServer,
+    LeaderOnly,
+    /// A client needs several servers, as with Redlock or Redis Sentinel.
+    #[default]
+    Unpinned,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(in crate::suite) struct Servers {
+    /// The number of nodes, including helpers such as sentinels.
+    pub nodes: usize,
+    /// The nodes that store the locks.
+    pub replicas: Vec<usize>,
+    /// The service reports which replica leads.
+    pub has_leader: bool,
+    /// The replicas do not talk to each other, and a client asks a majority of them.
+    pub is_quorum: bool,
+    pub can_transfer: bool,
+    pub can_promote: bool,
+    /// The faults that are impossible, each with what it would need.
+    pub impossible: Vec<(ServerFault, String)>,
+    /// After how many writes the service takes a snapshot.
+    pub snapshot_writes: usize,
+    pub routing: Routing,
+    /// How long the service took to replace an isolated server, if it did.
+    pub failover: Option<Duration>,
+    /// How long a server may take to serve again after its faults have ended.
+    pub recovery: Duration,
+}
+
+impl Servers {
+    pub(in crate::suite) fn majority(&self) -> usize {
+        self.replicas.len() / 2 + 1
+    }
+
+    pub(in crate::suite) fn allows(&self, fault: ServerFault) -> bool {
+        self.impossible.iter().all(|(other, _)| *other != fault)
+    }
+
+    /// What the first impossible step of a list would need, if there is one.
+    pub(in crate::suite) fn lacks(&self, list: &ServerList) -> Option<String> {
+        list.0.iter().find_map(|step| self.lacks_for(*step))
+    }
+
+    fn lacks_for(&self, step: ServerStep) -> Option<String> {
+        const NO_LEADER: &str = "needs several servers and a `leader` hook";
+        let (subject, why) = match step {
+            ServerStep::Failover if !self.has_leader => (step.to_string(), NO_LEADER),
+            ServerStep::Failover if !self.can_transfer && !self.can_promote => {
+                (step.to_string(), "needs a `transfer` or `promote` hook")
+            }
+            ServerStep::Fault(_, role) if role.needs_leader() && !self.has_leader => {
+                (step.to_string(), NO_LEADER)
+            }
+            ServerStep::Fault(_, Role::Node(n)) if n >= self.nodes => {
+                (step.to_string(), "names a server that does not exist")
+            }
+            ServerStep::Fault(fault, _) => {
+                let (_, why) = self.impossible.iter().find(|(other, _)| *other == fault)?;
+                (fault.to_string(), why.as_str())
+            }
+            _ => return None,
+        };
+        Some(format!("`{subject}` {why}"))
+    }
+}

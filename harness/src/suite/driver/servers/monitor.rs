@@ -1,0 +1,91 @@
+//! Watches the servers of a case. It records each change of the leader and each crash in the
+//! history, and notes when each server's log grew, because log lines have no common time format.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_nemesis::{Env, ProcId};
+use tokio::time::{sleep, timeout};
+
+use super::stage::Stage;
+use crate::record::events;
+use crate::suite::driver::process::now;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The pause between two questions about the leader, unless an action is waiting for one.
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the service may take to name its leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Stage {
+    pub(super) fn start_monitor(self: &Arc<Self>) {
+        let stage = self.clone();
+        self.spawn(async move {
+            loop {
+                stage.measure_logs();
+                if let Some(node) = stage.env.dead_nodes().first() {
+                    let ended = stage.env.exit_of(*node).await;
+                    stage.measure_logs();
+                    stage.remote.record(events::node_exit(&ended)).await;
+                    let _ = stage
+                        .crash
+                        .set(format!("server {node} exited ({})", ended.how));
+                    return;
+                }
+                sleep(INTERVAL).await;
+            }
+        });
+        let stage = self.clone();
+        self.spawn(async move {
+            while stage.servers.has_leader {
+                let asked = now();
+                stage.find_leader().await;
+                sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
+            }
+        });
+    }
+
+    pub(super) fn measure_logs(&self) {
+        for (node, sizes) in self.log_sizes.lock().iter_mut().enumerate() {
+            let size = std::fs::metadata(self.env.log(node)).map_or(0, |file| file.len());
+            if sizes.last().is_none_or(|(_, last)| *last != size) {
+                sizes.push((now(), size));
+            }
+        }
+    }
+
+    /// Asks the healthy replicas which of them leads, and records a change.
+    pub(super) async fn find_leader(&self) -> Option<usize> {
+        let hint = self.env.leader_hint().filter(|_| self.servers.has_leader)?;
+        let healthy = self.healthy_replicas();
+        let ids: Vec<ProcId> = healthy.iter().map(|n| ProcId::Node(*n as u32)).collect();
+        let answer = timeout(LEADER_TIMEOUT, hint.leader_among(&ids)).await;
+        let Ok(Some(id @ ProcId::Node(node))) = answer else {
+            return None;
+        };
+        // A fault may have begun while the servers were asked.
+        if self.healthy_replicas() != healthy {
+            return None;
+        }
+        let previous = self.faults.lock().leader.replace(node as usize);
+        if previous != Some(node as usize) {
+            self.announce(&[node as usize], "seen to lead");
+            let event = events::leader(Some(id.to_string().into()));
+            self.remote.record(event).await;
+        }
+        Some(node as usize)
+    }
+
+    /// Waits until a healthy replica leads.
+    pub(super) async fn await_leader(&self, within: Duration) -> Option<usize> {
+        let ask = async {
+            loop {
+                match self.find_leader().await {
+                    Some(leader) => return leader,
+                    None => sleep(INTERVAL).await,
+                }
+            }
+        };
+        timeout(within, ask).await.ok()
+    }
+}

@@ -1,0 +1,201 @@
+//! Lets the concurrent tasks of a server case use its `Driver`. A task sends a closure, which the
+//! driver calls after each report of a worker until it has a result.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_history::Event;
+use fencepost_workloads::protocol::{Answer, Hold, Item, Op, Renew, Write};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
+
+use crate::suite::cases::{Actor, Terms};
+use crate::suite::driver::calls::Outcome;
+use crate::suite::driver::core::Driver;
+use crate::suite::driver::process::{Call, now};
+
+/// Returns whether it is done.
+type Job = Box<dyn FnMut(&mut Driver) -> bool + Send>;
+
+/// The driver's end of a [`Remote`].
+pub(super) struct Inbox {
+    new: UnboundedReceiver<Job>,
+    pending: Vec<Job>,
+}
+
+pub(super) struct Remote(UnboundedSender<Job>);
+
+/// A client's grant of one lock. That client takes no other lock until it has released this one.
+#[derive(Clone, Debug)]
+pub(super) struct Held {
+    pub actor: Actor,
+    pub key: Arc<str>,
+}
+
+/// The result of an acquire.
+pub(super) enum Attempt {
+    Granted(Held),
+    Refused,
+    Failed,
+    /// The worker had no free client, or was already trying this lock.
+    Skipped,
+}
+
+impl Attempt {
+    pub(super) fn held(self) -> Option<Held> {
+        match self {
+            Attempt::Granted(held) => Some(held),
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn channel() -> (Remote, Inbox) {
+    let (sender, new) = unbounded_channel();
+    let pending = Vec::new();
+    (Remote(sender), Inbox { new, pending })
+}
+
+impl Remote {
+    /// Waits until `look` has a result. Without a driver it waits until its task is cancelled.
+    pub(super) async fn until<T: Send + 'static>(
+        &self,
+        mut look: impl FnMut(&mut Driver) -> Option<T> + Send + 'static,
+    ) -> T {
+        let (sender, result) = oneshot::channel();
+        let mut sender = Some(sender);
+        let job = move |driver: &mut Driver| {
+            let Some(waiting) = sender.take().filter(|sender| !sender.is_closed()) else {
+                return true;
+            };
+            match look(driver) {
+                Some(found) => drop(waiting.send(found)),
+                None => sender = Some(waiting),
+            }
+            sender.is_none()
+        };
+        let _ = self.0.send(Box::new(job));
+        match result.await {
+            Ok(found) => found,
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    pub(super) async fn with<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&mut Driver) -> T + Send + 'static,
+    ) -> T {
+        let mut act = Some(act);
+        self.until(move |driver| Some(act.take()?(driver))).await
+    }
+
+    pub(super) async fn record(&self, event: Event) {
+        self.with(|driver| driver.record(event)).await;
+    }
+
+    async fn answer(&self, call: Call) -> Answer {
+        let answer = move |driver: &mut Driver| driver.state.answer(call).cloned();
+        self.until(answer).await
+    }
+
+    /// Has the client that `choose` returns acquire a lock.
+    pub(super) async fn acquire(
+        &self,
+        choose: impl FnOnce(&Driver, &str) -> Option<Actor> + Send + 'static,
+        key: &Arc<str>,
+        wait: Duration,
+    ) -> Attempt {
+        let name = key.clone();
+        let start = move |driver: &mut Driver| {
+            let actor = choose(driver, &name)?;
+            let call = driver.start_acquire(actor, &name, Terms::USUAL, wait);
+            Some((actor, call.ok()?, driver.lock.refuses_with_error))
+        };
+        let Some((actor, call, refuses_with_error)) = self.with(start).await else {
+            return Attempt::Skipped;
+        };
+        let (outcome, key) = (Outcome::Returned(self.answer(call).await), key.clone());
+        if outcome.is_grant() {
+            Attempt::Granted(Held { actor, key })
+        } else if outcome.is_error() && !refuses_with_error {
+            Attempt::Failed
+        } else {
+            Attempt::Refused
+        }
+    }
+
+    /// Sends an operation under a grant, as soon as its client is idle. There is no answer if that
+    /// client is gone.
+    async fn under(&self, held: &Held, op: impl Fn(Hold) -> Op + Send + 'static) -> Option<Answer> {
+        let Held { actor, key } = held.clone();
+        let start = move |driver: &mut Driver| {
+            let is_busy = driver.state.open_call(actor).is_some();
+            (!is_busy).then(|| driver.start_under_grant(actor, &key, &op).ok())
+        };
+        Some(self.answer(self.until(start).await?).await)
+    }
+
+    /// Releases a grant, and tries again after an error. Returns whether the first try freed it.
+    pub(super) async fn release(&self, held: &Held) -> bool {
+        let mut first = None;
+        loop {
+            let Held { actor, key } = held.clone();
+            if !self.with(move |d| d.owes_release(actor, &key)).await {
+                return matches!(first, Some(Answer::Released { held }) if held != Some(false));
+            }
+            match self.under(held, Op::Release).await {
+                Some(answer) => first = first.or(Some(answer)),
+                None => return false,
+            }
+        }
+    }
+
+    /// Returns whether the renewal succeeded.
+    pub(super) async fn renew(&self, held: &Held, ttl: Option<Duration>) -> bool {
+        let ttl_ms = ttl.map(|ttl| ttl.as_millis() as u64);
+        let renew = move |hold| Op::Renew(Renew { hold, ttl_ms });
+        matches!(self.under(held, renew).await, Some(Answer::Renewed { .. }))
+    }
+
+    /// Writes to the reference store under a grant.
+    pub(super) async fn write(&self, held: &Held) {
+        let value = held.actor.to_string();
+        let write = move |hold| {
+            Op::Write(Write {
+                hold,
+                value: Item::str(&value),
+                prev: None,
+                stop_at: None,
+            })
+        };
+        self.under(held, write).await;
+    }
+
+    /// Whether the client believes that it holds the lock, and its lease cannot have ended.
+    pub(super) async fn is_held(&self, held: &Held) -> bool {
+        let Held { actor, key } = held.clone();
+        self.with(move |driver| {
+            let grant = driver.state.grant(actor, &key);
+            let renews_unseen = driver.lock.facts.self_renewing;
+            grant.is_some_and(|g| g.is_held() && (renews_unseen || !g.left(now()).is_zero()))
+        })
+        .await
+    }
+}
+
+impl Driver {
+    /// Records the workers' reports and does the jobs of `inbox`, until `work` has ended.
+    pub(super) async fn serve<T>(&mut self, inbox: &mut Inbox, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            self.absorb();
+            inbox.pending.retain_mut(|job| !job(self));
+            tokio::select! {
+                result = &mut work => return result,
+                Some(job) = inbox.new.recv() => inbox.pending.push(job),
+                () = self.absorb_next() => {}
+            }
+        }
+    }
+}

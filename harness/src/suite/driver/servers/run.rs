@@ -1,0 +1,327 @@
+//! The main loop of a server case. It passes each action to the method that implements it, and
+//! records the evidence. It also measures a healthy service before the cases, and heals every fault
+//! when a case ends.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_history::body::Phase;
+use fencepost_nemesis::Nemesis;
+use fencepost_reports::suite::TraceLine;
+use fencepost_workloads::protocol::Answer;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::cast::{Cast, Lease};
+use super::faults::Effect;
+use super::remote::{self, Held, Inbox};
+use super::stage::Stage;
+use super::trace;
+use crate::record::events;
+use crate::suite::cases::{
+    Actor, FAILOVER, Lock, Role, Routing, SLACK, ServerAction, ServerFault, ServerStep, Servers,
+};
+use crate::suite::driver::cluster::Cluster;
+use crate::suite::driver::core::{Driver, Proved, Stop};
+use crate::suite::driver::process::{Call, now};
+
+/// How long a service may take to replace a server before it is taken not to do so.
+const LONGEST_FAILOVER: Duration = Duration::from_secs(40);
+
+/// A driver with the workers and the servers of one case. Dropping it ends the workers.
+pub(in crate::suite) struct ServerCase {
+    pub driver: Driver,
+    stage: Arc<Stage>,
+    inbox: Inbox,
+    _tasks: DropGuard,
+}
+
+impl ServerCase {
+    /// Starts the workers that these actions need. `dir` is the folder of the case.
+    pub(in crate::suite) async fn start(
+        cluster: &Arc<Cluster>,
+        (lock, servers): (&Lock, &Servers),
+        actions: &[ServerAction],
+        dir: &Path,
+    ) -> Result<ServerCase, String> {
+        let env = cluster.env.clone().ok_or("the lock has no servers")?;
+        let doomed = actions
+            .iter()
+            .filter(|a| matches!(a, ServerAction::KillHolder(_)));
+        let cast = Cast::new(lock, servers, cluster, doomed.count());
+        let name = format!("fp{}-0000", cluster.run_id);
+        let mut driver = Driver::new(lock, &name, Some(cluster.clone()));
+        driver.use_numbered_clients(cast.workers());
+        cast.start(&mut driver, cluster, dir).await?;
+        driver.evidence.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
+        driver.record(events::phase(Phase::Load));
+        let ((remote, inbox), ended) = (remote::channel(), CancellationToken::new());
+        let stage = Arc::new(Stage {
+            remote,
+            lock: lock.clone(),
+            servers: servers.clone(),
+            routing: servers.routing.into(),
+            cast,
+            cluster: cluster.clone(),
+            nemesis: Nemesis::new(env.clone()).into(),
+            env,
+            prefix: driver.prefix.clone(),
+            locks: Mutex::default(),
+            faults: Mutex::default(),
+            log_sizes: Mutex::new(vec![Vec::new(); servers.nodes]),
+            crash: SetOnce::new(),
+            settled: ended.child_token(),
+            ended: ended.clone(),
+        });
+        stage.start_monitor();
+        Ok(ServerCase {
+            driver,
+            stage,
+            inbox,
+            _tasks: ended.drop_guard(),
+        })
+    }
+
+    /// Serves the stage until `work` ends, a server exits or a worker fails.
+    async fn serve<T>(&mut self, work: impl Future<Output = Result<T, Stop>>) -> Result<T, Stop> {
+        let stage = &self.stage;
+        let worker_failure = stage.remote.until(|driver| driver.state.failure.clone());
+        let guarded = async {
+            tokio::select! {
+                result = work => result,
+                why = stage.crash.wait() => Err(Stop::Missing(why.clone())),
+                why = worker_failure => Err(Stop::Missing(why)),
+            }
+        };
+        self.driver.serve(&mut self.inbox, Box::pin(guarded)).await
+    }
+
+    /// Runs the actions up to the first one whose evidence is missing. `is_decided` is asked after
+    /// the actions in which most violations occur, and can end the case early.
+    pub(in crate::suite) async fn run(
+        &mut self,
+        actions: &[ServerAction],
+        is_decided: impl Fn(&Driver) -> bool,
+    ) {
+        let first = self
+            .driver
+            .plan(actions.iter().map(ServerAction::to_string));
+        for (nth, action) in actions.iter().enumerate() {
+            let began = self.driver.state.time(now());
+            let step = &mut self.driver.evidence.steps[first + nth];
+            step.began = Some(began);
+            step.fault = match action {
+                ServerAction::Step(step) => step.kind(),
+                // A change of the leader can itself lose a write of such a service.
+                ServerAction::AuditOtherLeaders if self.stage.lock.facts.asynchronous => {
+                    Some(FAILOVER)
+                }
+                _ => None,
+            }
+            .map(Into::into);
+            let result = self.perform(*action, &actions[nth..]).await;
+            let result = result.map(|Effect(proved, outage)| {
+                let step = &mut self.driver.evidence.steps[first + nth];
+                step.unavailable_ms = outage.map(|time| time.as_millis() as u64);
+                proved
+            });
+            let is_telling = matches!(
+                action,
+                ServerAction::Step(ServerStep::Outlast)
+                    | ServerAction::Audit
+                    | ServerAction::AuditOtherLeaders
+            );
+            if self.driver.conclude(first + nth, result).is_err()
+                || (is_telling && is_decided(&self.driver))
+            {
+                return;
+            }
+        }
+    }
+
+    /// `remaining` begins with `action`.
+    async fn perform(
+        &mut self,
+        action: ServerAction,
+        remaining: &[ServerAction],
+    ) -> Result<Effect, Stop> {
+        let stage = self.stage.clone();
+        if let ServerAction::KillHolder(nth) = action {
+            let worker = stage.cast.doomed(nth);
+            let take = async {
+                stage.take_doomed_locks(worker).await;
+                Ok(())
+            };
+            self.serve(take).await?;
+            let killed = self.driver.kill(Actor::numbered(worker, 0)).await;
+            return killed.map(|proved| Effect(proved, None));
+        }
+        self.serve(async {
+            stage.track_writes_for(remaining).await?;
+            stage.perform(action, remaining).await
+        })
+        .await
+    }
+
+    /// Finds out through which servers a pinned client is served, and how long a failover takes.
+    pub(in crate::suite) async fn calibrate(
+        &mut self,
+    ) -> Result<(Routing, Option<Duration>), Stop> {
+        let stage = self.stage.clone();
+        self.serve(async {
+            stage
+                .await_leader(if stage.servers.has_leader {
+                    LONGEST_FAILOVER
+                } else {
+                    Duration::ZERO
+                })
+                .await;
+            let routing = stage.measure_routing().await;
+            *stage.routing.lock() = routing;
+            Ok((routing, stage.measure_failover().await?))
+        })
+        .await
+    }
+
+    /// Heals every fault, has the clients release what they hold, and ends the history. A server
+    /// that the case did not start keeps running, so this matters even after an interrupt.
+    pub(in crate::suite) async fn close(&mut self) {
+        let stage = self.stage.clone();
+        stage.settled.cancel();
+        let cleaning = async {
+            if let Err(stop) = stage.undo(|_| true).await {
+                stage
+                    .note(format!("A fault could not be healed: {stop}."))
+                    .await;
+            }
+            let owed = |driver: &mut Driver| {
+                let grants = driver.state.grants.iter().filter(|g| g.owes_release());
+                let held = grants.map(|g| Held {
+                    actor: g.actor,
+                    key: g.hold.key.clone(),
+                });
+                held.collect::<Vec<_>>()
+            };
+            let owed = stage.remote.with(owed).await;
+            let releases = join_all(owed.iter().map(|held| stage.remote.release(held)));
+            let _ = timeout(2 * SLACK, releases).await;
+        };
+        self.driver.serve(&mut self.inbox, cleaning).await;
+        stage.ended.cancel();
+        stage.measure_logs();
+        let open: Vec<Call> = self.driver.state.open_calls().collect();
+        for call in open {
+            let unknown = Answer::Info("the case ended".into());
+            self.driver.state.complete(call, unknown, None, now());
+        }
+        self.driver.record(events::phase(Phase::End));
+    }
+
+    pub(in crate::suite) fn trace(&self) -> Vec<TraceLine> {
+        trace::lines(&self.driver, &self.stage)
+    }
+}
+
+impl Stage {
+    async fn perform(
+        self: &Arc<Self>,
+        action: ServerAction,
+        remaining: &[ServerAction],
+    ) -> Result<Effect, Stop> {
+        let proved: Proved = match action {
+            ServerAction::Step(ServerStep::Fault(fault, role)) => {
+                return self.apply(fault, role).await;
+            }
+            ServerAction::Step(ServerStep::Failover) => return self.fail_over().await,
+            ServerAction::Step(ServerStep::Heal) => return self.heal().await,
+            ServerAction::Step(ServerStep::Outlast) => self.outlast().await,
+            ServerAction::Step(ServerStep::Fill) => self.fill().await?,
+            // In other cases, the writes of the races would bring a snapshot at the wrong time.
+            ServerAction::Populate => {
+                self.populate(remaining.contains(&ServerAction::Step(ServerStep::Outlast)))
+                    .await?
+            }
+            ServerAction::AddLocks | ServerAction::KillHolder(_) => self.add_locks().await,
+            ServerAction::Audit => self.audit().await?,
+            ServerAction::AuditOtherLeaders => self.audit_other_leaders().await?,
+            ServerAction::AuditExpiry => self.audit_expiry().await?,
+        };
+        Ok(Effect(proved, None))
+    }
+
+    /// Tracks the writes that are not synced exactly while the next crash is a power cut.
+    async fn track_writes_for(self: &Arc<Self>, remaining: &[ServerAction]) -> Result<(), Stop> {
+        use ServerFault::{Kill, PowerCut, Restart};
+        let next_crash = remaining.iter().find_map(|action| match action {
+            ServerAction::Step(ServerStep::Fault(fault @ (Kill | Restart | PowerCut), _)) => {
+                Some(*fault)
+            }
+            _ => None,
+        });
+        let (is_tracking, is_whole) = {
+            let faults = self.faults.lock();
+            (faults.write_tracking.is_some(), faults.active.is_empty())
+        };
+        match next_crash {
+            Some(PowerCut) if !is_tracking && is_whole => self.track_writes().await,
+            Some(PowerCut) => Ok(()),
+            _ => self.stop_tracking_writes().await,
+        }
+    }
+
+    async fn measure_routing(self: &Arc<Self>) -> Routing {
+        let patience = 3 * SLACK + 10 * self.lock.latency;
+        let is_served = async |(node, worker): &(usize, usize)| {
+            let granted = self
+                .await_grant(&[*worker], Lease::Ordinary, patience)
+                .await;
+            granted.ok().map(|_| *node)
+        };
+        let served: Vec<Option<usize>> = join_all(self.cast.pinned.iter().map(is_served)).await;
+        let leader = self.faults.lock().leader;
+        if !served.is_empty() && !served.contains(&None) {
+            Routing::AnyServer
+        } else if leader.is_some() && served.contains(&leader) {
+            Routing::LeaderOnly
+        } else {
+            Routing::Unpinned
+        }
+    }
+
+    /// Takes the leader down, or each replica in turn if none is known to lead.
+    async fn measure_failover(self: &Arc<Self>) -> Result<Option<Duration>, Stop> {
+        let servers = &self.servers;
+        // Requests to a paused server hang, which would add the client's timeout to the result.
+        let mut faults = [ServerFault::Isolate, ServerFault::Pause].into_iter();
+        let fault = faults.find(|fault| servers.allows(*fault));
+        let Some(fault) = fault.filter(|_| servers.replicas.len() >= 3) else {
+            return Ok(None);
+        };
+        let roles = match servers.has_leader {
+            true => vec![Role::Leader],
+            false => servers
+                .replicas
+                .iter()
+                .map(|node| Role::Node(*node))
+                .collect(),
+        };
+        let mut longest = None;
+        for role in roles {
+            let nodes = self.bind(fault, role).await?;
+            let since = self.begin(fault, &nodes).await?.since;
+            let served_at = self.await_majority(LONGEST_FAILOVER).await;
+            let Some(served_at) = served_at else {
+                return Ok(None);
+            };
+            longest = longest.max(Some(served_at - since));
+            if !servers.has_leader {
+                self.heal().await?;
+            }
+        }
+        Ok(longest)
+    }
+}

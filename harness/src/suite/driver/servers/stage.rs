@@ -1,0 +1,191 @@
+//! Defines `Stage`, which the tasks of one server case share: the servers, the workers, and what
+//! is known about the locks and the faults so far.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fencepost_nemesis::Nemesis;
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+
+use super::cast::{Cast, Lease, RIVAL};
+use super::remote::{Attempt, Held, Remote};
+use crate::suite::cases::{Lock, Routing, ServerFault, Servers};
+use crate::suite::driver::cluster::Cluster;
+use crate::suite::driver::core::Driver;
+use crate::suite::driver::process::now;
+use crate::testbed::env::FaultEnv;
+
+pub(super) struct Stage {
+    pub remote: Remote,
+    pub lock: Lock,
+    pub servers: Servers,
+    /// The routing of `servers`, until a measurement replaces it.
+    pub routing: Mutex<Routing>,
+    pub cast: Cast,
+    pub cluster: Arc<Cluster>,
+    pub env: Arc<FaultEnv>,
+    pub nemesis: tokio::sync::Mutex<Nemesis>,
+    /// The names of all locks start with this.
+    pub prefix: Arc<str>,
+    pub locks: Mutex<Locks>,
+    pub faults: Mutex<Faults>,
+    /// The size of each node's log at the moments when it had grown.
+    pub log_sizes: Mutex<Vec<Vec<(Instant, u64)>>>,
+    /// Why the case cannot go on, once a server has exited.
+    pub crash: SetOnce<String>,
+    /// Ends the tasks that keep locks busy. It is a child of `ended`.
+    pub settled: CancellationToken,
+    /// Ends every task.
+    pub ended: CancellationToken,
+}
+
+/// The locks that the audit checks.
+#[derive(Default)]
+pub(super) struct Locks {
+    names: usize,
+    /// Held until the case ends.
+    pub held: Vec<Held>,
+    /// Held until the next action, so that their release falls into another phase than their
+    /// grant.
+    pub to_release: Vec<Held>,
+    /// Provably free. The newest comes last.
+    pub released: Vec<Arc<str>>,
+    pub of_dead_holders: Vec<Arc<str>>,
+    /// The lock that has waiters, and how many of them have not been served.
+    pub awaited: Option<Held>,
+    pub waiters: usize,
+    /// No task may draw new tokens, because they would hide what a snapshot has lost.
+    pub is_quiet: bool,
+    /// The first audit has begun.
+    pub is_audited: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Faults {
+    /// How many orders the nemesis has been given.
+    pub orders: usize,
+    /// The active faults of the case's list, with their nodes.
+    pub active: Vec<(ServerFault, Vec<usize>)>,
+    /// The id of the order under which the disks track the writes that are not synced.
+    pub write_tracking: Option<String>,
+    /// The nodes of the last fault, and of all faults.
+    pub last_hit: Vec<usize>,
+    pub ever_hit: Vec<usize>,
+    /// When the last fault took effect, or the service served again after it.
+    pub changed_at: Option<Instant>,
+    /// The service has been seen not to serve since the last fault.
+    pub is_unavailable: bool,
+    pub leader: Option<usize>,
+    /// The primaries that a promotion has replaced. They may never follow the new one.
+    pub deposed: Vec<usize>,
+    /// What happened to which nodes, for the trace. Each text follows "server 1 is".
+    pub events: Vec<(Instant, Vec<usize>, String)>,
+}
+
+impl Faults {
+    pub(super) fn is_down(&self, node: usize) -> bool {
+        let mut active = self.active.iter();
+        self.deposed.contains(&node)
+            || active.any(|(fault, nodes)| fault.takes_down() && nodes.contains(&node))
+    }
+}
+
+impl Stage {
+    /// Whether every healthy server should serve the worker that is pinned to it.
+    pub(super) fn serves_anywhere(&self) -> bool {
+        *self.routing.lock() == Routing::AnyServer
+    }
+
+    /// Runs `task` until the case ends.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.ended.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Runs `task` until the last audit begins.
+    pub(super) fn spawn_load(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.settled.clone().run_until_cancelled_owned(task));
+    }
+
+    /// A name that nobody has used. No name is the start of another.
+    pub(super) fn new_key(&self, state: &str) -> Arc<str> {
+        let mut locks = self.locks.lock();
+        locks.names += 1;
+        format!("{}-{:04}-{state}", self.prefix, locks.names).into()
+    }
+
+    /// Has a free client of this worker try a lock, without waiting for it.
+    pub(super) async fn try_lock(&self, worker: usize, key: &Arc<str>, lease: Lease) -> Attempt {
+        let ttl = self.cast.ttl(worker, lease);
+        // Calls that a fault blocks must not use up the worker's clients.
+        let choose = move |driver: &Driver, key: &str| {
+            let free = driver.free_client(worker, key, ttl);
+            free.filter(|_| !driver.is_trying(worker, key))
+        };
+        self.remote.acquire(choose, key, Duration::ZERO).await
+    }
+
+    /// Has a free client of this worker take a new lock, whose name tells its `state`.
+    pub(super) async fn take(&self, worker: usize, state: &str, lease: Lease) -> Attempt {
+        self.try_lock(worker, &self.new_key(state), lease).await
+    }
+
+    /// The replicas that are not under a fault which takes them down.
+    pub(super) fn healthy_replicas(&self) -> Vec<usize> {
+        let faults = self.faults.lock();
+        let replicas = self.servers.replicas.iter().copied();
+        replicas.filter(|node| !faults.is_down(*node)).collect()
+    }
+
+    /// The pinned workers whose servers may respond, whether or not they are under a fault.
+    pub(super) fn pinned_workers(&self) -> Vec<usize> {
+        let faults = self.faults.lock();
+        // A faulted server may have been the leader, and may still act as one.
+        let may_respond = |node: usize| {
+            let may_lead = faults.leader == Some(node) || faults.is_down(node);
+            self.serves_anywhere() || (may_lead && *self.routing.lock() == Routing::LeaderOnly)
+        };
+        let pinned = self
+            .cast
+            .pinned
+            .iter()
+            .filter(|(node, _)| may_respond(*node));
+        pinned.map(|(_, worker)| *worker).collect()
+    }
+
+    /// The workers that should be served now: one for each healthy server, if clients are pinned.
+    pub(super) fn served_workers(&self) -> Vec<usize> {
+        let (mut workers, faults) = (self.pinned_workers(), self.faults.lock());
+        workers.retain(|worker| {
+            self.cast
+                .node_of(*worker)
+                .is_none_or(|n| !faults.is_down(n))
+        });
+        if workers.is_empty() || !self.serves_anywhere() {
+            workers.push(RIVAL);
+        }
+        workers
+    }
+
+    /// Adds a line to the trace. `text` follows "server 1 is".
+    pub(super) fn announce(&self, nodes: &[usize], text: &str) {
+        let event = (now(), nodes.to_vec(), text.to_owned());
+        self.faults.lock().events.push(event);
+    }
+
+    pub(super) async fn note(&self, note: String) {
+        self.remote.with(|driver| driver.notes.push(note)).await;
+    }
+}
+
+/// `server 1`, or `servers 1, 2`.
+pub(super) fn named(nodes: &[usize]) -> String {
+    let numbers: Vec<String> = nodes.iter().map(usize::to_string).collect();
+    let noun = if nodes.len() == 1 {
+        "server"
+    } else {
+        "servers"
+    };
+    format!("{noun} {}", numbers.join(", "))
+}

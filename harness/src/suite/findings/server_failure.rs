@@ -1,0 +1,69 @@
+//! Describes the failure of a server case from its saved folder: the violation, the lock that it
+//! concerns, and the kinds of fault that came before it.
+
+use std::path::Path;
+
+use fencepost_checker::checks::{self, told};
+use fencepost_checker::verdict::{CheckResult, VerdictFile};
+use fencepost_history::{Reader, RunFile};
+use fencepost_reports::suite::{Evidence, Failure, SERVICE};
+
+use crate::suite::cases::{FAILOVER, ServerFault};
+
+/// The kind of fault of a failure that came before any.
+pub(super) const NO_FAULT: &str = "none";
+
+/// The most telling violation in `dir`, if there is one.
+pub(super) fn describe(dir: &Path, verdict: &VerdictFile) -> Option<Failure> {
+    let run = RunFile::parse(&std::fs::read_to_string(dir.join("run.json")).ok()?).ok()?;
+    let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    let (check, result) = told(named).into_iter().find(|(_, c)| !c.as_expected())?;
+    let time = result.details.at.map(|at| at.time);
+    let time = time.or(result.story.iter().map(|step| step.time).max());
+    let mut failure = Failure::new(
+        check,
+        SERVICE,
+        result.reason.clone(),
+        time.unwrap_or(i64::MAX),
+    );
+    // Without a lease, a release that finds the lock held proves that it was held all along.
+    if check == checks::OWNER_ONLY && !run.system.lease {
+        failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
+    }
+    failure.symptom = result.details.symptom;
+    failure.lock = lock_of(dir, result).filter(|_| check != checks::SERVERS_RUN_ON);
+    let evidence = Evidence::read(dir).unwrap_or_default();
+    let kinds = evidence.faults_at(failure.time);
+    failure.fault = Some(if kinds.is_empty() {
+        NO_FAULT.into()
+    } else {
+        kinds.join("+")
+    });
+    failure.unpromised = unpromised(&run, &kinds)
+        .filter(|_| failure.is_loss())
+        .map(Into::into);
+    Some(failure)
+}
+
+fn lock_of(dir: &Path, result: &CheckResult) -> Option<String> {
+    if let Some(grant) = result.details.grants.first() {
+        return Some(grant.lock.clone());
+    }
+    let records = Reader::open(&dir.join("history.jsonl")).ok()?.flatten();
+    let mut cited = records.filter(|record| result.evidence.contains(&record.event.index));
+    cited.find_map(|record| Some(record.event.key?.to_string()))
+}
+
+/// What the service does not promise, if these faults can lose a write for that reason.
+fn unpromised(run: &RunFile, kinds: &[&str]) -> Option<&'static str> {
+    use ServerFault::{Isolate, Kill, Pause, PowerCut, Stall};
+    let has = |faults: &[ServerFault]| faults.iter().any(|fault| kinds.contains(&fault.kind()));
+    let may_fail_over = kinds.contains(&FAILOVER) || has(&[Isolate, Pause, Kill, Stall]);
+    if !run.system.durable && has(&[Kill, PowerCut]) {
+        Some("that acknowledged writes survive a crash (see the promise `durable`)")
+    } else if run.system.asynchronous && may_fail_over {
+        Some("that acknowledged writes survive a failover (see the promise `asynchronous`)")
+    } else {
+        None
+    }
+}

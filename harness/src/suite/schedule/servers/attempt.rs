@@ -1,0 +1,137 @@
+//! Runs a server case on a new cluster, and saves and checks its folder. A case gets one further
+//! attempt if an action lacked its evidence or the cluster did not start. A finding is never tried
+//! again, because it rests on the history alone.
+
+use std::path::{Path, PathBuf};
+
+use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats, SERVICE};
+use tokio::sync::Semaphore;
+
+use super::deployment::{Deployment, Site};
+use super::survey::Survey;
+use crate::suite::cases::{ServerFault, ServerList};
+use crate::suite::driver::{Driver, ServerCase};
+use crate::suite::findings::verdict;
+use crate::suite::schedule::folder::Folder;
+use crate::testbed::RunError;
+
+/// What the cases of one test share.
+pub(super) struct Context {
+    pub site: Site,
+    pub survey: Survey,
+    pub dir: PathBuf,
+    /// Starting a cluster keeps the processors busy, and would delay the running cases.
+    pub starting: Semaphore,
+}
+
+/// The result of a case that has not run.
+pub(super) fn planned(cx: &Context, list: &ServerList) -> CaseResult {
+    let id = list.to_string();
+    let mut result = CaseResult::new(&id, list.describe(), SERVICE);
+    result.repeat = cx.site.options.command(&[id]);
+    result
+}
+
+/// Runs a case as often as `--repeat` demands. Returns its first failure, or else its last result.
+/// There is none if the test was stopped before the case showed anything.
+pub(super) async fn run(cx: &Context, list: &ServerList) -> Option<CaseResult> {
+    let (mut kept, mut repeats, mut attempts) = (None::<CaseResult>, Repeats::default(), 1..);
+    while repeats.runs < cx.site.options.repeat.unwrap_or(1) {
+        let mut result = attempt(cx, list, attempts.next()?).await;
+        let is_open = |result: &CaseResult| {
+            matches!(result.status, CaseStatus::NotReached | CaseStatus::Error)
+        };
+        if let Some(first) = result.take_if(|result| is_open(result) && result.known.is_none()) {
+            result = attempt(cx, list, attempts.next()?).await;
+            let note = format!("A case was run again, because {}.", first.reason);
+            result
+                .iter_mut()
+                .for_each(|result| result.notes.push(note.clone()));
+        }
+        let Some(result) = result else {
+            break;
+        };
+        repeats.runs += 1;
+        repeats.failed += u32::from(result.failure.is_some());
+        kept = kept.filter(|kept| kept.failure.is_some()).or(Some(result));
+    }
+    let mut result = kept?;
+    result.repeats = cx.site.options.repeat.map(|_| repeats);
+    Some(result)
+}
+
+async fn attempt(cx: &Context, list: &ServerList, number: u32) -> Option<CaseResult> {
+    let mut result = planned(cx, list);
+    let folder = match number {
+        1 => format!("cases/{list}"),
+        _ => format!("cases/{list}-attempt-{number}"),
+    };
+    let dir = cx.dir.join(&folder);
+    let is_layered = list.has(ServerFault::needs_layered_disk);
+    let turn = cx.starting.acquire().await;
+    if cx.site.stop.initialized() {
+        return None;
+    }
+    let outcome = match Deployment::start(&cx.site, is_layered, &dir).await {
+        Ok(deployment) => {
+            let played = play(cx, list, &deployment, &dir, turn).await;
+            deployment.stop().await;
+            played
+        }
+        // The same servers have started on a plain disk.
+        Err(RunError::Host(e)) if is_layered => {
+            result.status = CaseStatus::NotApplicable;
+            result.reason = format!("a disk fault needs a FUSE mount, but {e}");
+            return Some(result);
+        }
+        Err(e) => Err(format!("the servers did not start: {e}")),
+    };
+    let judged = outcome.and_then(|notes| {
+        (result.folder, result.notes) = (Some(folder), notes);
+        tokio::task::block_in_place(|| verdict::judge_case(&dir, &mut result, None))
+    });
+    if let Err(why) = judged {
+        (result.status, result.reason) = (CaseStatus::Error, why);
+    }
+    if cx.site.stop.initialized()
+        && !matches!(result.status, CaseStatus::Failed | CaseStatus::Passed)
+    {
+        let _ = std::fs::remove_dir_all(&dir);
+        return None;
+    }
+    result.known = (cx.site.options.known).of(&cx.survey.lock.facts.name, &result, false);
+    Some(result)
+}
+
+/// Performs the case, saves its folder and returns its notes. `turn` is dropped once its workers
+/// have started.
+async fn play(
+    cx: &Context,
+    list: &ServerList,
+    deployment: &Deployment,
+    dir: &Path,
+    turn: impl Send,
+) -> Result<Vec<String>, String> {
+    let (options, Survey { lock, servers, .. }) = (&cx.site.options, &cx.survey);
+    let actions = list.actions(lock.facts.lease || lock.facts.ends_with_connection);
+    let mut case = ServerCase::start(&deployment.cluster, (lock, servers), &actions, dir).await?;
+    drop(turn);
+    let folder = Folder::of_servers(options, &deployment.cluster, list, lock);
+    // If findings are known, the whole case must run, so that it shows the same symptom each time.
+    let may_end_early = options.fail_fast && options.known.entries.is_empty();
+    let is_decided = |driver: &Driver| {
+        may_end_early && tokio::task::block_in_place(|| folder.is_violated(driver))
+    };
+    tokio::select! {
+        () = case.run(&actions, is_decided) => {}
+        _ = cx.site.stop.wait() => {}
+    }
+    case.close().await;
+    let notes = std::mem::take(&mut case.driver.notes);
+    let saved = tokio::task::block_in_place(|| {
+        let trace = case.trace();
+        folder.save(case.driver, None, &trace, dir)
+    });
+    saved.map_err(|e| format!("{}: {e}", dir.display()))?;
+    Ok(notes)
+}

@@ -1,0 +1,181 @@
+//! Tests `fencepost test --servers` from the command line, on raftlock and on the small Raft
+//! service of the track record.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::common::*;
+
+const ISOLATE: &str = "isolate.leader+outlast+heal";
+
+fn on_small_service(dir: &Path, options: &str) -> Command {
+    require(&["python3", "nft"]);
+    let mut test = command(dir, &format!("test --servers {options} --system"));
+    test.arg(repo("workloads/track_record/raft_service/service.toml"));
+    test.env("PYTHONPATH", repo("workloads/kits/python"));
+    test
+}
+
+fn small_service(dir: &Path, options: &str) -> Output {
+    on_small_service(dir, options).output().unwrap()
+}
+
+#[test]
+fn a_wrong_command_line_is_refused_before_any_server_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    for (options, expected) in [
+        (
+            "--servers --system raftlock --case kill.leader+wait",
+            r#"action 2, "wait", is unknown"#,
+        ),
+        ("--system raftlock --case restart.all", "add --servers"),
+        (
+            "--servers --system none -- true",
+            "needs a system with servers",
+        ),
+    ] {
+        let out = fencepost(dir.path(), &format!("test {options}"));
+        assert_eq!(code(&out), 2, "{}", told(&out));
+        assert!(stderr(&out).contains(expected), "{}", told(&out));
+    }
+    assert!(!dir.path().join("runs").exists());
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
+fn a_deposed_leader_that_renews_is_found_explained_and_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = format!("--param bug=lone_renew --case {ISOLATE}");
+    let out = small_service(dir.path(), &format!("{options} --out out"));
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let text = stdout(&out);
+    for expected in [
+        "Two clients held",
+        "is isolated from",
+        "logged:",
+        "Trigger: a partition",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    let read = |name: &str| std::fs::read_to_string(dir.path().join("out").join(name)).unwrap();
+    assert!(read("junit.xml").contains("<failure"));
+    assert!((0..3).all(|n| read("report.html").contains(&format!("{n}</text>"))));
+    nothing_left(&dir.path().join("out/cases").join(ISOLATE));
+
+    let again = fencepost(dir.path(), "check out");
+    assert_eq!((code(&again), stdout(&again)), (1, text));
+    assert_eq!(code(&fencepost(dir.path(), "accept out")), 0);
+    let known = std::fs::read_to_string(dir.path().join("known-findings.toml")).unwrap();
+    assert!(known.contains("fault = \"partition\""), "{known}");
+    let out = small_service(
+        dir.path(),
+        &format!("{options} --known known-findings.toml"),
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
+fn a_correct_service_passes_with_evidence_and_an_audit_under_the_faulted_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let case = "isolate.follower+fill+heal+restart.same";
+    let out = small_service(dir.path(), &format!("--case {case} --out out"));
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let results = json(&dir.path().join("out/test.json"));
+    let folder = dir
+        .path()
+        .join("out")
+        .join(results["cases"][0]["folder"].as_str().unwrap());
+    assert!(!receipts(&folder, "partition", "installed").is_empty());
+    let logs =
+        (0..3).map(|n| std::fs::read_to_string(folder.join(format!("logs/node-{n}.log"))).unwrap());
+    let is_audited = |log: String| {
+        log.split_once("installs snapshot")
+            .is_some_and(|(_, rest)| rest.contains("leads"))
+    };
+    assert!(logs.into_iter().any(is_audited), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3, nft and FUSE"]
+fn a_log_that_is_not_synced_is_found_by_a_power_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = small_service(dir.path(), "--param bug=no_fsync --case power-cut.all");
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(
+        stdout(&out).contains("Trigger: a power cut"),
+        "{}",
+        told(&out)
+    );
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
+fn an_interrupt_during_a_fault_leaves_nothing_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = on_small_service(dir.path(), "--ttl 6s --case pause.all+outlast --out out");
+    let mut test = test.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let servers = || {
+        let processes = std::fs::read_dir("/proc").unwrap().flatten();
+        let log = dir
+            .path()
+            .join("out/cases/pause.all+outlast/logs/node-0.log");
+        let writes_log = |p: &std::fs::DirEntry| {
+            std::fs::read_link(p.path().join("fd/1")).is_ok_and(|to| to == log)
+        };
+        processes
+            .filter(writes_log)
+            .map(|p| p.path())
+            .collect::<Vec<_>>()
+    };
+    let is_stopped = |p: &std::path::PathBuf| {
+        std::fs::read_to_string(p.join("stat")).is_ok_and(|s| s.contains(") T "))
+    };
+    wait_until("server 0 is paused", || servers().iter().any(is_stopped));
+    kill(Pid::from_raw(test.id() as i32), Signal::SIGINT).unwrap();
+    assert_eq!(
+        test.wait().unwrap().code(),
+        Some(fencepost_checker::exit::INTERRUPTED.into())
+    );
+    assert_eq!(servers(), Vec::<std::path::PathBuf>::new());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_gate_tests_the_servers_of_raftlock_on_three_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let gate = "[[runs]]\nscenarios = ['test-servers']\nsystems = ['raftlock']\ncases = ['restart.leader']\n";
+    std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let out = fencepost(dir.path(), "ci gate.toml --out out");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let runs = std::fs::read_dir(dir.path().join("out")).unwrap().flatten();
+    let results = runs
+        .map(|run| run.path().join("test.json"))
+        .find(|path| path.exists());
+    let results = json(&results.unwrap());
+    assert_eq!(results["servers"]["nodes"], 3);
+    assert_eq!(results["cases"][0]["status"], "passed");
+}
+
+#[test]
+#[ignore = "needs redis-server, and waits for half a minute"]
+fn a_server_that_never_serves_again_is_a_finding_with_its_log() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let script = "if [ -e {data}/started ]; then echo stuck in recovery; exec sleep 300; fi; touch {data}/started; exec redis-server --bind {ip} --protected-mode no";
+    let system = format!(
+        "client = 'redis'\nport = 6379\nprogram = 'sh'\nargs = ['-c', '{script}']\n[promises]\nlease = true\n"
+    );
+    std::fs::write(dir.path().join("stuck.toml"), system).unwrap();
+    let out = fencepost(
+        dir.path(),
+        "test --servers --system stuck.toml --case restart.all",
+    );
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    for expected in ["never served again", "stuck in recovery"] {
+        assert!(unwrapped(&out).contains(expected), "{}", told(&out));
+    }
+}

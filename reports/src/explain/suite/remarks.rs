@@ -1,0 +1,79 @@
+//! Writes the remarks that follow the findings of `fencepost test`, such as that the test was
+//! partial or that a known finding no longer occurs.
+
+use std::path::Path;
+
+use super::findings::{Finding, known_findings};
+use super::servers;
+use crate::read::metadata::shell_line;
+use crate::read::suite::Results;
+use crate::words::of;
+
+/// If a new finding resembles a known one, a sentence that says so and the command that accepts it.
+/// One bug can fail different cases from run to run. `test` is the folder of the test.
+pub(crate) fn like_known(
+    test: &Path,
+    results: &Results,
+    new: &Finding<'_>,
+) -> Option<(String, String)> {
+    let known = known_findings(results).into_iter().find(|known| {
+        known
+            .case
+            .known
+            .as_ref()
+            .is_some_and(|known| !known.by_chance)
+            && known.failure.key() == new.failure.key()
+    })?;
+    let mut accept = vec![
+        "fencepost".into(),
+        "accept".into(),
+        test.display().to_string(),
+    ];
+    let options = results.command.iter().take_while(|word| *word != "--");
+    accept.extend(
+        options
+            .skip_while(|word| *word != "--known")
+            .take(2)
+            .cloned(),
+    );
+    let hint = format!(
+        "The known finding {} has the same symptom in {}(), so this may be the same bug.",
+        known.case.id, new.failure.method
+    );
+    Some((hint, shell_line(&accept)))
+}
+
+/// Remarks on the test as a whole: that it is partial, how often repeated cases failed, and which
+/// known findings no longer occur or cannot apply.
+pub(crate) fn remarks(results: &Results) -> Vec<String> {
+    let selection = results.selection.join(", ");
+    let partial = format!("This test is partial: it ran only the cases that match {selection}.");
+    let repeated = results.cases.iter().filter_map(|case| {
+        let repeats = case.repeats?;
+        Some(format!(
+            "{} failed in {} of {}.",
+            case.id,
+            repeats.failed,
+            of(repeats.runs as usize, "run")
+        ))
+    });
+    let stale = (results.stale_known.iter()).map(|entry| {
+        format!("A known finding did not occur: {entry}. Remove its entry, unless the bug depends on timing.")
+    });
+    let ignored = results.unknown_systems.iter().map(|system| {
+        format!(
+            "The known findings of the system {system:?} were ignored, because it is not built in and this test is of {:?}.",
+            results.lock.name
+        )
+    });
+    let partial = (!selection.is_empty()).then_some(partial);
+    let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed or accepted.";
+    partial
+        .into_iter()
+        .chain(results.skipped_larger.then(|| skipped.into()))
+        .chain(repeated)
+        .chain(stale)
+        .chain(ignored)
+        .chain(servers::untested(results))
+        .collect()
+}

@@ -1,0 +1,232 @@
+//! Cuts the trace of a failed server case down to the story of the one lock that shows the bug.
+//! The story has the server that answered each request, the leader at that time, what was done to
+//! the servers, and what they logged in the seconds before the violation.
+
+use fencepost_history::printable;
+
+use super::aliases::with_lock_alias;
+use crate::read::suite::{Failure, LineKind, TraceLine};
+use crate::words::{clip, fold, of};
+
+/// A story is cut to this many rows. Its first row, the grant, is always kept.
+const ROWS: usize = 24;
+/// The logs are quoted from this long before the violation until this long after it, in
+/// nanoseconds. A line is dated when the controller sees it, which is a little late.
+const LOG_BEFORE: i64 = 8_000_000_000;
+const LOG_AFTER: i64 = 200_000_000;
+/// About this many lines are quoted from all logs together.
+const LOG_LINES: usize = 12;
+/// The actor of a row that stands for the refusals of several clients.
+pub(crate) const RIVALS: &str = "rivals";
+
+/// A line, which may stand for earlier ones like it.
+pub(crate) struct Row {
+    pub line: TraceLine,
+    pub times: usize,
+    /// The number of rows that were cut just before this one.
+    pub cut_before: usize,
+}
+
+impl Row {
+    pub(crate) fn text(&self) -> String {
+        let text = match &*self.line.actor {
+            RIVALS => "are refused the lock",
+            _ => &self.line.text,
+        };
+        match self.times {
+            1 => text.into(),
+            times => format!("{text} ({times} times)"),
+        }
+    }
+}
+
+/// The rows up to the failure. Between two other events, repeated renewals and refusals are merged.
+pub(crate) fn story(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
+    let belongs = |line: &&TraceLine| {
+        let is_of_lock = line.lock.is_some() && line.lock == failure.lock;
+        line.time <= failure.time && (is_of_lock || line.kind == LineKind::Server)
+    };
+    let lines: Vec<&TraceLine> = trace.iter().filter(belongs).collect();
+    let (mut rows, mut segment) = (Vec::<Row>::new(), 0);
+    for (nth, line) in lines.iter().enumerate() {
+        let mut row = Row {
+            line: (*line).clone(),
+            times: 1,
+            cut_before: 0,
+        };
+        let is_routine = matches!(line.kind, LineKind::Renewal | LineKind::Refusal);
+        if !is_routine || nth + 1 == lines.len() {
+            rows.push(row);
+            segment = rows.len();
+            continue;
+        }
+        let is_alike = |earlier: &Row| {
+            let is_same_route =
+                line.kind == LineKind::Refusal || earlier.line.server == line.server;
+            earlier.line.text == line.text && is_same_route
+        };
+        if let Some(at) = rows[segment..].iter().position(is_alike) {
+            let earlier = rows.remove(segment + at);
+            row.times += earlier.times;
+            if line.kind == LineKind::Refusal {
+                (row.line.actor, row.line.server) = (RIVALS.into(), None);
+            }
+        }
+        rows.push(row);
+    }
+    shorten(rows)
+}
+
+fn shorten(rows: Vec<Row>) -> Vec<Row> {
+    let grant = rows.iter().position(|row| row.line.lock.is_some());
+    let tail = rows.len().saturating_sub(ROWS);
+    let (mut kept, mut cut) = (Vec::new(), 0);
+    for (nth, row) in rows.into_iter().enumerate() {
+        if nth >= tail || Some(nth) == grant || row.line.kind == LineKind::Server {
+            let cut_before = std::mem::take(&mut cut);
+            kept.push(Row { cut_before, ..row });
+        } else {
+            cut += 1;
+        }
+    }
+    kept
+}
+
+fn time(line: &TraceLine) -> String {
+    format!("{:>6.2} s", line.time as f64 / 1e9)
+}
+
+/// The rows as a table of this width.
+pub(crate) fn table(rows: &[Row], width: usize) -> Vec<String> {
+    let room = width.saturating_sub(26);
+    let number = |server: Option<usize>| server.map_or(String::new(), |n| n.to_string());
+    let mut lines = vec![format!("{:>8}  {:<room$}  server  leader", "time", "event")];
+    for row in rows {
+        if row.cut_before > 0 {
+            lines.push(format!(
+                "{:10}({} not shown)",
+                "",
+                of(row.cut_before, "line")
+            ));
+        }
+        let line = &row.line;
+        let text = with_lock_alias(format!("{} {}", line.actor, row.text()).trim());
+        let server = line.server.filter(|_| line.kind != LineKind::Server);
+        let (server, leader) = (number(server), number(line.leader));
+        let text = clip(&printable(&text), room);
+        let row = format!("{}  {text:<room$}  {server:^6}  {leader:^6}", time(line));
+        lines.push(row.trim_end().into());
+    }
+    lines
+}
+
+/// What each server logged around the failure. Up to half of the lines are the last ones about the
+/// failure's lock, whenever they were written, and lines about the case's other locks are left out.
+pub(crate) fn logs(trace: &[TraceLine], failure: &Failure, width: usize) -> Vec<String> {
+    let period = failure.time.saturating_sub(LOG_BEFORE)..failure.time.saturating_add(LOG_AFTER);
+    let names_lock =
+        |line: &TraceLine| (failure.lock.as_ref()).is_some_and(|lock| line.text.contains(lock));
+    let is_relevant = |line: &&TraceLine| {
+        let names_none = || with_lock_alias(&line.text) == line.text;
+        let is_recent = period.contains(&line.time);
+        line.kind == LineKind::Log
+            && line.time < period.end
+            && (names_lock(line) || (is_recent && names_none()))
+    };
+    let mut relevant: Vec<&TraceLine> = trace.iter().filter(is_relevant).collect();
+    relevant.sort_by_key(|line| line.server);
+    let (logs, mut lines) = (relevant.chunk_by(|a, b| a.server == b.server), Vec::new());
+    let each = LOG_LINES.div_ceil(logs.clone().count().max(1));
+    for log in logs {
+        let latest_first = (0..log.len()).rev();
+        let of_lock = latest_first.clone().filter(|nth| names_lock(log[*nth]));
+        let mut chosen: Vec<usize> = of_lock.take(each.div_ceil(2)).collect();
+        let others =
+            latest_first.filter(|nth| !chosen.contains(nth) && period.contains(&log[*nth].time));
+        chosen.extend(others.take(each - chosen.len()).collect::<Vec<_>>());
+        chosen.sort_unstable();
+        lines.push(format!(
+            "Server {} logged:",
+            log[0].server.unwrap_or_default()
+        ));
+        for line in chosen.into_iter().map(|nth| log[nth]) {
+            let text = format!(
+                "{}  {}",
+                time(line),
+                clip(&with_lock_alias(&line.text), 2 * width)
+            );
+            lines.extend(fold(&printable(&text), width, "          "));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: &str = "fp0123abcd-0000-0001-held";
+
+    fn line(seconds: i64, actor: &str, kind: LineKind, text: &str, server: usize) -> TraceLine {
+        let mut line = TraceLine::new(seconds * 1_000_000_000, actor.into(), kind, text.into());
+        line.server = Some(server);
+        line.lock = (!actor.is_empty()).then(|| LOCK.into());
+        line
+    }
+
+    fn failure(seconds: i64) -> Failure {
+        let mut failure = Failure::new("", "", String::new(), seconds * 1_000_000_000);
+        failure.lock = Some(LOCK.into());
+        failure
+    }
+
+    #[test]
+    fn a_story_keeps_one_lock_and_merges_its_routine_between_faults() {
+        let mut other = line(2, "C", LineKind::Result, "acquires the lock", 2);
+        other.lock = Some("another".into());
+        let trace = [
+            line(1, "D", LineKind::Result, "acquires the lock", 0),
+            other,
+            line(3, "D", LineKind::Renewal, "renews its lease", 0),
+            line(4, "E", LineKind::Refusal, "is refused the lock", 1),
+            line(5, "D", LineKind::Renewal, "renews its lease", 0),
+            line(6, "F", LineKind::Refusal, "is refused the lock", 2),
+            line(7, "", LineKind::Server, "server 0 is paused", 0),
+            line(8, "D", LineKind::Renewal, "renews its lease", 0),
+            line(9, "E", LineKind::Result, "acquires the lock", 1),
+            line(10, "E", LineKind::Result, "releases the lock", 1),
+        ];
+        let rows = story(&trace, &failure(9));
+        let texts: Vec<String> = rows
+            .iter()
+            .map(|r| format!("{} {}", r.line.actor, r.text()))
+            .collect();
+        let expected = [
+            "D acquires the lock",
+            "D renews its lease (2 times)",
+            "rivals are refused the lock (2 times)",
+            " server 0 is paused",
+            "D renews its lease",
+            "E acquires the lock",
+        ];
+        assert_eq!(texts, expected);
+    }
+
+    #[test]
+    fn the_logs_are_quoted_around_the_failure_without_other_locks() {
+        let log = |seconds, text: &str| line(seconds, "", LineKind::Log, text, 1);
+        let trace = [
+            log(1, "an old line"),
+            log(2, &format!("grants {LOCK}")),
+            log(18, "expires fp0123abcd-0000-0002-late"),
+            log(19, "steps down"),
+            log(25, "a later line"),
+        ];
+        let expected = [
+            "Server 1 logged:",
+            "  2.00 s  grants lock-0001-held",
+            " 19.00 s  steps down",
+        ];
+        assert_eq!(logs(&trace, &failure(20), 96), expected);
+    }
+}

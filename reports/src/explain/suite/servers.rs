@@ -1,0 +1,60 @@
+//! Writes the sentences in which the reports of `fencepost test` speak of the servers.
+
+use crate::read::metadata::shell_line;
+use crate::read::suite::{CaseStatus, Failure, Results};
+use crate::words::of;
+
+/// What a test of the servers has measured. It is empty for a test of a client.
+pub(super) fn service(results: &Results) -> String {
+    let Some(servers) = results.servers else {
+        return String::new();
+    };
+    let failover = servers
+        .failover_ms
+        .map(|ms| format!(", and a failover took {:.1} s", ms as f64 / 1e3));
+    format!(
+        " The service has {}{}.",
+        of(servers.nodes, "server"),
+        failover.unwrap_or_default()
+    )
+}
+
+/// What came before the failure of a server case. `fault` has its kinds of fault.
+pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
+    let phrase = |kind: &str| match kind {
+        "none" => "no fault".into(),
+        "clock" => "a clock jump".into(),
+        "lag" => "a slow network".into(),
+        "stall" => "a stalled disk".into(),
+        "membership" => "a membership change".into(),
+        _ => format!("a {}", kind.replace('-', " ")),
+    };
+    let faults: Vec<String> = fault.split('+').map(phrase).collect();
+    let unpromised = failure.unpromised.as_ref().map(|promise| {
+        format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
+    });
+    format!(
+        "{}.{}",
+        faults.join(", then "),
+        unpromised.unwrap_or_default()
+    )
+}
+
+/// For a whole test of a client, the command that tests what it has left out.
+pub(super) fn untested(results: &Results) -> Option<String> {
+    let mut options = results.command.iter().take_while(|word| *word != "--");
+    let is_plain = results.servers.is_none() && results.selection.is_empty();
+    let has_run = results.with_status(CaseStatus::Passed).next().is_some();
+    let system = options
+        .clone()
+        .skip_while(|word| *word != "--system")
+        .nth(1)?;
+    if !is_plain || !has_run || system == "none" || options.any(|word| word == "--thorough") {
+        return None;
+    }
+    let command = ["fencepost", "test", "--servers", "--system", system].map(String::from);
+    Some(format!(
+        "Failovers were not tested. To test the service, run `{}`.",
+        shell_line(&command)
+    ))
+}
