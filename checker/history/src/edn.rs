@@ -15,7 +15,7 @@ use crate::json::utf16;
 
 const DEEPEST: u32 = 96;
 
-/// Reads one EDN form; `None` when the text holds none or more than one.
+/// Parses exactly one EDN form. Returns `None` if the text has none, or more than one.
 pub(crate) fn parse_form(text: &str, interner: &mut Interner) -> Option<Value> {
     let mut e = Edn::new(text);
     let v = e.form(interner, 0).ok().flatten()?;
@@ -25,7 +25,7 @@ pub(crate) fn parse_form(text: &str, interner: &mut Interner) -> Option<Value> {
     }
 }
 
-/// All forms of a text; `None` where it is not EDN.
+/// Parses all forms of a text. Returns `None` if the text is not valid EDN.
 pub(crate) fn forms(text: &str, interner: &mut Interner) -> Option<Vec<Value>> {
     let mut e = Edn::new(text);
     let mut all = Vec::new();
@@ -52,14 +52,14 @@ pub(crate) struct Edn<T: AsRef<str>> {
 type Parsed<T> = Result<T, EdnBad>;
 
 impl Edn<String> {
-    /// Forgets what was read, and has this behind the rest.
+    /// Discards the text that has been parsed, and appends `more`.
     pub(crate) fn feed(&mut self, more: &str) {
         self.text.drain(..self.at);
         self.at = 0;
         self.text.push_str(more);
     }
 
-    /// Bytes that are not read yet.
+    /// The number of bytes that have not been parsed yet.
     pub(crate) fn rest(&self) -> usize {
         self.text.len() - self.at
     }
@@ -82,7 +82,7 @@ impl<T: AsRef<str>> Edn<T> {
         self.bytes().get(self.at).copied()
     }
 
-    /// Where it is, to come back to.
+    /// The current offset and line, for use with `back_to`.
     pub(crate) fn mark(&self) -> (usize, u64) {
         (self.at, self.line)
     }
@@ -91,12 +91,12 @@ impl<T: AsRef<str>> Edn<T> {
         (self.at, self.line) = mark;
     }
 
-    /// The text from a mark on.
+    /// The text from `mark` to the end.
     pub(crate) fn since(&self, mark: (usize, u64)) -> &str {
         &self.text.as_ref()[mark.0..]
     }
 
-    /// Whether all there is was looked at.
+    /// Whether the whole text has been consumed.
     pub(crate) fn at_end(&self) -> bool {
         self.at >= self.bytes().len()
     }
@@ -114,7 +114,7 @@ impl<T: AsRef<str>> Edn<T> {
         })
     }
 
-    /// Over whitespace, commas, comments and discarded forms.
+    /// Skips whitespace, commas, comments and discarded forms.
     pub(crate) fn space(&mut self, interner: &mut Interner, depth: u32) -> Parsed<()> {
         loop {
             match self.peek() {
@@ -208,8 +208,8 @@ impl<T: AsRef<str>> Edn<T> {
         Ok(Value::Map(members))
     }
 
-    /// Over the colon that JSON has behind a name: close behind it, or apart and not the start of a
-    /// keyword.
+    /// Skips the colon after a JSON field name. A colon that follows whitespace is skipped only if
+    /// it does not start a keyword.
     fn json_colon(&mut self) {
         if self.bytes()[self.at - 1] != b'"' {
             return;
@@ -306,7 +306,7 @@ impl<T: AsRef<str>> Edn<T> {
     fn character(&mut self, interner: &mut Interner) -> Value {
         self.step();
         let from = self.at;
-        // One character at least, whatever it is; then the rest of a name like \newline.
+        // Take any one character, and then the rest of a name such as \newline.
         if let Some(c) = self.text.as_ref()[from..].chars().next() {
             self.line += u64::from(c == '\n');
             self.at += c.len_utf8();
@@ -315,7 +315,7 @@ impl<T: AsRef<str>> Edn<T> {
         Value::Str(interner.get(&self.text.as_ref()[from..self.at]))
     }
 
-    /// Up to the next delimiter.
+    /// Consumes the text up to the next delimiter.
     fn word(&mut self) -> &str {
         let from = self.at;
         while self.peek().is_some_and(|b| {

@@ -65,7 +65,7 @@ pub const NAMED: &str =
     "clients named by text are numbered from 1000000000, in the order in which they come";
 pub(crate) const BY_TIME: &str = "the file is not in the order of its times, but each process's events are: they were sorted by time, as one clock has it; --clock-skew allows for clocks that differ";
 
-/// Warnings, one entry a kind, so that a long file cannot fill memory with them.
+/// The warnings of a file. Each kind has one entry, so a long file cannot fill the memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Warnings(pub Vec<Warning>);
 

@@ -70,7 +70,7 @@ words! {
 impl Refusal {
     /// Whether `error` is this refusal. Details may follow the name, as in `stale-fence: 3 < 4`.
     pub fn is(self, error: &str) -> bool {
-        // `deadline exceeded` is a timeout of gRPC.
+        // The gRPC timeout `deadline exceeded` must not match.
         let meant =
             |rest: &str| self != Refusal::Deadline || rest.is_empty() || rest.starts_with(':');
         error.strip_prefix(self.name()).is_some_and(meant)

@@ -6,8 +6,8 @@ use std::sync::Arc;
 const SLOTS: usize = 4096;
 const LONGEST: usize = 48;
 
-/// A direct-mapped cache of strings: bounded, so that a stream of unique owners
-/// costs no memory; a collision only costs an allocation.
+/// A direct-mapped cache of strings. Its size is fixed, so a stream of unique owners does not grow
+/// it. A collision costs only an allocation.
 pub(crate) struct Interner {
     slots: Vec<Option<Arc<str>>>,
     hasher: foldhash::fast::FixedState,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{EventType, Process, Value};
 
-/// Members of a map, in the order of the file.
+/// The fields of a map, in file order.
 pub(crate) type Members = Vec<(Arc<str>, Value)>;
 
 #[derive(Default)]
@@ -18,14 +18,16 @@ pub(crate) struct RawEvent {
     pub key: Option<Arc<str>>,
     pub value: Value,
     pub error: Option<Arc<str>>,
-    /// Members that it has, as bits of [`MEMBERS`], and those that no event has.
+    /// `members` has a bit for each standard field that is present (see [`MEMBERS`]). `strange`
+    /// has the names of all other fields.
     pub members: u8,
     pub strange: Vec<Arc<str>>,
-    /// The client that it names beside its value.
+    /// A top-level field that names the lock's owner, with its value.
     pub owner: Option<Box<(Arc<str>, Value)>>,
 }
 
-/// Members by which other tools name the client whose lock it is, and their words for what it does.
+/// The fields in which other tools name a lock's owner. `LOCKING` has their names for lock
+/// operations.
 const OWNERS: [&str; 3] = ["owner", "client", "client_id"];
 const LOCKING: [&str; 9] = [
     "acquire",
@@ -40,7 +42,7 @@ const LOCKING: [&str; 9] = [
 ];
 
 impl RawEvent {
-    /// Takes a member that no event has.
+    /// Records a field that is not a standard field of events.
     pub(crate) fn unknown(&mut self, name: Arc<str>, v: Value) {
         match OWNERS.contains(&&*name) && self.owner.is_none() {
             true => self.owner = Some(Box::new((name, v))),
@@ -48,7 +50,7 @@ impl RawEvent {
         }
     }
 
-    /// Of a lock's event the client belongs to the value, which others have it in.
+    /// Moves the top-level owner of a lock operation into its value, where the models expect it.
     pub(crate) fn own(&mut self) {
         let Some(owner) = self.owner.take() else {
             return;
@@ -64,10 +66,11 @@ impl RawEvent {
     }
 }
 
-/// Members of an event that say what it was. (Of type and error nothing is lost.)
+/// The fields that identify an event. `type` and `error` are omitted, because nothing is lost if
+/// they are absent.
 pub(crate) const MEMBERS: &[&str] = &["index", "time", "process", "f", "key", "value"];
 
-/// The bit of a member: those of [`MEMBERS`], then the others that an event can have.
+/// The bit for a standard field. Those in [`MEMBERS`] come first, in the same order.
 #[inline]
 pub(crate) fn member(name: &str) -> Option<u8> {
     Some(match name {
@@ -91,7 +94,8 @@ pub(crate) enum RawProcess {
 }
 
 impl RawProcess {
-    /// `None` when the value cannot name a process. Decimal strings are numbers.
+    /// Converts a value to a process, or returns `None` if it cannot be one. A string of digits
+    /// counts as a number.
     pub(crate) fn from_value(v: Value) -> Option<RawProcess> {
         match v {
             Value::Null => Some(RawProcess::Absent),
@@ -117,7 +121,7 @@ impl RawProcess {
     }
 }
 
-/// A word without the colon that Jepsen's JSON leaves before keywords.
+/// Removes the colon that Jepsen's JSON leaves in front of keywords.
 pub(crate) fn bare(word: &str) -> &str {
     word.strip_prefix(':').unwrap_or(word)
 }
@@ -132,12 +136,12 @@ pub(crate) fn type_of(word: &str) -> Option<EventType> {
     }
 }
 
-/// Why a member is none.
+/// The error messages for an invalid index and time.
 pub(crate) const INDEX: &str = "index must be a whole number from 0";
 pub(crate) const TIME: &str = "time must be whole nanoseconds";
 
-/// A string as it is, anything else as its JSON text: errors and keys of other
-/// tools are structured at times.
+/// Returns a string unchanged, and any other value as JSON text. Other tools sometimes use
+/// structured errors and keys.
 pub(crate) fn text_of(v: Value) -> Arc<str> {
     match v {
         Value::Str(s) => s,

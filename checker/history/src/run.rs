@@ -312,7 +312,7 @@ pub fn salvage<T: Serialize + DeserializeOwned>(
     (T::deserialize(&all).unwrap_or(least), odd)
 }
 
-/// A null says as little as an absent member.
+/// Removes null fields, which mean the same as absent ones.
 fn drop_nulls(json: &mut serde_json::Value) {
     if let Some(object) = json.as_object_mut() {
         object.retain(|_, v| !v.is_null());
@@ -320,7 +320,7 @@ fn drop_nulls(json: &mut serde_json::Value) {
     }
 }
 
-/// Whole milliseconds; a part of one counts as one.
+/// Deserializes milliseconds, and rounds a fraction up.
 fn ms<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     let given = serde_json::Number::deserialize(from)?;
     let up = |ms: f64| (ms >= 0.0).then(|| ms.ceil() as u64);

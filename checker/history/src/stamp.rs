@@ -9,7 +9,8 @@ pub struct Stamp {
     pub time: i64,
 }
 
-/// 36 years. No stamp or lease is taken to be farther from 0, so that a few of them can be summed.
+/// About 36 years. Times and leases are clamped to this, so that a few can be added without
+/// overflow.
 const FAR: i64 = 1 << 60;
 
 /// Converts milliseconds to nanoseconds, clamped by [`within`].

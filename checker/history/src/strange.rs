@@ -11,13 +11,14 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct Strange {
     names: &'static [&'static str],
-    /// Names that are known in this history only.
+    /// Additional field names that are known in this history.
     also: Vec<String>,
-    /// By kind: members that some map had.
+    /// For each kind of map, a bit mask of the known fields that have occurred.
     known: [u32; KINDS],
-    /// By kind: the names of a map of which every member is known.
+    /// For each kind of map, the field names of one that had no unknown field. This is a fast
+    /// path.
     usual: [Vec<Arc<str>>; KINDS],
-    /// By kind and name.
+    /// The unknown fields, by kind of map and name.
     unknown: BTreeMap<(u8, Arc<str>), Seen>,
 }
 
@@ -28,10 +29,10 @@ struct Seen {
     beside: u32,
 }
 
-/// Kinds of maps that are told apart.
+/// The number of kinds of map that are tracked separately.
 const KINDS: usize = 32;
 
-/// Different unknown members that are told apart.
+/// The maximum number of distinct unknown fields that are tracked.
 const MOST: usize = 64;
 
 impl Strange {
@@ -61,7 +62,7 @@ impl Strange {
         at: u64,
         members: impl Iterator<Item = &'a Arc<str>> + Clone,
     ) {
-        // Readers share the names that they repeat.
+        // Readers intern field names, so comparing pointers is enough.
         let usual = self.usual[usize::from(kind) % KINDS].iter();
         if !members.clone().map(Arc::as_ptr).eq(usual.map(Arc::as_ptr)) {
             self.look(kind, at, members);
@@ -147,7 +148,7 @@ mod tests {
         s.see(0, 1, [owner, fence, node].into_iter());
         s.see(0, 2, [owner, fence].into_iter());
         assert_eq!(s.misspelt(), None);
-        // Of another kind of map nothing follows.
+        // An unknown field in another kind of map does not suggest a misspelling.
         s.see(1, 3, [node].into_iter());
         assert_eq!(s.misspelt(), None);
         s.see(0, 4, [owner, fense].into_iter());

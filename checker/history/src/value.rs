@@ -88,13 +88,13 @@ impl Value {
     pub fn as_whole(&self) -> Option<i128> {
         match self {
             Value::Int(i) => Some(*i),
-            // Beyond 2^100 nobody counts, and the conversion is exact below.
+            // The conversion is exact below this bound, which is about 2^100.
             Value::Float(x) if x.fract() == 0.0 && x.abs() < 1e30 => Some(*x as i128),
             _ => None,
         }
     }
 
-    /// A whole number, also as tables of text have it.
+    /// The value as an integer. A string of digits counts, because CSV has no types.
     pub(crate) fn counted(&self) -> Option<i128> {
         match self {
             Value::Str(s) if s.bytes().all(|b| b.is_ascii_digit()) => s.parse().ok(),
@@ -102,8 +102,8 @@ impl Value {
         }
     }
 
-    /// A number with a point or an exponent. Beyond 2^53 a whole one is kept as what it is, where a
-    /// float would be another.
+    /// Parses a number with a decimal point or an exponent. A whole number from 2^53 on becomes an
+    /// integer, because a float would round it.
     pub(crate) fn real(text: &str) -> Option<Value> {
         let x: f64 = text.parse().ok().filter(|x: &f64| x.is_finite())?;
         let whole = || whole(text).map(Value::Int);
@@ -123,7 +123,7 @@ impl Value {
     pub fn as_u64(&self) -> Option<u64> {
         match self {
             Value::Int(i) => u64::try_from(*i).ok(),
-            // A sign is none of a fence.
+            // `parse` accepts a plus sign, but a fencing token has none.
             Value::Str(s) if !s.starts_with('+') => s.parse().ok(),
             _ => None,
         }

@@ -1,6 +1,6 @@
 //! A macro for enums that files store as strings, so that each string is spelled in one place.
 
-/// An enum whose variants are words.
+/// Defines an enum whose variants each have a string name.
 #[macro_export]
 macro_rules! words {
     ($(#[$about:meta])* $name:ident { $($(#[$of:meta])* $variant:ident = $word:literal),* $(,)? }) => {

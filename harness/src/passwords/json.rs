@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use super::patterns::closing_quote;
 
-/// The fields whose value another program has written, even if it looks like an identifier.
+/// The fields whose values come from other programs. They are masked even if they look like
+/// identifiers.
 const FOREIGN: [&str; 6] = ["error", "failure", "reason", "response", "text", "version"];
 
 /// Whether a value is spelled like the names of cases, checks, faults and statuses.

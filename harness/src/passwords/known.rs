@@ -54,7 +54,7 @@ fn is_secret_setting(name: &str, value: &str) -> bool {
         || lower.ends_with("key") && looks_generated(value)
 }
 
-/// `variable` is the one that has this value, if any.
+/// Registers a secret. `variable` is the environment variable that holds it, if there is one.
 fn add(variable: Option<&str>, value: &str) {
     let mut secrets = SECRETS.write();
     let is_new = !secrets.iter().any(|known| known.value == value);
@@ -174,7 +174,7 @@ pub(crate) fn learn_withheld(value: &Value) {
     }
 }
 
-/// Where `text` has secrets. One that could occur for another reason counts only at the start of
+/// Finds the known secrets in `text`. A secret that could occur by chance counts only if it starts
 /// one of the `recognised` credentials.
 pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
@@ -189,7 +189,7 @@ pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>
     found
 }
 
-/// Where `text` has what [`suspect`] and [`learn_withheld`] have collected.
+/// Finds the words that [`suspect`] and [`learn_withheld`] have collected.
 pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
     let suspects = SUSPECTS.read();
     let masked = suspects.iter().filter(|word| is_masked_anywhere(word));

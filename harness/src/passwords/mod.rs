@@ -27,7 +27,7 @@ pub(crate) use self::patterns::is_secret;
 
 pub(crate) const HIDDEN: &str = "***";
 
-/// Overlapping ranges are replaced as one.
+/// Applies the replacements to `text`. Overlapping ranges are replaced as one.
 fn replace(text: &[u8], mut changes: Vec<(Range<usize>, String)>) -> Vec<u8> {
     changes.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));
     let (mut replaced, mut copied) = (Vec::new(), 0);
@@ -127,7 +127,8 @@ pub(crate) fn refer(text: &str) -> String {
     String::from_utf8_lossy(&replace(text.as_bytes(), referred.collect())).into()
 }
 
-/// Changes words as one text, because a word may be the value of the option before it.
+/// Applies `change` to the words as one text, because a word may be the value of the option before
+/// it.
 fn across(words: &[String], change: fn(&str) -> String) -> Vec<String> {
     let changed = change(&words.join("\0"));
     let changed = changed.split('\0').take(words.len());
@@ -180,7 +181,7 @@ pub(crate) fn mask_logs(path: &Path) {
     }
 }
 
-/// The length of the file does not change, so its process may still be appending to it.
+/// Masks a file in place. Its length does not change, so a process may still be appending to it.
 fn overwrite(path: &Path, find: fn(&[u8]) -> Vec<Range<usize>>) -> io::Result<()> {
     for range in find(&std::fs::read(path)?) {
         let file = std::fs::File::options().write(true).open(path)?;

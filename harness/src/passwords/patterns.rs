@@ -25,7 +25,8 @@ const SECRET_NAMES: [&str; 13] = [
 /// Parts of the names of tokens that belong to the lock.
 const LOCK_TOKENS: [&str; 5] = ["fenc", "owner", "lock", "lease", "holder"];
 
-/// Endings of names that only speak of a credential, such as `InvalidPasswordError`.
+/// Suffixes of names that refer to a credential without holding one, such as
+/// `InvalidPasswordError`.
 const ABOUT: [&str; 6] = ["error", "exception", "file", "path", "dir", "method"];
 
 /// Settings of Redis whose value follows after a space.
@@ -55,7 +56,7 @@ pub(crate) fn is_secret(name: &[u8], value: &[u8]) -> bool {
     !is_fence && !NO_VALUES.iter().any(is_nothing)
 }
 
-/// Where `text` has credentials. A zero byte separates the words of a command.
+/// Finds the credentials in `text`. A zero byte separates the words of a command.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     let urls = find_iter(text, "://").filter_map(|at| in_url(text, at + "://".len()));
     let sources = find_iter(text, "@tcp(").filter_map(|at| in_data_source(text, at));

@@ -5,18 +5,19 @@ use std::ops::Range;
 
 use percent_encoding::{percent_decode, percent_decode_str};
 
-/// A text as it stands between double quotes in JSON or TOML.
+/// Escapes a text as in a double-quoted JSON or TOML string.
 pub(super) fn escaped(value: &str) -> String {
     let quoted = serde_json::Value::from(value).to_string();
     quoted[1..quoted.len() - 1].into()
 }
 
-/// A value as it is, in JSON or TOML, and between the single quotes of a shell.
+/// The spellings of a value: plain, escaped for JSON or TOML, and escaped for a shell's single
+/// quotes.
 pub(super) fn quoted_forms(value: &str) -> [String; 3] {
     [value.into(), escaped(value), value.replace('\'', r"'\''")]
 }
 
-/// Where `text` has `value`, in any of its spellings.
+/// Finds `value` in `text`, in any of its spellings.
 pub(super) fn find(text: &[u8], value: &str) -> Vec<Range<usize>> {
     let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
     let values = [

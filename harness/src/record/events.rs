@@ -8,19 +8,19 @@ use fencepost_history::{Event, EventType, F, Process, Stamp, Value, names};
 use fencepost_nemesis::Report;
 use fencepost_workloads::protocol::{Answer, Claim, Fence, Item, Op, OpName, WorkerEvent};
 
-/// How a server ended.
+/// The unexpected exit of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
-    /// `node:1`
+    /// The server, such as `node:1`.
     pub node: String,
     pub name: String,
-    /// `exit status: 1`, `signal: 9 (SIGKILL)`
+    /// How it exited, such as `exit status: 1` or `signal: 9 (SIGKILL)`.
     pub how: String,
     /// The last lines of its log.
     pub log: Vec<String>,
 }
 
-/// An operation's name in the history; none for requests that are not operations.
+/// An operation's name in the history, or `None` if the request is not an operation.
 pub(crate) fn operation(op: OpName) -> Option<F> {
     Some(match op {
         OpName::Acquire => F::Acquire,
@@ -33,8 +33,8 @@ pub(crate) fn operation(op: OpName) -> Option<F> {
     })
 }
 
-/// The invocation of an operation by a client of `worker`, and when the load meant it to be asked;
-/// none for requests that are not operations.
+/// The invocation of an operation by a client of `worker`, or `None` if the request is not an
+/// operation. `due` is the time for which the load scheduled it.
 pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Event> {
     let mut call = Call {
         f: operation(op.name())?,
@@ -114,12 +114,13 @@ fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
     }
 }
 
-/// The completion of an operation whose answer never came.
+/// The completion of an operation that never got a response.
 pub(crate) fn unknown(process: u64, f: F, key: &Arc<str>, why: &str) -> Event {
     completion(process, f, key, &Answer::Info(why.into()), None)
 }
 
-/// A worker's claims, made no earlier than `after`. The lock is inside each grant.
+/// The grants that a worker claims to hold, at some time after `after`. The event has no key,
+/// because each grant names its lock.
 pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event {
     let grants = claims.iter().map(|c| named(&c.key, &c.owner, c.fence));
     let body = Body::Claims {
@@ -175,7 +176,7 @@ pub(crate) fn grant_event(
     }
 }
 
-/// A worker is about to be asked to free everything.
+/// The controller is about to ask a worker to release everything.
 pub(crate) fn close(worker: &Arc<str>) -> Event {
     note(worker, F::Close, None, Body::Close)
 }
@@ -203,7 +204,7 @@ pub(crate) fn worker_name(worker: usize) -> Arc<str> {
     format!("w{worker}").into()
 }
 
-/// A worker stands at a point, or goes on from it.
+/// A worker has stopped at a named point, or continues from it if `go` is true.
 pub(crate) fn point(
     worker: &Arc<str>,
     key: &Arc<str>,
@@ -229,7 +230,7 @@ pub(crate) fn phase(phase: Phase) -> Event {
     told_phase(phase, None)
 }
 
-/// The run ends here, since this check is surely violated.
+/// The run ends early, because `check` is provably violated.
 pub(crate) fn fail_fast(check: &str) -> Event {
     told_phase(Phase::FailFast, Some(check.into()))
 }
@@ -240,12 +241,12 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Event {
     note(&names::CONTROLLER.into(), F::Phase, None, body)
 }
 
-/// What the nemesis reports.
+/// The event for a report of the nemesis.
 pub(crate) fn fault(report: &Report) -> Event {
     note(&names::NEMESIS.into(), F::Fault, None, report.body())
 }
 
-/// Another server leads, or none.
+/// A new leader was observed. `None` means that there is no leader.
 pub(crate) fn leader(node: Option<Arc<str>>) -> Event {
     note(
         &names::CONTROLLER.into(),
@@ -260,7 +261,7 @@ pub(crate) fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Event {
     note(worker, F::Exit, None, Body::Exit { reason, expected })
 }
 
-/// A server ended by itself: `node:1` is `n1` in the history, as worker 1 is `w1`.
+/// A server exited without being told to. In the history, `node:1` is `n1`, as worker 1 is `w1`.
 pub(crate) fn node_exit(ended: &Ended) -> Event {
     let exit = NodeExit {
         node: Some(ended.node.as_str().into()),

@@ -74,10 +74,10 @@ impl RunFolder {
         })
     }
 
-    /// Creates a new folder below `runs` and points the link `latest` at it.
+    /// Creates a new folder in `runs`, and points the link `latest` at it.
     ///
     /// # Errors
-    /// As [`at`](Self::at). A link that cannot be made is no error.
+    /// As [`at`](Self::at). A failure to create the link is ignored.
     pub(crate) fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
         let leaf = format!("{}-{run_id}", outputs::file_name(name));
         let folder = Self::at(&runs.join(&leaf))?;

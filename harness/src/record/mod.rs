@@ -19,8 +19,8 @@ pub(crate) use self::folder::{FolderError, RunFolder, mask_secrets};
 pub(crate) use self::logs::{LogLimiter, trim_log};
 pub(crate) use self::runfile::{describe, now, write};
 
-/// Kept aside so that the end of a run can still be written when the disk is full.
-/// The smaller one is for disks that have no room for the larger.
+/// The sizes of the disk space to reserve, so that the end of a run can be written on a full disk.
+/// The smaller one is used if the larger does not fit.
 const RESERVES: [i64; 2] = [4 << 20, 256 << 10];
 
 #[derive(Debug, Error)]
@@ -37,7 +37,7 @@ pub(crate) enum RecordError {
 pub(crate) struct Recorder<W = File> {
     out: W,
     path: PathBuf,
-    /// Rendered lines that the OS has not taken yet.
+    /// Encoded events that have not been written yet.
     pending: Vec<u8>,
     started: Instant,
     next: u64,
@@ -46,10 +46,10 @@ pub(crate) struct Recorder<W = File> {
 }
 
 impl Recorder<File> {
-    /// Creates `history.jsonl` in `dir` and sets a reserve of disk space aside.
+    /// Creates `history.jsonl` in `dir`, and reserves some disk space.
     ///
     /// # Errors
-    /// When either cannot be written.
+    /// If the history cannot be created.
     pub(crate) fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
         let path = dir.join("history.jsonl");
         let open = |path: &Path| {
@@ -61,7 +61,7 @@ impl Recorder<File> {
         };
         let out = open(&path)?;
         let reserve = dir.join(".reserve");
-        // A file system without fallocate only loses the reserve, not the run.
+        // If the file system lacks fallocate, the run continues without a reserve.
         let set_aside = |f: &File, size| {
             f.set_len(0).is_ok() && nix::fcntl::posix_fallocate(f, 0, size).is_ok()
         };
@@ -94,7 +94,7 @@ impl<W: Write> Recorder<W> {
         self.started.elapsed().as_nanos() as i64
     }
 
-    /// Gives the event its index and stamp. It reaches the OS at the next [`flush`](Self::flush).
+    /// Assigns the event its index and time. It is written at the next [`flush`](Self::flush).
     pub(crate) fn record(&mut self, mut event: Event) -> Event {
         self.last = self.now().max(self.last);
         (event.index, event.time) = (self.next, self.last);
@@ -103,7 +103,7 @@ impl<W: Write> Recorder<W> {
         event
     }
 
-    /// Stamp of the event recorded last.
+    /// The stamp of the last recorded event.
     pub(crate) fn latest(&self) -> Stamp {
         Stamp {
             index: self.next.saturating_sub(1),
@@ -111,11 +111,11 @@ impl<W: Write> Recorder<W> {
         }
     }
 
-    /// Hands all recorded events to the OS.
+    /// Writes all recorded events to the file.
     ///
     /// # Errors
-    /// Once: when the disk is full or the file cannot be written. What is pending stays
-    /// pending; the reserve has been freed, so that a later flush can still succeed.
+    /// If the disk is full or the write fails. Unwritten events are kept and the reserve is freed,
+    /// so a later flush can still succeed.
     pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
         let mut done = 0;
         let result = loop {
@@ -148,10 +148,10 @@ impl<W: Write> Recorder<W> {
         }
     }
 
-    /// Frees the reserve and writes what is still pending.
+    /// Frees the reserve, and writes the remaining events.
     ///
     /// # Errors
-    /// When even now the file cannot be written.
+    /// If the file still cannot be written.
     pub(crate) fn close(&mut self) -> Result<(), RecordError> {
         self.free_reserve();
         self.flush()
@@ -165,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    /// A disk with room for so many bytes, which can be made larger.
+    /// A fake disk with room for a limited number of bytes. A test can raise the limit.
     struct Disk {
         taken: Vec<u8>,
         room: usize,

@@ -12,7 +12,7 @@ use crate::passwords;
 use crate::scenario::{Scenario, longest};
 use crate::system::{Which, saved};
 
-/// The file of a run that begins now.
+/// The contents of `run.json` for a run that starts now.
 pub(crate) fn describe(
     scenario: &Scenario,
     system: Facts,
@@ -68,10 +68,10 @@ pub(crate) fn describe(
     }
 }
 
-/// Replaces `run.json` in `dir` in one step.
+/// Atomically replaces `run.json` in `dir`.
 ///
 /// # Errors
-/// When it cannot be written.
+/// If the file cannot be written.
 pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
     #[derive(Serialize)]
     struct File<'a> {
@@ -93,7 +93,7 @@ pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Resul
     fs::rename(staged, dir.join("run.json"))
 }
 
-/// The present as RFC 3339, UTC, to the second.
+/// The current time in RFC 3339 format, in UTC and whole seconds.
 pub(crate) fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now().max(UNIX_EPOCH)).to_string()
 }

@@ -1,6 +1,6 @@
 //! The scenarios in `scenarios/`, embedded in the binary.
 
-/// Name and text of each, in the order of names.
+/// The name and text of each built-in scenario, sorted by name.
 const BUILTIN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
 /// Text of a built-in scenario.

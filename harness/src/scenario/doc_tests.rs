@@ -10,7 +10,7 @@ use super::Scenario;
 
 const DOC: &str = include_str!("../../../docs/reference/scenario.md");
 
-/// Rows of the table of keys: name to default, as written.
+/// The documented default of each key, from the page's tables.
 fn documented() -> BTreeMap<String, Value> {
     let table = DOC
         .split("## Keys")
@@ -32,7 +32,7 @@ fn documented() -> BTreeMap<String, Value> {
     .collect()
 }
 
-/// Leaves of the default scenario; tables that files fill freely count as leaves.
+/// The default of each key in the code. A free-form table counts as one key.
 fn leaves() -> BTreeMap<String, Value> {
     let Value::Object(top) = serde_json::to_value(Scenario::default()).unwrap() else {
         panic!()
@@ -49,7 +49,7 @@ fn leaves() -> BTreeMap<String, Value> {
     all
 }
 
-/// Lengths of time compare by what they mean.
+/// Compares two defaults. Durations are compared by value, not by spelling.
 fn same(key: &str, a: &Value, b: &Value) -> bool {
     let span = |v: &Value| {
         v.as_str()?

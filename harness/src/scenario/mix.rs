@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Mode;
 use super::types::{Scenario, longest};
 
-/// Most locks that a cycle may hold at once, and most times that it may take one.
+/// The upper limit of both `holds` and `takes`.
 const MOST: u32 = 16;
 
 impl Scenario {
@@ -22,20 +22,20 @@ impl Scenario {
         all.into_iter().filter(used).collect()
     }
 
-    /// The shortest lease that is asked for.
+    /// The shortest lease that any cycle requests.
     pub(crate) fn shortest_ttl(&self) -> Duration {
         let own = self.load.mix.iter().filter_map(|k| k.ttl.as_ref());
         let own = own.map(|ttl| longest(ttl, self.ttl()));
         own.fold(self.ttl(), Duration::min)
     }
 
-    /// Whether some cycle takes a lock that it has.
+    /// Whether any cycle acquires a lock that it already holds.
     pub(crate) fn reenters(&self) -> bool {
         self.load.mix.iter().any(|k| k.takes > 1)
     }
 }
 
-/// Ranges that types do not hold.
+/// Checks the limits of `load.mix` that its types do not enforce.
 pub(super) fn validate(s: &Scenario) -> Result<(), String> {
     for (at, kind) in s.load.mix.iter().enumerate() {
         let wrong = |key: &str, what: String| Err(format!("`load.mix[{at}].{key}` is {what}"));

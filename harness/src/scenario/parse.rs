@@ -12,7 +12,7 @@ use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
 use crate::system::FileError;
 
-/// What can be wrong with a scenario: one line each, with the place and a hint.
+/// An error in a scenario. Each message is one line, with the location and a hint.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ScenarioError {
     #[error("unknown scenario `{name}`; {hint}")]
@@ -27,10 +27,10 @@ pub(crate) enum ScenarioError {
     Value { path: String, what: String },
 }
 
-/// Reads a scenario by built-in name, or from a file when the word looks like a path.
+/// Reads a built-in scenario by name, or a file if `word` looks like a path.
 ///
 /// # Errors
-/// Not found (with the nearest name), unreadable, or refused at its line.
+/// If the name is unknown, the file cannot be read, or the scenario is invalid.
 pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
     if !refusal::is_path(word) {
         return match builtin(word) {
@@ -58,10 +58,10 @@ fn suggestion(word: &str) -> String {
     }
 }
 
-/// Parses a scenario's text; `path` is used in messages and gives the default name.
+/// Parses a scenario. `path` appears in messages, and gives the default name.
 ///
 /// # Errors
-/// The first thing that is wrong, with its line and column.
+/// The first problem found, with its location.
 pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     let mut s: Scenario = refusal::read(path, text)?;
     s.system.settle(path, text)?;
@@ -92,10 +92,10 @@ fn convert_quantities(plan: &mut Plan) {
     }
 }
 
-/// Ranges that types do not hold.
+/// Checks the limits that the types do not enforce.
 ///
 /// # Errors
-/// One line that names the key.
+/// A one-line message that names the key.
 pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
     if s.name.contains(char::is_control) {
         return Err(format!(
@@ -178,7 +178,7 @@ fn validate_election(s: &Scenario) -> Result<(), String> {
     }
 }
 
-/// An expectation about a check that does not exist would never fail.
+/// Rejects an unknown check, because an expectation on it could never fail.
 fn known_check(name: &str) -> Result<(), String> {
     if result_names().any(|known| known == name) {
         return Ok(());
@@ -256,7 +256,7 @@ mod tests {
             "own.toml",
             "[expect]\ndouble-holder.limit = \"violated\"\n\"double-holder.service\" = \"holds\"\nlost-update = \"any\"\n",
         );
-        // TOML itself forbids nothing here: the quoted key is another key than the table.
+        // TOML allows this, because the quoted key is distinct from the table.
         let s = s.unwrap();
         assert_eq!(s.expect["double-holder.limit"], Expected::Violated);
         assert_eq!(s.expect["double-holder.service"], Expected::Holds);

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::host::Placement;
 use crate::system::{self, Which};
 
-/// A scenario as read, with every default filled in.
+/// A parsed scenario, with all defaults filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
@@ -28,7 +28,7 @@ pub struct Scenario {
     pub clients: u32,
     pub mode: Mode,
     pub permits: u32,
-    /// What the lock promises otherwise than the service, and than its worker says.
+    /// Overrides of the guarantees that the service and the worker declare.
     pub promises: Promises,
     pub timeout: Span,
     pub start_timeout: Span,
@@ -51,7 +51,7 @@ pub struct Lease {
     pub ttl: Span,
 }
 
-/// The background load: lock cycles at a fixed rate, whatever the service does.
+/// The background load. Lock cycles start at a fixed rate, however slowly the service responds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
@@ -62,7 +62,7 @@ pub struct Load {
     pub wait: Span,
     pub duration: Span,
     pub calm: Span,
-    /// Kinds of cycles; none: all are as the scenario says.
+    /// The kinds of cycle. If it is empty, all cycles use the scenario's settings.
     pub mix: Vec<Kind>,
     /// Each worker also holds one lock throughout, and tries to take those of the others.
     pub held: bool,
@@ -79,23 +79,23 @@ pub struct Store {
     pub params: serde_json::Map<String, serde_json::Value>,
 }
 
-/// What is not said is as in the rest of the scenario.
+/// One kind of cycle in `load.mix`. Settings that are `None` come from the scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Kind {
-    /// How many of all cycles are such, in proportion to the shares of the others.
+    /// The frequency of this kind, relative to the other kinds.
     pub share: f64,
     pub mode: Option<Mode>,
     pub ttl: Option<Span>,
     pub work: Option<Span>,
     pub wait: Option<Span>,
-    /// Locks that it takes one after another and then holds at once.
+    /// The number of locks that the cycle acquires in turn and then holds together.
     pub holds: u32,
-    /// It takes them in the order of their names, not as they come.
+    /// Whether it acquires those locks in sorted order.
     pub ordered: bool,
-    /// How often it takes each of them, and gives it back.
+    /// How many times it acquires and releases each lock.
     pub takes: u32,
-    /// It releases once more, some time later, what it has released.
+    /// Whether it repeats its release some time later.
     pub again: bool,
 }
 
@@ -115,7 +115,7 @@ impl Default for Kind {
     }
 }
 
-/// Clients set aside to contend for one lock, so that a takeover surely happens.
+/// Extra clients that compete for one lock, so that a takeover is certain to happen.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoryTable {
@@ -130,7 +130,7 @@ pub struct StoryTable {
     pub election: bool,
 }
 
-/// Bounds that checks of liveness and coverage use.
+/// The thresholds of the liveness and coverage checks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allow {
@@ -240,13 +240,13 @@ impl Scenario {
         longest(&self.lease.ttl, Duration::from_secs(1))
     }
 
-    /// Longest time that one call to the service may take.
+    /// The timeout of one request to the service.
     pub fn timeout(&self) -> Duration {
         longest(&self.timeout, self.ttl())
     }
 }
 
-/// The length of a span, or of its lower end.
+/// The duration of a span, or its lower bound if it is a range.
 pub(crate) fn shortest(span: &Span, ttl: Duration) -> Duration {
     match span {
         Span::Between(a, b) => shortest(a, ttl).min(shortest(b, ttl)),
@@ -254,7 +254,7 @@ pub(crate) fn shortest(span: &Span, ttl: Duration) -> Duration {
     }
 }
 
-/// The length of a span, or of its upper end.
+/// The duration of a span, or its upper bound if it is a range.
 pub(crate) fn longest(span: &Span, ttl: Duration) -> Duration {
     match span {
         Span::Fixed(d) => *d,
@@ -263,7 +263,8 @@ pub(crate) fn longest(span: &Span, ttl: Duration) -> Duration {
     }
 }
 
-/// `[expect]`, where `double-holder.limit = "violated"` is TOML's nested table.
+/// Deserializes `[expect]`. TOML reads `double-holder.limit = "violated"` as a nested table, so
+/// this flattens the names.
 fn expect<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<String, Expected>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -27,7 +27,7 @@ fn call(f: F, v: &Value) -> Call {
         ..Call::default()
     };
     let Value::Map(members) = v else { return call };
-    // From the end, so that the first of two members of one name counts, as everywhere.
+    // Iterate in reverse, so that the first of two fields with the same name wins.
     for (name, v) in members.iter().rev() {
         match &**name {
             "worker" => call.worker = v.as_u64().and_then(|w| w.try_into().ok()),
@@ -61,7 +61,8 @@ fn answer(f: F, e: &Event) -> Body {
             after: after(v),
         }),
         (F::Renew, EventType::Ok) => Body::Renewed { ttl_ms: ttl(v) },
-        // `held` in our histories, `released` in others'. Neither: an ok is a success.
+        // Fencepost writes `held`, and other tools write `released`. Without either, `ok` means
+        // success.
         (F::Release, EventType::Ok) => Body::Released {
             held: match v.get("held").or_else(|| v.get("released")) {
                 Some(Value::Null) => None,
@@ -134,7 +135,7 @@ fn note(f: F, process: &str, e: &Event) -> Body {
             check: text("check"),
         },
         F::Leader => Body::Leader { node: text("node") },
-        // The controller's final read, where it is an event of its own.
+        // The controller's final read, if it is recorded as a separate event.
         F::Read if v.get("final").is_some() || v.get("set").is_some() => values(v),
         _ => Body::Other,
     }

@@ -35,7 +35,7 @@ impl Body {
 
 macro_rules! names {
     ($($name:ident),* $(,)?) => {
-        /// Names of members, shared by all events.
+        /// Field names, which all events share to avoid allocations.
         struct Names { $($name: Arc<str>),* }
         static NAMES: LazyLock<Names> = LazyLock::new(|| Names { $($name: stringify!($name).into()),* });
     };
@@ -126,7 +126,7 @@ fn encode_call(call: Call) -> Value {
     Value::Map(m)
 }
 
-/// What named processes say.
+/// Encodes an event of a named process, such as a worker or the nemesis.
 fn encode_note(body: Body) -> Value {
     let w = &*NAMES;
     match body {

@@ -17,7 +17,7 @@ fn event(process: &str, kind: EventType, f: F, value: &str) -> Event {
     }
 }
 
-/// The lines of docs/reference/history-format.md: what is decoded is encoded as it was.
+/// Decoding and encoding the examples of docs/reference/history-format.md must not change them.
 #[test]
 fn what_is_read_is_written_the_same() {
     use EventType::{Info, Invoke, Ok};

@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
-/// Why there is no value.
+/// An error in decoding: malformed data at an offset, or an I/O error.
 #[derive(Debug)]
 pub(crate) enum Bad {
     At(u64, String),
@@ -22,7 +22,7 @@ pub(crate) trait Seekable: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Seekable for T {}
 
-/// A stretch of a file, read from its start to its end.
+/// A sequential reader for one byte range of a file.
 pub(crate) struct Bytes {
     file: BufReader<Box<dyn Seekable>>,
     at: u64,
@@ -38,12 +38,12 @@ impl Bytes {
         }
     }
 
-    /// Bytes that the file has.
+    /// The size of the file in bytes.
     pub(crate) fn size(&mut self) -> io::Result<u64> {
         self.file.seek(SeekFrom::End(0))
     }
 
-    /// To another stretch.
+    /// Starts reading the range from `at` to `end`.
     pub(crate) fn go(&mut self, at: u64, end: u64) -> Parsed<()> {
         self.file.seek(SeekFrom::Start(at)).map_err(Bad::Io)?;
         (self.at, self.end) = (at, end.max(at));
@@ -58,7 +58,7 @@ impl Bytes {
         self.end - self.at
     }
 
-    /// The next byte, which is not taken; `None` at the end.
+    /// Returns the next byte without consuming it, or `None` at the end of the range.
     pub(crate) fn peek(&mut self) -> Parsed<Option<u8>> {
         if self.left() == 0 {
             return Ok(None);
@@ -87,7 +87,7 @@ impl Bytes {
         Ok(())
     }
 
-    /// `n` bytes, at most eight, as a number with the highest first.
+    /// Reads `n` bytes, at most eight, as a big-endian number.
     pub(crate) fn number(&mut self, n: usize) -> Parsed<u64> {
         let mut all = [0; 8];
         self.fill(&mut all[8 - n..])?;

@@ -19,23 +19,23 @@ pub(crate) use self::bytes::{Bad, Bytes, Parsed, Seekable};
 use crate::Value;
 use crate::intern::Interner;
 
-/// Lists and tags inside each other; a map is both.
+/// The maximum nesting of lists and tags. A map is a tagged list, so it uses two levels.
 const DEEPEST: u32 = 192;
-/// What a value takes beside its text.
+/// The memory that a value takes, without its text.
 const NODE: usize = size_of::<Value>();
 
-/// Reads values one after the other; what earlier ones put into the caches, later ones may name.
+/// Decodes a sequence of values. A value may refer to what earlier values put into the caches.
 pub(crate) struct Fressian {
     pub bytes: Bytes,
-    /// `None`: being read.
+    /// The cached values. An entry is `None` while its value is being decoded.
     cached: Vec<Option<Kept>>,
     structs: Vec<(Arc<str>, u64)>,
-    /// Bytes that one value may take in memory, and the caches together.
+    /// The memory limit in bytes, both for one value and for all cached values together.
     longest: usize,
     left: usize,
     room: usize,
     depth: u32,
-    /// Values matter only for where they end: one that is not known is passed over.
+    /// Values are decoded only to find their end, so an unknown one is skipped.
     skipping: bool,
     interner: Interner,
     names: plain::Names,
@@ -43,14 +43,14 @@ pub(crate) struct Fressian {
 
 struct Kept {
     value: Value,
-    /// What a copy takes: its texts are shared.
+    /// The memory that a copy takes. Copies share their strings.
     weight: usize,
 }
 
-/// How a list begins.
+/// How the length of a list is encoded.
 pub(crate) enum List {
     Of(u64),
-    /// Ends by itself; `true`: or with the block.
+    /// The list has an end marker. If the flag is true, the end of the block also ends it.
     Until(bool),
 }
 
@@ -71,7 +71,7 @@ impl Fressian {
         }
     }
 
-    /// To another stretch of the file, which has caches of its own.
+    /// Moves to another range of the file, and clears the caches.
     pub(crate) fn go(&mut self, at: u64, end: u64, skipping: bool) -> Parsed<()> {
         self.cached.clear();
         self.structs.clear();
@@ -80,13 +80,13 @@ impl Fressian {
         self.bytes.go(at, end)
     }
 
-    /// The next value, within the bound of one.
+    /// Decodes the next value, subject to the memory limit for one value.
     pub(crate) fn next(&mut self) -> Parsed<Value> {
         (self.left, self.depth) = (self.longest, 0);
         self.value()
     }
 
-    /// The start of a list, of which each value has the bound of one.
+    /// Reads the start of a list. The caller decodes each item with its own memory limit.
     pub(crate) fn list(&mut self) -> Parsed<Option<List>> {
         (self.left, self.depth) = (self.longest, 0);
         let at = self.bytes.at();
@@ -101,7 +101,7 @@ impl Fressian {
         }
     }
 
-    /// The start of a map, as the list of its names and values.
+    /// Reads the start of a map, which is a list of alternating keys and values.
     pub(crate) fn map(&mut self) -> Parsed<List> {
         let at = self.bytes.at();
         let expected = || Bad::at(at, "expected a map");
@@ -111,7 +111,7 @@ impl Fressian {
         self.list()?.ok_or_else(expected)
     }
 
-    /// Whether a list has another value. Takes its end.
+    /// Whether the list has another item. Consumes the end marker if it does not.
     pub(crate) fn more(&mut self, list: &mut List) -> Parsed<bool> {
         match list {
             List::Of(0) => return Ok(false),
@@ -128,7 +128,7 @@ impl Fressian {
         Ok(true)
     }
 
-    /// The name of what follows, where that is a tag.
+    /// If a tag comes next, consumes it and returns its name.
     pub(crate) fn tag_ahead(&mut self) -> Parsed<Option<Arc<str>>> {
         Ok(match self.bytes.peek()? {
             Some(code) if is_tag(code) => {
@@ -213,7 +213,7 @@ impl Fressian {
     fn items(&mut self, mut list: List) -> Parsed<Vec<Value>> {
         let mut items = Vec::new();
         if let List::Of(n) = list {
-            // A count may lie, the bytes that are there do not.
+            // The count may be corrupt, so limit the allocation by the bytes that are left.
             items.reserve(n.min(self.bytes.left()).min(64) as usize);
         }
         while self.more(&mut list)? {
@@ -222,7 +222,7 @@ impl Fressian {
         Ok(items)
     }
 
-    /// A number that the code is the start of.
+    /// Decodes the integer whose first byte is `code`.
     fn whole(&mut self, code: u8) -> Parsed<i64> {
         let (zero, n) = match code {
             0xFF => return Ok(-1),
@@ -252,7 +252,7 @@ impl Fressian {
         u64::try_from(self.int()?).map_err(|_| Bad::at(at, "a count below 0"))
     }
 
-    /// As many bytes as a count says.
+    /// Appends the next `n` bytes to `into`.
     fn run(&mut self, n: u64, into: &mut Vec<u8>) -> Parsed<()> {
         let at = self.bytes.at();
         if n > self.bytes.left() {
@@ -372,7 +372,7 @@ fn is_tag(code: u8) -> bool {
     matches!(code, STRUCTTYPE | STRUCT | 0xA0..=0xAF)
 }
 
-/// What a copy takes.
+/// The memory that a copy of the value takes.
 fn weight(v: &Value) -> usize {
     let inner: usize = match v {
         Value::List(items) | Value::Set(items) => items.iter().map(weight).sum(),

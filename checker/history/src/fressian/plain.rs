@@ -9,7 +9,7 @@ use crate::Value;
 use crate::intern::Interner;
 use crate::raw::text_of;
 
-/// The tag that a code of its own stands for.
+/// The name of a tag that has its own one-byte code.
 pub(super) fn of_code(code: u8) -> Option<&'static str> {
     Some(match code {
         0xB0 => "long[]",
@@ -32,7 +32,7 @@ pub(super) fn of_code(code: u8) -> Option<&'static str> {
     })
 }
 
-/// Fields of the tags that have no code of their own.
+/// The number of fields of a known tag that has no one-byte code.
 pub(super) fn fields_of(tag: &str) -> Option<u64> {
     Some(match tag {
         "jepsen.history.Op" => 7,
@@ -51,7 +51,7 @@ pub(super) fn fields_of(tag: &str) -> Option<u64> {
     })
 }
 
-/// Members of an operation, in the order in which they are written.
+/// The field names of an operation, in the order in which Jepsen writes them.
 pub(super) struct Names(pub [Arc<str>; 6]);
 
 impl Names {
@@ -60,7 +60,7 @@ impl Names {
     }
 }
 
-/// Names and values, one after the other.
+/// Converts a list of alternating keys and values into pairs.
 pub(super) fn pairs(items: Vec<Value>, at: u64) -> Parsed<Vec<(Arc<str>, Value)>> {
     let mut members = Vec::with_capacity(items.len() / 2);
     let mut items = items.into_iter();
@@ -84,7 +84,7 @@ pub(super) fn hex(bytes: &[u8]) -> String {
     out
 }
 
-/// Two's complement, the highest byte first.
+/// Decodes a big-endian two's complement integer. Returns `None` if it exceeds 128 bits.
 pub(super) fn whole(bytes: &[u8]) -> Option<i128> {
     let negative = bytes.first()? & 0x80 != 0;
     let fill = if negative { 0xFF } else { 0 };
@@ -96,7 +96,7 @@ pub(super) fn whole(bytes: &[u8]) -> Option<i128> {
     (high.iter().all(|b| *b == fill) && (i < 0) == negative).then_some(i)
 }
 
-/// As it is printed: what is no number has a name.
+/// Converts a float as EDN prints it: NaN and the infinities become names.
 pub(super) fn float(x: f64) -> Value {
     match x {
         _ if x.is_finite() => Value::Float(x),
@@ -106,12 +106,12 @@ pub(super) fn float(x: f64) -> Value {
     }
 }
 
-/// The shortest decimal that means it, as it is printed.
+/// Converts an `f32` through its shortest decimal form, which is what EDN prints.
 pub(super) fn single(x: f32) -> Value {
     float(x.to_string().parse().unwrap_or(x.into()))
 }
 
-/// A name that may be anything, short enough to be told.
+/// Truncates an untrusted name for an error message.
 pub(super) fn clipped(name: &str) -> String {
     match name.char_indices().nth(40) {
         Some((n, _)) => format!("{}…", &name[..n]),

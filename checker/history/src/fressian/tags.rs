@@ -22,7 +22,7 @@ impl Fressian {
             "jepsen.history.Op" => self.operation(at)?,
             "map" | "multiset" => match self.value()? {
                 Value::List(items) => Value::Map(pairs(items, at)?),
-                // A multiset is a map of how often each element is there.
+                // A multiset is a map from each element to its count.
                 map @ Value::Map(_) if tag == "multiset" => map,
                 _ => return Err(Bad::at(at, "a map that is no list of names and values")),
             },
@@ -66,7 +66,7 @@ impl Fressian {
         })
     }
 
-    /// A character, number or name; `None` of other tags.
+    /// Decodes a tagged character, number or identifier. Returns `None` for any other tag.
     fn scalar(&mut self, tag: &str, at: u64) -> Parsed<Option<Value>> {
         Ok(Some(match tag {
             "char" => match u32::try_from(self.int()?).ok().and_then(char::from_u32) {

@@ -1,8 +1,8 @@
 //! Decodes the strings in Jepsen's binary store file. They use Java's variant of UTF-8, which
 //! encodes a character such as an emoji as two separate UTF-16 surrogates.
 
-/// The text; `None` where the bytes encode none. A half without its other one is U+FFFD, as in
-/// escapes.
+/// Decodes a string, or returns `None` if the bytes are invalid. An unpaired surrogate becomes
+/// U+FFFD, as it does in an escape sequence.
 pub(super) fn decoded(bytes: Vec<u8>) -> Option<String> {
     let bytes = match String::from_utf8(bytes) {
         Ok(text) => return Some(text),

@@ -13,7 +13,7 @@ pub(crate) struct EventParser {
 }
 
 impl EventParser {
-    /// Reads one event; `Err` says what is wrong with the line.
+    /// Parses one event. An error describes what is wrong with the line.
     pub(crate) fn parse(&mut self, line: &[u8]) -> Result<RawEvent, String> {
         let text = std::str::from_utf8(line)
             .map_err(|e| format!("column {}: not UTF-8", e.valid_up_to() + 1))?;
@@ -110,7 +110,7 @@ impl EventParser {
     }
 
     fn kind(&mut self, c: &mut Cursor<'_>) -> Result<EventType, Bad> {
-        // A completion that is written down as null never came: unknown.
+        // A null type means that the completion never arrived, so the outcome is unknown.
         if c.peek() == b'n' && c.word("null") {
             return Ok(EventType::Info);
         }

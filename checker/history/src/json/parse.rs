@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::Value;
 use crate::intern::Interner;
 
-/// Deeper nesting than this is refused rather than risking the stack.
+/// The maximum nesting, which protects the stack.
 const DEEPEST: u32 = 96;
 
-/// What was wrong, and at which byte of the line.
+/// A syntax error and its byte offset in the line.
 pub(crate) struct Bad {
     pub at: usize,
     pub what: &'static str,
@@ -50,8 +50,8 @@ impl ValueParser {
     }
 }
 
-/// One character from a `\u` escape and the one behind it, and whether it took both. A surrogate
-/// without its other half is U+FFFD.
+/// Decodes a `\u` escape, given the escape that follows it. Also returns whether both were used. An
+/// unpaired surrogate becomes U+FFFD.
 pub(crate) fn utf16(first: u32, second: Option<u32>) -> (char, bool) {
     let low = second.filter(|l| (0xdc00..0xe000).contains(l));
     match low {
@@ -111,10 +111,10 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Steps over `byte` if it comes next.
+    /// Consumes `byte` if it comes next, after any whitespace.
     #[inline]
     pub(crate) fn take(&mut self, byte: u8) -> bool {
-        // As a rule no space comes first.
+        // Usually no whitespace comes first.
         if self.peek() == byte {
             self.at += 1;
             return true;
@@ -125,7 +125,7 @@ impl<'a> Cursor<'a> {
         here
     }
 
-    /// A string; borrowed from the line unless it has escapes.
+    /// Parses a string. The result borrows from the line unless the string has escapes.
     #[inline(always)]
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>, Bad> {
         self.expect(b'"', "expected a string")?;
@@ -138,7 +138,8 @@ impl<'a> Cursor<'a> {
         Ok(Cow::Borrowed(&self.text[from..self.at - 1]))
     }
 
-    /// Byte by byte: near the end of the line, or at an escape.
+    /// Parses the rest of a string byte by byte. This is needed near the end of the line, and at an
+    /// escape.
     #[inline(never)]
     fn rest_of_string(&mut self, from: usize) -> Result<Cow<'a, str>, Bad> {
         loop {
@@ -155,8 +156,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Over eight bytes at a time that are neither quote, backslash nor control (bit tricks of "Bit
-    /// Twiddling Hacks", S. E. Anderson: a zero byte in a word).
+    /// Skips to the next quote, backslash or control character, eight bytes at a time. It uses the
+    /// test for a zero byte in a word from S. E. Anderson's "Bit Twiddling Hacks".
     #[inline]
     fn plain(&mut self) {
         const ONES: u64 = 0x0101_0101_0101_0101;
@@ -246,7 +247,7 @@ impl<'a> Cursor<'a> {
         Ok(n)
     }
 
-    /// A whole number without sign that surely fits; the position is left alone otherwise.
+    /// Parses an unsigned integer of at most 18 digits. Otherwise the position does not change.
     #[inline]
     pub(crate) fn small(&mut self) -> Option<u64> {
         let rest = &self.bytes[self.at.min(self.bytes.len())..];
@@ -267,7 +268,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// A number: integers exact, everything else a float.
+    /// Parses a number. An integer stays exact, and any other number becomes a float.
     #[inline]
     pub(crate) fn number(&mut self) -> Result<Value, Bad> {
         let from = self.at;

@@ -14,20 +14,20 @@ use crate::{ReadError, Value};
 
 const CHUNK: usize = 64 * 1024;
 
-/// Reads events one by one, with no more of the text in memory than one event needs.
+/// Reads events one at a time, and buffers only as much text as one event needs.
 pub(crate) struct EdnEvents {
     source: Source,
     edn: Edn<String>,
     interner: Interner,
-    /// Bytes of a character that is not whole yet.
+    /// The first bytes of a character that was split between two reads.
     half: Vec<u8>,
-    /// Bytes that one event may have.
+    /// The maximum size of one event, in bytes.
     longest: usize,
-    /// The source gave all it had.
+    /// The source has reached its end.
     done: bool,
-    /// What is wrong with what follows the text so far.
+    /// An error to report once the buffered text has been parsed.
     broken: Option<Stop>,
-    /// The bracket that ends the history, once its opening one was read.
+    /// The closing bracket of the history, if it began with an opening one.
     close: Option<u8>,
     begun: bool,
     shape: Shape,
@@ -78,7 +78,7 @@ impl EdnEvents {
         }
     }
 
-    /// The next map as it stands.
+    /// Reads the next map, without converting it to an event.
     pub(crate) fn next_map(&mut self) -> Result<NextMap, Stop> {
         let mut want = CHUNK;
         loop {
@@ -88,8 +88,8 @@ impl EdnEvents {
             let whole = matches!(next, Ok(NextMap::Map(..)));
             if whole || self.done || !self.edn.at_end() {
                 return match next {
-                    // One event can be torn off at the end. What swallowed others was cut
-                    // elsewhere.
+                    // Only the last event may be truncated. If the unfinished text contains several
+                    // events, the damage is in the middle of the file.
                     Ok(NextMap::Torn(line)) if several(self.edn.since(mark), &self.shape) => {
                         let what = "an event begins here and does not end";
                         Err(Stop::Read(ReadError::malformed(line, what)))
@@ -97,7 +97,7 @@ impl EdnEvents {
                     other => other.map_err(Stop::Read),
                 };
             }
-            // What was read may go on behind the end of the buffer.
+            // The form may continue beyond the end of the buffer, so read more and retry.
             self.edn.back_to(mark);
             (self.close, self.begun) = state;
             if let Some(stop) = self.broken.take() {
@@ -117,7 +117,7 @@ impl EdnEvents {
         let had = bytes.len();
         match (&mut self.source).take(want as u64).read_to_end(&mut bytes) {
             Ok(_) => self.done = bytes.len() - had < want,
-            // What came before it can be read still.
+            // The bytes before the error can still be parsed.
             Err(e) => self.broken = Some(Stop::of(e, self.edn.line)),
         }
         match std::str::from_utf8(&bytes) {
@@ -126,7 +126,7 @@ impl EdnEvents {
                 let (good, rest) = bytes.split_at(e.valid_up_to());
                 self.edn.feed(&String::from_utf8_lossy(good));
                 if e.error_len().is_none() {
-                    // At the end of the text it is torn off.
+                    // The buffer ends in the middle of a character.
                     self.half = rest.to_vec();
                 } else {
                     let lines = good.iter().filter(|b| **b == b'\n').count() as u64;
@@ -135,7 +135,7 @@ impl EdnEvents {
                 }
             }
         }
-        // The text before the fault is read first; then there is no more.
+        // Parse the text before the error, but read nothing more.
         if self.broken.is_some() {
             self.done = false;
             self.source = Box::new(std::io::empty());
@@ -146,7 +146,7 @@ impl EdnEvents {
         if !self.begun {
             self.begun = true;
             self.spaces()?;
-            // Metadata of the history itself.
+            // Skip the metadata of the whole history.
             while self.edn.peek() == Some(b'^') {
                 self.edn.step();
                 if let Err(EdnBad { torn: true, .. }) | Ok(None) =
@@ -205,7 +205,7 @@ impl EdnEvents {
     }
 }
 
-/// Whether a text that does not end has more than one event, or operation, in it.
+/// Whether an unfinished text contains more than one event or operation.
 fn several(text: &str, shape: &Shape) -> bool {
     let whose = shape.0.iter().filter(|(ours, _)| ours == "process");
     let whose = whose.filter_map(|(_, theirs)| theirs.split('.').next());

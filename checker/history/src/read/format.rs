@@ -6,7 +6,7 @@ use super::source::{Source, Stop};
 use crate::error::Warnings;
 use crate::raw::RawEvent;
 
-/// How a file is read.
+/// The settings for reading a file.
 #[derive(Clone, Debug)]
 pub struct Reading {
     /// The maximum size of one event, in bytes.
@@ -23,14 +23,14 @@ impl Default for Reading {
     }
 }
 
-/// An event and its line, from 1; `None` at the end.
+/// The next event and its line number, counted from 1. `None` at the end of the file.
 pub(super) type Next = Result<Option<(RawEvent, u64)>, Stop>;
 
-/// The events of one file, in its order.
+/// A reader that returns the events of one file, in file order.
 pub(super) trait Events: Send {
     fn next(&mut self, warnings: &mut Warnings) -> Next;
 
-    /// What is wrong with a compressed stream behind what was read.
+    /// Reports any damage in the rest of a compressed stream.
     fn damage(&mut self) -> Option<String> {
         None
     }
@@ -38,10 +38,11 @@ pub(super) trait Events: Send {
 
 pub(super) type Begun = Result<Box<dyn Events>, Stop>;
 
-/// A format of texts.
+/// A text format for histories.
 pub(super) struct Format {
-    /// Whether a text is of it, by its first 4 KiB: unpacked, without a byte order mark.
+    /// Whether a text has this format. It gets the first 4 KiB, after decompression and without a
+    /// byte order mark.
     pub begins: fn(&[u8], &Shape) -> bool,
-    /// Begins to read such a text from its start.
+    /// Creates a reader at the start of the text.
     pub open: fn(Source, &Reading, &mut Warnings) -> Begun,
 }

@@ -23,7 +23,7 @@ pub struct History {
     pub names: Vec<(u64, Arc<str>)>,
     /// The name of each event field that the reader ignored, and how often it occurred.
     pub unread: Vec<(String, u64)>,
-    /// Rank of each event, kept only where it is not the index.
+    /// The rank of each event. `None` if the ranks equal the indexes.
     ranks: Option<Vec<u64>>,
 }
 
@@ -93,13 +93,13 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
         }
     }
     for r in &mut records {
-        // A completion may have come before its invocation.
+        // In an unsorted file, a completion may have preceded its invocation.
         let kind = r.event.kind;
         reader.number(&mut r.event.process, kind);
     }
     let mut warnings = reader.warnings().to_vec();
     if !sorted {
-        // Steps of the shuffled file say nothing; those of the sorted one do.
+        // Time stepping back matters only in the sorted order, so check it again.
         warnings.retain(|w| w.what != STEPS_BACK);
         let mut again = Warnings(warnings);
         for w in records
@@ -129,9 +129,9 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
     })
 }
 
-/// Sorts events without index by time, if that keeps the order of each process's own: a file of
-/// several logs, or one with the newest first. Else some clock was set back, and the order of the
-/// file says more.
+/// Sorts events that have no index by time, if that keeps each process's events in order. This
+/// handles concatenated logs, and logs with the newest line first. Otherwise a clock was set back
+/// and file order is more reliable, so it returns false.
 fn by_time(records: &mut [Record]) -> bool {
     let answered = |r: &Record| r.event.kind != EventType::Invoke;
     if records.first().is_some_and(answered)

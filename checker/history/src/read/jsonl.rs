@@ -7,7 +7,7 @@ use crate::error::{ReadError, TORN, Warnings};
 use crate::json::EventParser;
 
 pub(super) const FORMAT: Format = Format {
-    // This parser knows members by their own names only.
+    // This parser supports only the standard field names.
     begins: |head, shape| shape.is_plain() && syntax_of(head) == Syntax::Jsonl,
     open: |source, reading, _| {
         Ok(Box::new(Jsonl {

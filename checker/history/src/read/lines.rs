@@ -13,14 +13,14 @@ pub(crate) struct Lines {
     start: usize,
     end: usize,
     done: bool,
-    /// Bytes that one line may have.
+    /// The maximum length of a line, in bytes.
     longest: usize,
     pub number: u64,
 }
 
 pub(crate) struct Line<'a> {
     pub bytes: &'a [u8],
-    /// False for a last line without its newline: it may be torn.
+    /// False for a last line that has no newline, and so may be truncated.
     pub terminated: bool,
 }
 
@@ -37,7 +37,7 @@ impl Lines {
         }
     }
 
-    /// The next line without its newline, counted in `number`.
+    /// Returns the next line without its newline, and increments `number`.
     pub(crate) fn next(&mut self) -> io::Result<Option<Line<'_>>> {
         let mut searched = self.start;
         loop {
@@ -68,7 +68,7 @@ impl Lines {
         }
     }
 
-    /// What is wrong with the stream behind what was read.
+    /// Reports any damage in the rest of a compressed stream.
     pub(crate) fn damage(&mut self) -> Option<String> {
         damage(&mut self.source)
     }

@@ -28,7 +28,8 @@ pub(super) const FORMAT: Format = Format {
     },
 };
 
-/// Reads all operations; their events come in the order of their times.
+/// The events of a list of operations. The whole list is read first, and its events are sorted by
+/// time.
 pub(crate) struct Operations {
     events: std::vec::IntoIter<(RawEvent, u64)>,
 }
@@ -36,7 +37,7 @@ pub(crate) struct Operations {
 struct Operation {
     client: Value,
     call: i64,
-    /// `None`: it never returned.
+    /// The time of the return, or `None` if the operation never returned.
     ret: Option<i64>,
     f: Arc<str>,
     key: Option<Arc<str>>,
@@ -44,12 +45,12 @@ struct Operation {
     output: Value,
     kind: EventType,
     error: Option<Arc<str>>,
-    /// Members that nothing reads.
+    /// The names of unknown fields.
     strange: Vec<Arc<str>>,
     line: u64,
 }
 
-/// Members of an operation, and of what is asked of an object.
+/// The known fields of an operation. `ASKED` has those of its input.
 const MEMBERS: &[&str] = &[
     "ClientId",
     "clientId",
@@ -86,14 +87,14 @@ const ASKED: &[&str] = &[
     "Value",
 ];
 
-/// The first of them name who asks, and what is to be done.
+/// The fields that name the client. `DONE` has those that name the operation.
 const CLIENT: &[&str] = MEMBERS.split_at(6).0;
 const DONE: &[&str] = ASKED.split_at(8).0;
 
-/// Members that no event has.
+/// Fields that occur in operations but never in events, and so identify this format.
 const MARKS: &[&str] = &["Call", "call", "ClientId", "clientId", "Input"];
 
-/// Whether the text begins with a whole operation, as JSON.
+/// Whether the text begins with a JSON record of a whole operation.
 pub(crate) fn begins(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(head);
     let names = first_names(&text);
@@ -102,7 +103,7 @@ pub(crate) fn begins(head: &[u8]) -> bool {
     whole || any(MARKS) && !any(&["type", "process"])
 }
 
-/// Names of the members of the first map, as far as the text goes.
+/// The field names of the first map. The text may end before the map does.
 fn first_names(text: &str) -> Vec<&str> {
     let (mut names, mut depth, mut at) = (Vec::new(), 0, 0);
     let list = text.trim_start().strip_prefix('[').map_or(text, |t| t);
@@ -131,7 +132,7 @@ fn first_names(text: &str) -> Vec<&str> {
     names
 }
 
-/// Where a string ends whose opening quote was read.
+/// The offset of the closing quote, in the text that follows an opening quote.
 fn closing(text: &str) -> Option<usize> {
     let mut escaped = false;
     text.bytes().position(|b| {
@@ -191,7 +192,8 @@ impl Events for Operations {
     }
 }
 
-/// Lines of one operation that was written down two times: no client calls twice in one instant.
+/// Finds an operation that was recorded twice, and returns both lines. A client cannot make the
+/// same call twice in one instant.
 fn twice(all: &[Operation]) -> Option<(u64, u64)> {
     all.chunk_by(|a, b| a.call == b.call).find_map(|at_once| {
         let mut pairs = at_once.iter().enumerate();
@@ -207,14 +209,14 @@ fn twice(all: &[Operation]) -> Option<(u64, u64)> {
 }
 
 fn events(all: Vec<Operation>, warnings: &mut Warnings) -> Vec<(RawEvent, u64)> {
-    // Each client's processes, and until when they are busy; `None`: for good.
+    // Each client's processes, with the time until which each is busy. `None` means forever.
     let mut clients: HashMap<String, Vec<(Process, Option<i64>)>> = HashMap::new();
-    // Time, completions after invocations, and the place of the operation.
+    // The sort key is the time, then invocations before completions, then the operation's position.
     let mut out: Vec<(i64, bool, usize, RawEvent, u64)> = Vec::with_capacity(2 * all.len());
     for (n, o) in all.into_iter().enumerate() {
         let lanes = clients.entry(o.client.canonical()).or_default();
-        // A process is sequential, and retired by an unknown outcome; a client of another tool need
-        // not be.
+        // A process is sequential, and an unknown outcome retires it. Another tool's client may
+        // break both rules, so it can need several processes.
         let free = lanes
             .iter_mut()
             .find(|(_, busy)| busy.is_some_and(|until| until <= o.call));
@@ -255,7 +257,7 @@ fn events(all: Vec<Operation>, warnings: &mut Warnings) -> Vec<(RawEvent, u64)> 
     out.into_iter().map(|e| (e.3, e.4)).collect()
 }
 
-/// A client's processes: itself, and then others beside it.
+/// The `n`th process of a client. The first has the client's own name or number.
 fn named(client: &Value, n: usize) -> Process {
     let name = match client {
         Value::Str(s) => s.to_string(),
@@ -333,12 +335,12 @@ fn first<'a>(v: &'a Value, names: &[&str]) -> Option<&'a Value> {
     names.iter().find_map(|n| v.get(n))
 }
 
-/// `{"op": "put", "key": "k", "value": 1}`, as most models of Porcupine's users have it.
-/// `flat`: what is asked stands beside who asks.
+/// Reads an input such as `{"op": "put", "key": "k", "value": 1}`, which most Porcupine models use.
+/// If `flat` is true, the input's fields are in the same map as the client's.
 fn plain(o: &mut Operation, input: &Value, answer: &Value, flat: bool) -> Result<(), String> {
     o.f = match first(input, DONE) {
         Some(Value::Str(s)) => s.to_lowercase().into(),
-        // As Porcupine's own examples number them.
+        // Porcupine's own examples number the operations in this way.
         Some(Value::Int(0)) => "get".into(),
         Some(Value::Int(1)) => "put".into(),
         Some(Value::Int(2)) => "append".into(),
@@ -359,8 +361,8 @@ fn plain(o: &mut Operation, input: &Value, answer: &Value, flat: bool) -> Result
     Ok(())
 }
 
-/// What is asked of an object, or answered: its value, and beside it or in its place what says
-/// whose lock it is.
+/// Extracts the value of an input or output. Lock fields such as `owner` are kept together with the
+/// value, or instead of it. Other unknown fields beside a value are added to `strange`.
 fn valued(map: &Value, outer: &[&str], strange: &mut Vec<Arc<str>>) -> Value {
     const OF_LOCKS: &[&str] = &["owner", "fence", "mode", "weight"];
     let value = first(map, &["value", "Value"]).cloned();
@@ -380,7 +382,7 @@ fn valued(map: &Value, outer: &[&str], strange: &mut Vec<Arc<str>>) -> Value {
     }
 }
 
-/// A request of etcd's robustness tests.
+/// Reads a request from etcd's robustness tests.
 fn etcd(o: &mut Operation, input: &Value, answer: &Value) {
     let kind = input
         .get("Type")
@@ -419,7 +421,7 @@ fn etcd(o: &mut Operation, input: &Value, answer: &Value) {
     let operations = txn.get(branch).and_then(Value::items).unwrap_or_default();
     let [one] = operations else {
         if operations.is_empty() && failed {
-            // Nothing ran: it says nothing about any key.
+            // No operation ran, so the transaction is no evidence about any key.
             (o.f, o.kind) = ("get".into(), EventType::Fail);
         }
         return;
@@ -448,7 +450,7 @@ fn etcd(o: &mut Operation, input: &Value, answer: &Value) {
     }
 }
 
-/// A value of etcd's tests: its text, or the hash of a long one.
+/// Reads a value from etcd's tests, which record only the hash of a long one.
 fn hashed(v: &Value) -> Value {
     let hash = v.get("Hash").and_then(Value::as_i64).filter(|h| *h != 0);
     match (v.get("Value"), hash) {

@@ -24,17 +24,17 @@ pub struct Record {
     pub rank: u64,
 }
 
-/// Gives events their index and rank, and notices what is odd about their order.
+/// Assigns each event its index and rank, and warns about anomalies in their order.
 pub(crate) struct Orderer {
     indexed: Option<bool>,
     next_index: u64,
     rank: u64,
     last_time: Option<i64>,
     nameless: Option<Arc<str>>,
-    /// Clients that are named by text, with their numbers.
+    /// The numbers assigned to clients that have names.
     pub names: Names,
     pub strange: Strange,
-    /// Nothing but the time says an order, and it stepped back.
+    /// The events have no index, and their time stepped back.
     pub back: bool,
     /// Whether there was an invocation without a key, and one with a key.
     pub keyed: [bool; 2],
@@ -56,15 +56,16 @@ impl Default for Orderer {
     }
 }
 
-/// Numbers for clients named by text.
+/// Assigns process numbers to clients that are identified by name.
 #[derive(Default)]
 pub(crate) struct Names(HashMap<Arc<str>, u64>);
 
 impl Names {
-    /// Other tools number their processes from 0.
+    /// The first assigned number. It is high, because other tools number their processes from 0.
     pub(crate) const FIRST: u64 = 1_000_000_000;
 
-    /// Only processes that never invoke are named processes.
+    /// Replaces a client's name by its number. A process keeps its name only while all its events
+    /// are `info`.
     pub(crate) fn number(&mut self, process: &mut Process, kind: EventType) {
         let Process::Named(name) = process else {
             return;
@@ -128,7 +129,7 @@ impl Orderer {
         }
         let f = match (raw.f, &process) {
             (Some(f), _) => f,
-            // Other tools' nemeses report without a function.
+            // The nemesis events of other tools may have no `f`.
             (None, Process::Named(_)) => self.nameless.get_or_insert_with(|| Arc::from("")).clone(),
             (None, Process::Client(_)) => {
                 return Err(missing("f", line, &raw.strange));

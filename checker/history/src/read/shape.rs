@@ -11,16 +11,16 @@ use crate::raw::Members;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shape(pub Vec<(String, String)>);
 
-/// What an event or an operation can have.
+/// The field names that `--fields` can map.
 const MEMBERS: [&str; 21] = [
     "index", "time", "process", "type", "f", "key", "value", "error", "call", "return", "output",
     "owner", "fence", "ttl", "outcome", "held", "start", "end", "mode", "weight", "zone",
 ];
 const TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
-/// In place of a name: what the events call so is not read.
+/// A name of `-` means that the field is not read.
 const NONE: &str = "-";
 
-/// Which of the names some event had.
+/// For each pair of a [`Shape`], whether any event had that field.
 #[derive(Default)]
 pub(crate) struct Found(Vec<bool>);
 
@@ -57,7 +57,7 @@ impl Shape {
         self.0.iter().any(|(ours, _)| ours == "call")
     }
 
-    /// The members by our names; those that no name stands for stay as they are.
+    /// Renames the fields to Fencepost's names. Fields that are not mapped keep their names.
     pub(crate) fn renamed(&self, members: Members, found: &mut Found) -> Members {
         if self.is_plain() {
             return members;
@@ -93,8 +93,8 @@ impl Shape {
         out
     }
 
-    /// A name that no event has: what it was to say would be lost in silence. (Not every history
-    /// has errors.)
+    /// Returns an error message if no event had one of the mapped fields, because its data would be
+    /// lost silently. `error` is exempt, because a history may have no errors.
     pub(crate) fn absent(&self, found: &Found) -> Option<String> {
         let (ours, theirs) = self.0.iter().zip(&found.0).find_map(|(pair, found)| {
             let lost = !found && pair.0 != "error";

@@ -10,7 +10,7 @@ use crate::fressian::Seekable;
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// What else is packed, and is not undone here.
+/// The magic numbers of compression formats that are recognised but not supported.
 const PACKED: [(&[u8], &str); 5] = [
     (&[0xfd, b'7', b'z', b'X'], "xz"),
     (b"BZh9", "bzip2"),
@@ -20,19 +20,19 @@ const PACKED: [(&[u8], &str); 5] = [
 ];
 /// The byte order mark, in UTF-8.
 pub(super) const MARK: &[u8] = &[0xef, 0xbb, 0xbf];
-/// Of Jepsen's store file.
+/// The magic number of Jepsen's store file.
 pub(super) const STORE: &[u8] = b"JEPSEN";
 
 pub(crate) type Source = Box<dyn Read + Send>;
 
-/// Why there is no next event.
+/// An error that ends the reading.
 pub(super) enum Stop {
     Io(io::Error),
     Read(ReadError),
 }
 
 impl Stop {
-    /// What ended the reading at this line: a fault of the file's contents, or of its source.
+    /// Classifies an I/O error at this line. Invalid data means that the file is malformed.
     pub(crate) fn of(e: io::Error, line: u64) -> Stop {
         match e.kind() {
             io::ErrorKind::InvalidData => Stop::Read(ReadError::malformed(line, e.to_string())),
@@ -51,14 +51,14 @@ impl Stop {
     }
 }
 
-/// A file, by how it is read.
+/// An opened file: either a text stream or a binary store.
 pub(crate) enum Opened {
     Text(Source),
     /// Jepsen's store file, from its start.
     Store(Box<dyn Seekable>),
 }
 
-/// `longest`: bytes that a store file may have where it has to be unpacked to be read.
+/// Opens a file. `longest` limits the size of a store file that must be decompressed in memory.
 pub(crate) fn open(path: &Path, longest: usize) -> io::Result<Opened> {
     of_file(File::open(path)?, longest)
 }
@@ -71,7 +71,7 @@ pub(crate) fn of_file(mut file: File, longest: usize) -> io::Result<Opened> {
     (&mut file)
         .take(STORE.len() as u64)
         .read_to_end(&mut head)?;
-    // A pipe has no position, and a file may stand elsewhere.
+    // A pipe has no position, and an open file may not be at its start.
     let from_start = file.stream_position().ok() == Some(head.len() as u64);
     if head == STORE && from_start {
         return Ok(Opened::Store(Box::new(file)));
@@ -86,7 +86,8 @@ pub(crate) fn of_bytes(bytes: Vec<u8>, longest: usize) -> io::Result<Opened> {
     streamed(Box::new(Cursor::new(bytes)), longest)
 }
 
-/// A store file is read in any order: where it is packed, or comes from a pipe, it is held.
+/// Opens a stream. A store file needs random access, so it is loaded into memory if it is
+/// compressed or comes from a pipe.
 fn streamed(source: Source, longest: usize) -> io::Result<Opened> {
     let (head, source) = peek(decompressed(source)?, STORE.len())?;
     if head != STORE {
@@ -122,7 +123,7 @@ fn decompressed(source: Source) -> io::Result<Source> {
     Ok(source)
 }
 
-/// Says of a damaged or cut stream how much text came before the damage.
+/// Wraps a decompressor, so that an error reports how many bytes preceded the damage.
 struct Unpacked<R> {
     name: &'static str,
     inner: R,
@@ -191,12 +192,13 @@ fn after_zeros(source: Source) -> io::Result<Source> {
     Ok(Box::new(source))
 }
 
-/// The first `n` bytes (fewer at the end of input), and a source that has them still.
+/// Returns the first `n` bytes, or fewer if the input is shorter, and a source that still starts
+/// with them.
 pub(crate) fn peek(mut source: Source, n: usize) -> io::Result<(Vec<u8>, Source)> {
     let mut head = Vec::with_capacity(n);
     let rest: Source = match (&mut source).take(n as u64).read_to_end(&mut head) {
         Ok(_) => source,
-        // What there is of a damaged stream is still worth reading.
+        // The intact start of a damaged stream is still worth reading.
         Err(e) if e.kind() == io::ErrorKind::InvalidData && !head.is_empty() => {
             Box::new(Broken(e.to_string()))
         }
@@ -205,7 +207,7 @@ pub(crate) fn peek(mut source: Source, n: usize) -> io::Result<(Vec<u8>, Source)
     Ok((head.clone(), Box::new(Cursor::new(head).chain(rest))))
 }
 
-/// The end of a damaged stream, told again to whoever reads on.
+/// A reader that repeats the error which ended a damaged stream.
 struct Broken(String);
 
 impl Read for Broken {
@@ -214,8 +216,8 @@ impl Read for Broken {
     }
 }
 
-/// What is wrong with the rest of a stream: a damaged one may unpack to text for a while, and only
-/// its end says so.
+/// Reads on, and reports any damage in the rest of a stream. A damaged stream may decompress to
+/// plausible text until the checksum at its end.
 pub(super) fn damage(source: &mut Source) -> Option<String> {
     const FAR: u64 = 256 << 20;
     let read = io::copy(&mut source.take(FAR), &mut io::sink());
@@ -231,7 +233,7 @@ pub(crate) enum Syntax {
     Text,
 }
 
-/// What an (uncompressed) text is, by its first bytes.
+/// Detects the syntax of an uncompressed text from its first bytes.
 pub(crate) fn syntax_of(head: &[u8]) -> Syntax {
     let mut rest = head.trim_ascii_start();
     while rest.starts_with(b";") {
@@ -247,8 +249,8 @@ pub(crate) fn syntax_of(head: &[u8]) -> Syntax {
             let lines = || memchr::memchr2(b'\r', b'\n', rest).map(|at| &rest[at..]);
             let returns =
                 || lines().is_some_and(|l| l[0] == b'\r' && l.get(1).is_some_and(|b| *b != b'\n'));
-            // Printed for people, an object takes several lines; of old Macs' lines none ends in a
-            // newline.
+            // The EDN parser also handles JSON that is not one object per line: pretty-printed
+            // objects, and lines that end in a bare carriage return.
             match blank.contains(&b'\n') || returns() {
                 true => Syntax::Edn,
                 false => of_map(inside),

@@ -36,19 +36,19 @@ const HEADER: u64 = 28;
 const VECTORS_IN_VECTORS: usize = 8;
 const MAPS_IN_A_ROW: usize = 64;
 
-/// Reads events one by one.
+/// Reads the events of a store file one at a time.
 pub(crate) struct StoreEvents {
     fressian: Fressian,
     size: u64,
     blocks: HashMap<u32, u64>,
-    /// Vectors that are being read, each inside the one before.
+    /// The stack of nested vectors that are being read.
     vectors: Vec<Vector>,
     /// The block whose events come next.
     elements: Option<Elements>,
-    /// Events so far: the file has no lines, and its events are counted as if each were one.
+    /// The number of events read. The file has no lines, so errors report this number instead.
     read: u64,
     shape: Shape,
-    /// Whether there are bytes behind all blocks.
+    /// Whether the file has data after its last indexed block.
     pub unindexed: bool,
 }
 
@@ -62,7 +62,7 @@ struct Block {
 struct Vector {
     next: u64,
     end: u64,
-    /// Elements that it should have, and events before it.
+    /// The declared number of elements, and the number of events before this vector.
     count: u64,
     before: u64,
 }
@@ -156,7 +156,7 @@ impl StoreEvents {
         self.begin_block(history)
     }
 
-    /// A block whose sum is right.
+    /// Reads the header of the block at `at`, and verifies its checksum.
     fn block(&mut self, at: u64) -> Parsed<Block> {
         let bytes = &mut self.fressian.bytes;
         let fits = |length: u64| at.checked_add(length).filter(|end| *end <= self.size);
@@ -205,7 +205,7 @@ impl StoreEvents {
         }
     }
 
-    /// Where each block is, and which is the root.
+    /// Reads the offset of each block from the index, and returns the id of the root.
     fn index(&mut self, block: &Block, longest: usize) -> Parsed<u32> {
         let length = block.end - block.data;
         if block.kind != INDEX || length % 12 != 4 {
@@ -228,7 +228,7 @@ impl StoreEvents {
                 return Err(Bad::at(at, format!("block {id} is in the index twice")));
             }
         }
-        // Blocks do not overlap: the last one to begin is the last one to end.
+        // Blocks do not overlap, so the one that begins last also ends last.
         if let Some(data) = last.checked_add(HEADER).filter(|d| *d <= self.size) {
             bytes.go(last, data)?;
             let end = last.saturating_add(bytes.number(8)?);
@@ -237,7 +237,7 @@ impl StoreEvents {
         Ok(root)
     }
 
-    /// The block of the history; 0: there is none.
+    /// The id of the history's block, or 0 if the test has no history.
     fn history(&mut self, root: u32) -> Parsed<u32> {
         let mut id = root;
         for _ in 0..MAPS_IN_A_ROW {
@@ -258,7 +258,7 @@ impl StoreEvents {
         Err(Bad::at(FIRST_BLOCK, "the test is a map in too many parts"))
     }
 
-    /// What a map has as `history`: the id of a block, or nothing (0).
+    /// Looks for the key `history` in the current map. Its value is a block id, or 0 for null.
     fn in_map(&mut self) -> Parsed<Option<u32>> {
         let f = &mut self.fressian;
         let mut list = f.map()?;
@@ -311,7 +311,7 @@ impl StoreEvents {
         Ok(())
     }
 
-    /// The next event's members and where it begins.
+    /// Returns the next event's fields and its offset.
     fn step(&mut self) -> Parsed<Option<(Members, u64)>> {
         loop {
             if let Some(elements) = &mut self.elements {

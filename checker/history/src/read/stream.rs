@@ -14,7 +14,7 @@ use crate::error::{ReadError, UNINDEXED, Warning, Warnings};
 
 const HEAD: usize = 4096;
 
-/// The first that knows a text reads it. What none knows is read as maps, of EDN or JSON.
+/// The first format that recognises a text reads it. Any other text is read as EDN or JSON maps.
 const FORMATS: &[Format] = &[
     super::operations::FORMAT,
     super::jsonl::FORMAT,
@@ -37,8 +37,10 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// Opens a history file.
+    ///
     /// # Errors
-    /// When the file cannot be opened or its compression is broken.
+    /// If the file cannot be opened, or its compression is damaged.
     pub fn open(path: &Path) -> Result<Reader, ReadError> {
         let name = path.display().to_string();
         let reading = Reading::default();
@@ -83,7 +85,7 @@ impl Reader {
         })
     }
 
-    /// Lets indexes come in any order: the caller sorts.
+    /// Allows indexes in any order, for a caller that sorts the events.
     pub(crate) fn unsorted(mut self) -> Reader {
         self.sorting = true;
         self
@@ -114,12 +116,12 @@ impl Reader {
         self.order.keyed == [true; 2]
     }
 
-    /// Whether nothing but the time says an order, and it stepped back.
+    /// Whether the events have no index, and their time stepped back.
     pub(super) fn back(&self) -> bool {
         self.order.back
     }
 
-    /// A named process that invoked elsewhere in the file is a client.
+    /// Replaces a process name by a client number, if it invoked an operation anywhere in the file.
     pub(super) fn number(&mut self, process: &mut crate::Process, kind: crate::EventType) {
         self.order.names.number(process, kind);
     }
@@ -132,7 +134,7 @@ impl Reader {
         }
     }
 
-    /// Says of a fault whether it came from a damaged compressed stream.
+    /// If the compressed stream is damaged, adds that cause to a syntax error.
     fn blamed(&mut self, e: ReadError) -> ReadError {
         let ReadError::Malformed { line, what } = e else {
             return e;

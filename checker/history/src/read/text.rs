@@ -59,12 +59,12 @@ impl Events for TextLog {
             match seen {
                 Seen::Event(raw) => {
                     if !terminated {
-                        // Its value may go on: 4 of 42.
+                        // The value may be truncated, for example from 42 to 4.
                         warnings.add(line, UNENDED);
                     }
                     return Ok(Some((raw, line)));
                 }
-                // The columns may be what was cut.
+                // The last line may be bad only because it was truncated.
                 Seen::Bad(_) if !terminated && !first => {
                     warnings.add(line, TORN);
                     return Ok(None);
@@ -88,18 +88,18 @@ struct TextParser {
     interner: Interner,
 }
 
-/// A column, as a value or as the text that it is.
+/// A column, parsed as EDN if possible and otherwise kept as text.
 enum Bare {
     Form(Value),
     Text(Arc<str>),
 }
 
-/// What a line of a log is.
+/// The classification of a log line.
 enum Seen {
     Event(RawEvent),
-    /// Begins as an event does, and is none.
+    /// The line begins like an event, but is malformed.
     Bad(&'static str),
-    /// Logs have many other lines.
+    /// The line is not an event, like many lines of a log.
     Other,
 }
 
@@ -116,13 +116,13 @@ impl TextParser {
             if f.is_empty() {
                 return Seen::Bad("an event ends before its function");
             }
-            // Prose and printed maps have such words too.
+            // Prose and printed maps can contain words such as `:ok` too.
             if !f.strip_prefix(':').is_some_and(is_name) {
                 continue;
             }
             let (value, error) = self.values(rest);
-            // As text it would say nothing of what is inside, and operations of clients rest on
-            // that.
+            // A client's broken value must not be kept as text, because the check needs its
+            // structure.
             let broken = |v: &str| v.starts_with(['{', '[', '(', '"']) || v.starts_with("#{");
             if matches!((&process, &value), (Process::Client(_), Bare::Text(t)) if broken(t)) {
                 return Seen::Bad("a value that does not end, or that is not EDN");
@@ -154,8 +154,8 @@ impl TextParser {
         Some(Process::Named(self.interner.get(name)))
     }
 
-    /// Value and error, in columns of tabs, or as forms one after the other, or in columns of
-    /// blanks.
+    /// Parses the value and the error. They may be separated by tabs, follow each other as EDN
+    /// forms, or be separated by several spaces.
     fn values(&mut self, rest: &str) -> (Bare, Option<Arc<str>>) {
         let rest = rest.trim();
         let mut columns: Vec<&str> = rest.split('\t').map(str::trim).collect();
@@ -199,8 +199,8 @@ fn decoded(line: &[u8]) -> Cow<'_, str> {
     text.into()
 }
 
-/// Whether a line begins as an event: behind the logger's name with a process or nothing, or with a
-/// process and a keyword.
+/// Whether a line begins like an event: the logger's name followed by a process or by nothing, or a
+/// process followed by a keyword.
 fn begun(line: &str) -> bool {
     let process =
         |word: &str| word.parse::<u64>().is_ok() || word.strip_prefix(':').is_some_and(is_name);
@@ -216,7 +216,7 @@ fn begun(line: &str) -> bool {
             words.next().is_some_and(|w| match w.parse::<u64>() {
                 // Jepsen prints its results with an indented number on each line.
                 Ok(_) => words.next().map_or(line.starts_with(w), keyword),
-                // Its process is missing.
+                // The line may be an event whose process is missing.
                 Err(_) => keyword(w) && type_of(w).is_some() && words.next().is_some_and(keyword),
             })
         }
@@ -228,13 +228,13 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.chars().all(plain)
 }
 
-/// The first column, and what follows it.
+/// Splits off the first column.
 fn column(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
 
-/// Each word of a line that is an event's type, with what comes before and after it.
+/// Finds each event type keyword in a line, with the text before and after it.
 fn types(line: &str) -> impl Iterator<Item = (&str, EventType, &str)> {
     let colons = memchr::memchr_iter(b':', line.as_bytes());
     colons.filter_map(move |at| {
@@ -294,8 +294,7 @@ mod tests {
         }
         let torn = "INFO  jepsen.util - 3\t:invoke\t";
         assert!(matches!(p.parse(torn.as_bytes()), Seen::Bad(_)));
-        // Of a client's value nothing would be left but its text; a nemesis may print what it
-        // likes.
+        // A client's value must parse, but a nemesis may print anything.
         assert!(matches!(p.parse(b":ok\t:write\t3"), Seen::Bad(_)));
         let broken = "3\t:invoke\t:release\t{:owner 0, :fence -\"1\"}";
         assert!(matches!(p.parse(broken.as_bytes()), Seen::Bad(_)));

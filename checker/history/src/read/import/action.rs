@@ -13,7 +13,7 @@ use super::settings::{Place, Settings};
 use crate::raw::{bare, type_of};
 use crate::{EventType, Value, printable};
 
-/// The most messages whose meaning is remembered.
+/// The maximum number of parsed messages that are cached.
 const MOST_MESSAGES: usize = 4096;
 
 #[derive(Clone)]
@@ -28,14 +28,15 @@ pub(super) struct Action {
 /// Why a row is not an operation.
 pub(super) enum NoAction {
     Unrelated,
-    /// Its message is not known, and `--ignore` names it.
+    /// The row has an unknown message, which `--ignore` names.
     Ignored,
-    /// Its message is not known, and it names a lock or an owner.
+    /// The row has an unknown message, and names a lock or an owner.
     Unknown(Arc<str>),
-    /// Its message is not known. That is harmless in a log whose events name their lock in a field.
+    /// The row has an unknown message, and names no lock. This is harmless if the log's events name
+    /// their lock in a field.
     Keyless(Arc<str>),
-    /// Its message is not known, and does not say "lock". That is harmless unless the message as
-    /// it was written, which is the second text, has the name of a lock.
+    /// The row has an unknown message without the word "lock". This is harmless unless the original
+    /// message, which is the second field, contains the name of a lock.
     Prose(Arc<str>, Arc<str>),
     Invalid(String),
 }
@@ -47,7 +48,7 @@ pub(super) fn is_lock_operation(f: &str) -> bool {
     )
 }
 
-/// True or false, however a log writes it.
+/// Parses the ways in which logs write true and false.
 pub(super) fn truth(value: &Value) -> Option<bool> {
     let is = |words: [&str; 6]| {
         let text = value.as_str().unwrap_or_default();
@@ -81,12 +82,13 @@ fn has_result(fields: &Fields<'_>) -> bool {
     flags.any(|field| truth(&field.value).is_some()) || error_field(fields).is_some()
 }
 
-/// Reads actions. It remembers the messages that it has parsed.
+/// Determines the operation of each row, and caches the messages that it has parsed.
 pub(super) struct Actions<'s> {
     settings: &'s Settings,
     phrases: HashMap<Arc<str>, Phrase>,
     values: HashMap<Arc<str>, Vec<(&'static str, String)>>,
-    /// The operations that do not say "lock", each with its object and its first line.
+    /// The messages of operations that lack the word "lock", each with the object that it names
+    /// and its first line.
     pub objects: BTreeMap<Arc<str>, (Arc<str>, Place)>,
     /// An option says that all events are about one lock.
     has_one_lock: bool,
@@ -168,7 +170,8 @@ impl<'s> Actions<'s> {
             .collect()
     }
 
-    /// The field that says most about the operation. Others that contradict it become rivals.
+    /// Chooses the field that best describes the operation. Fields that contradict it are marked as
+    /// rivals, which `doubt` later tries instead.
     fn named<'f, 'r>(&mut self, fields: &'f Fields<'r>) -> Option<Named<'f, 'r>> {
         let is_plain = fields.own_format || !self.settings.locks;
         let only = is_plain.then(|| fields.get(Role::F));
@@ -267,7 +270,7 @@ impl<'s> Actions<'s> {
         }
     }
 
-    /// Requires that a row which names no lock and no owner is about a lock all the same.
+    /// Fails if a row that names neither a lock nor an owner is not a lock operation.
     fn require_operation(
         &mut self,
         fields: &Fields<'_>,
@@ -347,8 +350,8 @@ impl<'s> Actions<'s> {
         words.join(" ").into()
     }
 
-    /// What the message says about an operation that another field names. If nothing else gives a
-    /// result, a message such as "failed: held by another host" does.
+    /// The result that the message gives for an operation that another field names. If no field
+    /// gives a result, a message such as "failed: held by another host" is enough.
     fn tense_of_message(
         &mut self,
         fields: &Fields<'_>,

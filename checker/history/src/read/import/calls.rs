@@ -11,7 +11,8 @@ use super::evidence::Source;
 use super::settings::{ImportError, Settings};
 use crate::{EventType, Value, printable};
 
-/// An operation, by the positions of its entries. If one row tells all of it, they are the same.
+/// An operation, given by the positions of its first and last entry. They are equal if one row
+/// describes the whole operation.
 pub(super) struct Call {
     pub first: usize,
     pub last: Option<usize>,
@@ -89,7 +90,7 @@ impl Call {
         if is_echo { None } else { last.lock.held }
     }
 
-    /// Whether it succeeded, or may have because it returned 0.
+    /// Whether the operation succeeded. A result of 0 counts, because it may mean success.
     pub(super) fn succeeded(&self, entries: &[Entry]) -> bool {
         let kind = self.entries(entries).1.and_then(|last| last.action.kind);
         let zero = self.entries(entries).1.is_some_and(|last| last.lock.zero);
@@ -97,8 +98,8 @@ impl Call {
     }
 }
 
-/// Decides what rows mean that only name an operation. In a log that also has "acquired", an
-/// "acquire" is the request. In any other log, it is the grant.
+/// Assigns a type to rows that only name an operation. If the log also has "acquired", then
+/// "acquire" is the request. Otherwise it is the grant.
 pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result<(), ImportError> {
     let paired = entries.iter().any(is_typed_invocation);
     let successes = entries.iter().filter(|entry| entry.succeeded());
@@ -118,8 +119,8 @@ pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result
     Ok(())
 }
 
-/// Marks rows with a type as a history, which lacks no event. That takes an invocation, because a
-/// log may have a field `type` too.
+/// Marks rows with a type as part of a complete history rather than a log. This requires an
+/// explicit invocation, because a log may have a field named `type` too.
 pub(super) fn recognise_history(entries: &mut [Entry]) {
     let invokes = |entry: &Entry| is_typed_invocation(entry) || entry.extent == Extent::Call;
     if entries.iter().any(|e| e.lock.has_type && invokes(e)) {
@@ -245,7 +246,7 @@ pub(super) fn check_keys(
     )))
 }
 
-/// A warning that the logs name no key, or two keys that may be one.
+/// Returns a warning if the logs name no key, or have two keys that may be the same lock.
 pub(super) fn note_on_keys(calls: &Calls, entries: &[Entry]) -> Option<String> {
     let (mut seen, mut plain) = (HashSet::new(), HashMap::new());
     for key in calls.all.iter().filter_map(|call| call.key(entries)) {
@@ -269,7 +270,7 @@ pub(super) fn note_on_keys(calls: &Calls, entries: &[Entry]) -> Option<String> {
     seen.is_empty().then(|| note.to_owned())
 }
 
-/// The log of a thread, and the name of its process.
+/// Identifies the program that a thread belongs to, by its log file and process name.
 type Program = (Arc<str>, String);
 
 fn program(entry: &Entry) -> Option<Program> {
@@ -310,8 +311,9 @@ impl Grants {
     }
 }
 
-/// Gives each lock operation its owner: the one that it names, or that of the grant with its token,
-/// or the one that its process last acquired the lock for, or the process.
+/// Assigns an owner to each lock operation. In order of preference, that is the owner that the line
+/// names, the owner of the grant with its token, the owner for which its process last acquired the
+/// lock, or the process itself.
 pub(super) fn find_owners(
     calls: &mut Calls,
     entries: &mut [Entry],

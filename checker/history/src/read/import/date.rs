@@ -14,7 +14,7 @@ pub(super) const ANY_ORDER: u8 = 0b111;
 /// The year of dates that have none. It has a 29 February.
 const LEAP_YEAR: i32 = 2024;
 
-/// What a timestamp leaves out.
+/// The part of the date that a timestamp omits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missing {
     Year,
@@ -43,7 +43,7 @@ fn digits(text: &str) -> (&str, &str) {
     split_while(text, |c| c.is_ascii_digit())
 }
 
-/// The position, from 1, of the name that a word is or abbreviates.
+/// The position in `names`, counted from 1, of the name that `word` equals or abbreviates.
 fn position(names: &str, word: &str) -> Option<u32> {
     let begins = |name: &str| {
         name.get(..word.len())
@@ -163,7 +163,8 @@ fn zone(text: &str) -> (&str, &str) {
     (first, &rest[skipped..])
 }
 
-/// The day that some numbers and the name of a month stand for, and the orders that allow one.
+/// Builds a date from its numbers and an optional month name. Also returns the field orders in
+/// which those numbers are valid.
 fn day(
     numbers: &[&str],
     month: Option<u32>,
@@ -226,7 +227,7 @@ fn formatted<'t>(text: &'t str, format: &str) -> Option<(Date<'t>, &'t str)> {
     Some((date, rest))
 }
 
-/// A format that reads a text in which the numbers have a usual order, for an error to suggest.
+/// Guesses a `strftime` format for a timestamp, so that an error can suggest it.
 pub(super) fn suggested_format(text: &str) -> Option<String> {
     let fits = |order: &str| {
         let hour = if text.ends_with('M') { 'I' } else { 'H' };

@@ -22,13 +22,13 @@ use super::settings::{Place, Settings, quoted};
 use super::time::{duration, instant};
 use crate::{EventType, Value, printable};
 
-/// The most values of one field whose clients are remembered.
+/// The maximum number of distinct values that are tracked for one field.
 const MOST_VALUES: usize = 1024;
 
 /// The file of a client, and its name.
 type Client = (Arc<str>, Option<Arc<str>>);
 
-/// What the lines about locks show of one field.
+/// Statistics about one field in the lines about locks, used to guess whether it was misread.
 struct Suspect {
     column: Rc<Column>,
     /// The first client that had each value.
@@ -110,13 +110,13 @@ fn could(column: &Column, what: &str) -> String {
 
 /// Another way to read the logs.
 pub(super) struct Reading {
-    /// What was left unexplained.
+    /// The ambiguity, as a phrase for the error message.
     pub why: String,
     /// The option that keeps the inferred mapping, and the one that selects this reading.
     pub keep: String,
     pub select: String,
     pub settings: Settings,
-    /// It only separates events, so it cannot turn a pass into a violation.
+    /// This reading only separates events, so it cannot turn a pass into a violation.
     pub only_excuses: bool,
 }
 
@@ -140,7 +140,8 @@ pub(super) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// `orders` are those in which the dates are valid.
+    /// Returns the alternative readings. `orders` are the field orders in which the dates are
+    /// valid.
     pub(super) fn run(mut self, suspects: &Suspects, orders: u8, files: usize) -> Vec<Reading> {
         self.rivals();
         self.date_orders(orders);
@@ -183,7 +184,8 @@ impl Search<'_> {
         });
     }
 
-    /// A second field that may have a role, with another value.
+    /// Adds a reading for each field that could have the same role as a used field, but has another
+    /// value.
     fn rivals(&mut self) {
         for column in &self.mapping.columns {
             if let Some(name) = column.rival.get().map(Role::option) {
@@ -200,7 +202,7 @@ impl Search<'_> {
         }
     }
 
-    /// Dates such as 02/03/2026, which are valid in each of `orders`.
+    /// Adds readings for dates such as 02/03/2026, which are valid in each of `orders`.
     fn date_orders(&mut self, orders: u8) {
         let mut possible = (0..3).filter(|n| orders & (1 << n) != 0).map(|n| ORDERS[n]);
         let used = possible.next().unwrap_or_default();
@@ -216,7 +218,8 @@ impl Search<'_> {
         }));
     }
 
-    /// Fields that may name the lock, or give a result, a lease or the end of a hold.
+    /// Adds readings for unused fields that may name the lock, or give a result, a lease or the end
+    /// of a hold.
     fn unexplained(&mut self, suspects: &Suspects) {
         let key = self.used("key").map(String::from);
         for suspect in &suspects.all {
@@ -301,8 +304,9 @@ impl Search<'_> {
         }
     }
 
-    /// If another field names the lock, this one is only suspect if its name suggests a scope, or
-    /// if clients share its values. An ID of a job or a request does neither.
+    /// Adds a reading in which this field names the lock. If another field already does, this one
+    /// must have a name that suggests a scope, or values that clients share. A job or request ID
+    /// has neither.
     fn may_name_lock(&mut self, suspect: &Suspect, key: Option<&str>, tells_grants_apart: bool) {
         let Column { path, meaning, .. } = &*suspect.column;
         let is_identity =
@@ -317,8 +321,8 @@ impl Search<'_> {
         }
     }
 
-    /// A client that acquires a lock twice may be two clients, and one that releases the lock of
-    /// another may be that other.
+    /// Adds readings that identify clients differently. A client that acquires a lock twice may be
+    /// two clients, and one that releases another's lock may be the same client.
     fn identities(&mut self, suspects: &Suspects, has_several_files: bool) {
         let Some(process) = self.used("process").map(String::from) else {
             return;

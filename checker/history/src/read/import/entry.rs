@@ -17,7 +17,8 @@ pub(super) enum Extent {
     Call,
     /// An operation that was called and did not return.
     OpenCall,
-    /// The start of a hold that takes one row, or the end of such a hold if it takes no time.
+    /// The start of a hold that one row describes. It is also used for the end, if the hold has no
+    /// duration.
     HoldStart,
     HoldEnd,
 }
@@ -69,7 +70,7 @@ pub(super) struct LockFields {
     pub may_be_no_lock: bool,
     /// The lease comes from an expiry time, so it counts from this row rather than the request.
     pub ttl_by_expiry: bool,
-    /// These are 0 if the row has no such value, or if it is among the others.
+    /// The token and the lease, stored inline. Each is 0 if it is absent or stored in `others`.
     fence: u64,
     pub ttl_ms: f64,
     others: Box<[(&'static str, Value)]>,

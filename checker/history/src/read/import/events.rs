@@ -19,13 +19,13 @@ const LOCK_FIELDS: [&str; 7] = ["owner", "fence", "ttl_ms", "ttl", "mode", "weig
 
 /// The invocation or the completion of a call.
 struct Step {
-    /// Its place in real time. Steps with the same one are concurrent.
+    /// The step's position in real time. Steps with the same position are concurrent.
     order: i64,
     call: u32,
     completes: bool,
 }
 
-/// The events of imported logs, in order. They are made when they are asked for.
+/// The events of imported logs, in order. Each is built on demand.
 pub(super) struct Events {
     pub entries: Vec<Entry>,
     calls: Vec<Call>,
@@ -93,8 +93,8 @@ impl Events {
         events
     }
 
-    /// A process of a history is sequential and ends with an unknown outcome, but a host is not
-    /// and does not. So a host gets as many process numbers as it needs.
+    /// Assigns process numbers. A history's process is sequential and is retired by an unknown
+    /// outcome. Neither is true of a host, so a host gets as many numbers as it needs.
     fn number_processes(&mut self) {
         let mut idle: HashMap<&str, Vec<u64>> = HashMap::new();
         for step in &self.steps {

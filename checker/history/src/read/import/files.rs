@@ -18,15 +18,15 @@ use crate::EventType;
 use crate::error::{UNENDED, Warnings};
 use crate::read::source::Stop;
 
-/// About how many bytes a row takes until the check has its operation.
+/// The approximate memory that one row takes, in bytes, until the checker has read it.
 const ROW_BYTES: u64 = 350;
-/// The most unknown messages that an error lists.
+/// The maximum number of unknown messages that an error lists.
 const MOST_MESSAGES: usize = 20;
-/// The most words of unknown messages that are compared with the names of the locks.
+/// The maximum number of words from unknown messages that are compared with lock names.
 const MOST_WORDS: usize = 1 << 16;
 pub(super) const LATE: &str = "the time limit was reached here: raise --limit";
 
-/// What the files had besides entries.
+/// What reading the files produced besides entries, such as warnings and skipped lines.
 pub(super) struct Files {
     /// The first line of the first file.
     pub start: Place,
@@ -154,8 +154,9 @@ impl Files {
         }
     }
 
-    /// Finds the unknown messages among those that do not say "lock", now that the locks are known:
-    /// those that name a lock, and operations on something else, such as "acquired connection".
+    /// Reviews the messages that lack the word "lock", now that the lock names are known. A message
+    /// counts as unknown if it names a lock, or is an operation on something else, such as
+    /// "acquired connection".
     fn review_prose(&mut self, parser: &Parser<'_>) {
         fn name(entry: &Entry) -> &str {
             entry.key.as_deref().unwrap_or_default()
@@ -211,7 +212,8 @@ impl Files {
         Ok(())
     }
 
-    /// Refuses unknown messages, and a file without events, which a verdict would seem to cover.
+    /// Rejects unknown messages and files without events, because the verdict would wrongly appear
+    /// to cover them.
     fn require_understood(&self, mapping: &Mapping, several: bool) -> Result<(), ImportError> {
         if let Some(what) = mapping.unmatched() {
             return Err(self.start.error(what));
@@ -250,8 +252,8 @@ impl Files {
     }
 }
 
-/// Without a field for the process, the owner stands for it, or else the file if it is one of
-/// several. Returns whether the file does. An error suggests the field `candidate`.
+/// Fills in missing process names with the owner, or else with the file name if there are several
+/// files. Returns whether the file name was used. An error suggests the field `candidate`.
 fn name_processes(
     entries: &mut [Entry],
     file: Option<&Arc<str>>,

@@ -33,8 +33,8 @@ struct Holder {
     open: Vec<usize>,
     /// How its last hold ended: `Ok` is a release, and `Info` is a loss.
     end: Option<EventType>,
-    /// Its positions in [`Calls::second_grants`] that no extra release has matched yet. It may be
-    /// two clients of one name.
+    /// The indexes in [`Calls::second_grants`] of this owner's grants that no extra release has
+    /// matched yet. The owner may be two clients with the same name.
     second_grants: Vec<usize>,
     /// The lock's latest grant went to another owner.
     has_rival: bool,
@@ -107,8 +107,9 @@ impl Sweep<'_> {
         if &**f == "acquire" && succeeded {
             self.grant(n, holder);
         } else if &**f == "acquire" {
-            // An owner that asks for the lock again has given up the hold that a rival followed.
-            // If the log shows its request and the refusal, another of its threads may have asked.
+            // If a rival has been granted the lock since, a new acquire means that the owner gave
+            // up its hold. But if the log shows both the request and its refusal, another of its
+            // threads may have sent it.
             let response = call.last.filter(|last| *last != call.first);
             let kind = response.and_then(|last| self.entries[last].action.kind);
             if holder.has_rival && kind != Some(EventType::Fail) {
@@ -178,7 +179,7 @@ impl Sweep<'_> {
         }
     }
 
-    /// The hold that this release or renewal belongs to may have begun at any earlier time.
+    /// Handles a release or renewal without a grant. Its hold may have begun at any earlier time.
     fn without_grant(&mut self, n: usize, holder: &mut Holder) {
         let call = &mut self.calls.all[n];
         if self.settings.has_initial && holder.end.is_none() {

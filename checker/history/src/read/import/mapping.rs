@@ -21,9 +21,9 @@ use crate::{Value, printable};
 pub(super) const NONE: &str = "-";
 /// In `--fields`, this name stands for the log that a row is in.
 pub(super) const FILE: &str = "@file";
-/// The most paths without a role that are kept.
+/// The maximum number of field paths without a role that are tracked.
 const MOST_PATHS: usize = 1024;
-/// The starts of the paths that unwrapping adds.
+/// The path prefixes that unwrapping adds.
 const ADDED: [&str; 3] = ["prefix.", "envelope.", "msg."];
 
 /// A path that occurs in the logs, or that an option names.
@@ -35,7 +35,8 @@ pub(super) struct Column {
     pub rows: Cell<u64>,
     /// The role in which it was read.
     pub used: Cell<Option<Role>>,
-    /// The role for which it had another value than the field that was read.
+    /// The role for which this field was also a candidate, with a different value than the chosen
+    /// field.
     pub rival: Cell<Option<Role>>,
     /// The field with the date, if this one only has the time of day.
     date: RefCell<Option<Rc<Column>>>,
@@ -166,7 +167,8 @@ impl Mapping {
         }
     }
 
-    /// The fields of a row. Those from position `counted` on are counted.
+    /// Assigns roles to the fields of a row. Only those from position `counted` on are included in
+    /// the statistics.
     pub(super) fn fields<'r>(&mut self, row: &'r Row, counted: usize) -> Fields<'r> {
         let mut all = Vec::with_capacity(row.fields.len() + 2);
         for (n, (name, value)) in row.fields.iter().enumerate() {
@@ -292,7 +294,7 @@ impl Mapping {
         column.is_some_and(|column| column.used.get().is_some())
     }
 
-    /// Records that something other than a field identified processes.
+    /// Records that processes were identified by something other than a field, such as the file.
     pub(super) fn identify_by(&mut self, path: &str) {
         let mut known = self.identities.iter().flatten();
         if known.all(|column| column.path != path) {
@@ -403,7 +405,8 @@ impl<'r> Fields<'r> {
         self.candidates(role).next().is_some()
     }
 
-    /// The best field for a role. Other good ones that disagree with it become rivals.
+    /// Returns the best field for a role. Other good candidates that disagree with it are marked as
+    /// rivals.
     pub(super) fn get(&self, role: Role) -> Option<&Field<'r>> {
         self.get_if(role, |_| true)
     }

@@ -267,7 +267,8 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
     })
 }
 
-/// Puts the entries in order. If that tells processes apart by their files, `fields` says so.
+/// Sorts the entries. If the file name was needed to distinguish processes, this adds it to
+/// `fields`.
 fn sort(
     entries: &mut Vec<Entry>,
     parser: &mut Parser<'_>,
@@ -308,7 +309,7 @@ fn operations(
     mapping: &mapping::Mapping,
     key: &str,
 ) -> Result<Calls, ImportError> {
-    // A word of some messages is too weak a guess to name the lock of the others.
+    // A lock name that was guessed from some messages is too uncertain to apply to the others.
     let is_certain = !key.is_empty() && (key != "msg.lock" || mapping.chosen(Role::Key).is_some());
     if is_certain && entries.iter().any(|entry| entry.key.is_none()) {
         calls::inherit_keys(entries);

@@ -54,13 +54,13 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// The name that `--fields` has for it.
+    /// The role's name in `--fields`.
     pub(super) fn option(self) -> &'static str {
         let row = NAMES.iter().find(|(role, ..)| *role == self);
         row.map_or("", |(_, option, _)| option)
     }
 
-    /// The role that `--fields` calls so.
+    /// The role with this name in `--fields`.
     pub(super) fn of_option(name: &str) -> Option<Role> {
         let row = NAMES.iter().find(|(_, option, _)| *option == name);
         row.map(|(role, ..)| *role)
@@ -195,7 +195,7 @@ const NAMES: &[(Role, &str, &str)] = &[
     ),
 ];
 
-/// The starts of other names that have the role [`Role::Noise`].
+/// Prefixes of other names that have the role [`Role::Noise`].
 const NOISE: &str = "level severity logger caller trace span request reqid correlation duration \
                      elapsed latency took wait attempt retr count holdcount depth version";
 
@@ -203,7 +203,7 @@ const NOISE: &str = "level severity logger caller trace span request reqid corre
 pub(super) const CONTAINERS: &str = "fields attributes attrs extra context ctx data meta labels mdc \
                                      properties payload content record source jsonpayload contextmap";
 
-/// How much a field is preferred to others with its role. The first is the best.
+/// The priority of a field among those with the same role. The first variant is the highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     /// An option named it.
@@ -243,7 +243,7 @@ fn listed(name: &str) -> Option<(Role, Rank)> {
     ROLES.get(name).copied()
 }
 
-/// The meaning of a name that [`normalised`] gave.
+/// The meaning of a name that has been passed through [`normalised`].
 fn plain_meaning(name: &str) -> Meaning {
     use Role::{End, Expiry, F, Fence, Held, Mode, Outcome, Owner, Start, Time, Ttl};
     let of = |(role, rank), unit| Meaning { role, rank, unit };

@@ -149,13 +149,13 @@ pub(super) fn reports_hold(text: &str) -> bool {
     known.iter().any(is_done) && known.contains(&Noun) && !known.contains(&Type(Fail))
 }
 
-/// Whether a text begins like "Released after …", so that its object may be left out.
+/// Whether a text begins like "Released after …", where the lock is only implied.
 pub(super) fn starts_with_verb(text: &str) -> bool {
     let first = words(text).first().and_then(|word| lookup(word));
     matches!(first, Some(Verb("acquire" | "release", Some(Ok))))
 }
 
-/// The progress that a text tells, even if some of its words are not known.
+/// The event type that a text implies, even if some of its words are unknown.
 pub(super) fn tense(text: &str) -> Option<EventType> {
     let words = known_words(text);
     let is_told = |kind: &EventType| {
@@ -228,8 +228,9 @@ pub(super) fn parse(text: &str) -> Phrase {
     }
 }
 
-/// The one clause of a message that reports an operation, as in "Job done, lock released". The
-/// others must have no word that could take it back. `plain` removes the names from a clause.
+/// Returns the only clause of a message that reports an operation, as in "Job done, lock released".
+/// The other clauses must have no word that could negate it. `plain` removes the names from a
+/// clause.
 pub(super) fn main_clause(text: &str, plain: impl Fn(&str) -> Arc<str>) -> Option<Arc<str>> {
     let is_neutral = |clause: &&str| {
         words(clause).iter().all(|word| match lookup(word) {

@@ -59,7 +59,7 @@ pub fn survey(input: &Input, settings: &Settings, rows: usize) -> Survey {
         survey.needs_import =
             row.untyped && !row.fields.is_empty() || is_foreign(&row, &fields, settings);
     }
-    // A lease cannot be compared with times of another unit than nanoseconds.
+    // Leases can be compared only with times in nanoseconds, so dates must be converted.
     survey.needs_import |= dates && leases;
     survey.is_ordered_by_wall_clock = dates && !indexed && count > 0;
     survey

@@ -180,7 +180,7 @@ fn is_date(nanos: &i64) -> bool {
     EPOCH_SECONDS.contains(&i128::from(nanos / SECOND))
 }
 
-/// The unit in which a number is a date of our time. At most one unit fits.
+/// The unit in which a number is a date between 2010 and 2100. At most one unit fits.
 pub(super) fn epoch_unit(billionths: i128) -> Option<Unit> {
     use Unit::{Microseconds, Milliseconds, Nanoseconds, Seconds};
     let fits = |unit: &Unit| in_nanos(billionths, *unit).filter(is_date).is_some();

@@ -13,9 +13,10 @@ use super::time::Unit::{Nanoseconds, Seconds};
 use super::time::{SECOND, Time, Unit, epoch_unit, in_nanos};
 use super::timestamps::{Timestamp, Timestamps};
 
-/// Numbers that span more than this are not taken for dates, whatever their size.
+/// If numeric times span more than this, they are not treated as dates.
 const LONGEST_SPAN: i64 = 2 * 366 * 86_400 * SECOND;
-/// The most lines of one process, lock and time among which a copy is looked for.
+/// The maximum number of lines with the same process, lock and time that are searched for a
+/// duplicate.
 const MOST_COMPARED: usize = 64;
 
 /// How the times of the logs are read.
@@ -33,7 +34,7 @@ pub(super) struct Clock {
     pub is_coarse: bool,
     /// The precision of the least precise process, if other processes are more precise.
     pub widest: Option<i64>,
-    /// Processes of one name in several files were told apart.
+    /// File names were used to distinguish processes that have the same name.
     pub uses_files: bool,
     /// The times decide the order, rather than an index or the order of the lines.
     pub orders: bool,
@@ -258,7 +259,7 @@ fn sort_by_time(all: &mut [Entry], is_local: bool) {
         if log[0].extent == Extent::HoldStart {
             continue;
         }
-        // One step back does not make a longer file one that has its newest line first.
+        // A single step back does not prove that a longer file has its newest line first.
         let direction = |pair: &[Entry]| pair[1].time.cmp(&pair[0].time) as i64;
         let trend: i64 = log.windows(2).map(direction).sum();
         if trend < -1 || trend < 0 && log.len() == 2 {
@@ -269,7 +270,7 @@ fn sort_by_time(all: &mut [Entry], is_local: bool) {
             let time = entry.time;
             let of_lock = of_lock.entry((&entry.process, &entry.key)).or_insert(time);
             let of_process = of_process.entry(&entry.process).or_insert(time);
-            // Threads write a little out of order, but only a change of the clock takes this long.
+            // Threads log slightly out of order, but a step this large must be a clock change.
             let clock_changed = is_local && time.saturating_add(SECOND) < *of_process;
             entry.lock.steps_back = time < *of_lock || clock_changed;
             (*of_lock, *of_process) = (time.max(*of_lock), time.max(*of_process));
@@ -282,9 +283,9 @@ fn sort_by_time(all: &mut [Entry], is_local: bool) {
     all.sort_by_cached_key(|e| (e.time, e.extent != Extent::HoldEnd, ages[&e.place.input]));
 }
 
-/// Removes the lines that were delivered twice, and returns their number. Equal lines without a
-/// token may also be two operations: in "acquired, released, acquired" at one time, or in the files
-/// of two hosts.
+/// Removes lines that were delivered twice, and returns their number. Identical lines without a
+/// token may be separate operations: for example, "acquired, released, acquired" at the same time,
+/// or lines from two hosts.
 fn remove_copies(all: &mut Vec<Entry>, single_holder: bool, names_may_recur: bool) -> u64 {
     let mut is_copy = vec![false; all.len()];
     let mut recent: HashMap<_, Vec<&Entry>> = HashMap::new();

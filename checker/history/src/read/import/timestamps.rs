@@ -76,7 +76,8 @@ impl<'s> Timestamps<'s> {
         self.calendar.orders * u8::from(self.used_orders != 0)
     }
 
-    /// What to read the logs with again, if later dates showed that earlier ones were misread.
+    /// Returns a calendar for reading the logs again, if later dates showed that earlier ones were
+    /// misread.
     pub(super) fn correction(&self) -> Option<Calendar> {
         let (orders, near) = (self.calendar.orders, self.first_complete);
         let wrong = self.used_orders.count_ones() > 1 || self.guessed && near.is_some();
@@ -128,7 +129,7 @@ impl<'s> Timestamps<'s> {
         Ok(Timestamp { time, decimals })
     }
 
-    /// Gives a time the year or the date that puts it next to the time before it.
+    /// Fills in a missing year or date, so that the time is close to the previous one.
     fn completed(
         &mut self,
         time: NaiveDateTime,

@@ -17,7 +17,7 @@ impl Parser<'_> {
         Some(self.typed(&fields.get(role)?.value, untyped))
     }
 
-    /// The number, truth value or list that a cell of text stands for.
+    /// Parses an untyped cell as a number, a boolean or a list, if it is one.
     pub(super) fn typed(&mut self, value: &Value, untyped: bool) -> Value {
         let is_form = |text: &&str| {
             let is_number =

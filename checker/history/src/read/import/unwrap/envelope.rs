@@ -19,7 +19,7 @@ use crate::read::import::settings::{Settings, quoted};
 use crate::read::source::Stop;
 use crate::{Value, without_colours};
 
-/// The field in which a line of text comes to the patterns.
+/// The field that passes a whole line of text to the patterns.
 pub(super) const WHOLE_LINE: &str = "envelope.line";
 const MESSAGES: &[&str] = &["msg", "message"];
 const LINES: &[&str] = &["log", "line", "textPayload", "raw", "body", "content"];
@@ -98,7 +98,7 @@ impl Unwrapped {
             return Ok(None);
         };
         let first_word = text.split(' ').next().unwrap_or_default();
-        // What follows the prefix of a line needs no second look, unless it has a time or a level.
+        // The text after a line's prefix is parsed again only if it may have its own time or level.
         let has_prefix = row.fields.iter().any(|(name, _)| &**name == "prefix.time");
         let is_rest = has_prefix && !text.contains(':') && first_word.ends_with(char::is_lowercase);
         let is_plain = !text.contains(['=', '{']) && (is_rest || is_known(first_word));
@@ -122,7 +122,8 @@ impl Unwrapped {
         {
             *message = name;
         }
-        // The application's record is better than the collector's, but its fields beat its prose.
+        // The application's record takes precedence over the collector's fields, but those take
+        // precedence over values found in prose.
         let has_time = inner
             .iter()
             .any(|(name, _)| meaning(name).role == Role::Time);

@@ -39,7 +39,7 @@ const LEVELS: &[&str] = &[
     "TRC",
     "LOG",
 ];
-/// The most words that may precede the time or the level.
+/// The maximum number of words before the time or the level.
 const PREFIX_WORDS: usize = 8;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -293,8 +293,8 @@ fn names_thread(word: &str) -> bool {
     !word.contains('.') && (is_numbered || word.ends_with("MainThread"))
 }
 
-/// A number since 1970 at the start of a text, or one or two words that look like a time. They must
-/// not be dropped, even if they cannot be read.
+/// Finds a Unix timestamp, or one or two words that look like a time, at the start of a text. These
+/// must not be dropped, even if they cannot be parsed.
 fn other_time(text: &str) -> Option<&str> {
     let word = |text| date::split_while(text, |c| !" \t]|".contains(c)).0;
     let is_numeric = |word: &str| {

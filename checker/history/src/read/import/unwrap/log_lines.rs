@@ -51,7 +51,8 @@ impl LogLines {
     }
 }
 
-/// Whether the first line has lost its start, so that it has less of a date than the next record.
+/// Whether the first line has lost its start. It has if its date is shorter than that of the next
+/// record.
 fn begins_torn(head: &[u8], layout: &mut Layout) -> bool {
     let text = without_colours(decoded(head));
     let first = text.lines().next().unwrap_or_default();

@@ -49,7 +49,7 @@ pub(crate) trait Rows {
     }
 }
 
-/// Whether a value says nothing: it is null, or text that a program prints for null.
+/// Whether a value is null, or a text that programs print for null.
 pub(crate) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Str(text) => matches!(
