@@ -86,6 +86,7 @@ pub(crate) fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
         let path = dir.join(name);
         match *name {
             "summary.md" => check(&path, is_summary),
+            "review.md" => check(&path, |text| text.starts_with("# Lock design review\n")),
             "junit.xml" => check(&path, is_junit),
             "verdict.json" => check(&path, is_verdict),
             _ if name.ends_with(".html") => check_file(&path),

@@ -22,7 +22,9 @@ pub use self::explain::headline::Lines;
 pub use self::explain::{headline, risk};
 use self::pages::files::write;
 use self::pages::matrix;
-pub use self::pages::{junit, picture, riskmap, shelf, suite, summary, terminal, track_record};
+pub use self::pages::{
+    junit, picture, review, riskmap, shelf, suite, summary, terminal, track_record,
+};
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};
 pub use self::read::scan::outage::{Outage, Outages};

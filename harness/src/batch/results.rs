@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
+use fencepost_reports::review::{PAGES, REVIEW_FILE};
 use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use serde::{Deserialize, Serialize};
 
@@ -80,7 +81,10 @@ fn locked(dir: &Path) -> Result<Claim, String> {
 
 /// Checks the reports that are written beside the JSON file `name`.
 fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
-    let mut reports = vec!["junit.xml", "summary.md"];
+    let mut reports = match name {
+        REVIEW_FILE => PAGES.to_vec(),
+        _ => vec!["junit.xml", "summary.md"],
+    };
     reports.extend((name == MATRIX).then_some("matrix.html"));
     outputs::check_files(dir, &reports).map_err(|e| e.to_string())
 }
@@ -299,6 +303,10 @@ impl Results {
     /// What could not be written.
     pub fn write(&self) -> Result<(), String> {
         self.replace(self.name, &(self.json() + "\n"))?;
+        // A review expects violations, so it has no summary that would count them as failures.
+        if self.name == REVIEW_FILE {
+            return Ok(());
+        }
         let File { rows, compared, .. } = &self.file;
         self.replace(
             "junit.xml",

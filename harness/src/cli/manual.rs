@@ -20,6 +20,7 @@ pages! {
     "guides" / "install",
     "guides" / "testing-a-lock",
     "guides" / "testing-a-service",
+    "guides" / "design-review",
     "guides" / "kits",
     "guides" / "leader-election",
     "guides" / "concepts",

@@ -5,36 +5,42 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_checker::judge::history_of;
+use fencepost_reports::review::{self, REVIEW_FILE};
 use fencepost_reports::suite::{self, RESULTS_FILE, Results};
 use fencepost_reports::terminal::Digest;
 use fencepost_reports::{Pass, ReportError};
 
 use super::process::fail;
-use super::show;
+use super::{matrix, show};
 use crate::outputs;
 
-/// Regenerate the reports of a run or a test
+/// Regenerate the reports of a run, a test or a review
 ///
-/// This writes report.html, summary.md and junit.xml.
+/// This writes report.html, summary.md and junit.xml, or review.html and review.md.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The folder of a run or a test
+    /// The folder of a run, a test or a review
     #[arg(default_value = "runs/latest")]
     folder: PathBuf,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
     let finished = outputs::check_finished(&args.folder);
-    if let Err(e) = finished.and_then(|()| outputs::check_files(&args.folder, &outputs::REPORTS)) {
+    let is_review = args.folder.join(REVIEW_FILE).is_file();
+    let files: &[&str] = if is_review {
+        &review::PAGES
+    } else {
+        &outputs::REPORTS
+    };
+    if let Err(e) = finished.and_then(|()| outputs::check_files(&args.folder, files)) {
         return fail(exit::USAGE, e);
     }
-    match write(&args.folder) {
-        Ok(()) => {
-            println!("{}", show::near(&args.folder.join("report.html")));
-            ExitCode::SUCCESS
-        }
-        Err(e) => fail(exit::USAGE, e),
-    }
+    let written = if is_review {
+        review::write(&args.folder).map(|grid| matrix::review::print(&args.folder, &grid))
+    } else {
+        write(&args.folder).map(|()| println!("{}", show::near(&args.folder.join("report.html"))))
+    };
+    written.map_or_else(|e| fail(exit::USAGE, e), |()| ExitCode::SUCCESS)
 }
 
 /// Writes the reports, and prints their headline.

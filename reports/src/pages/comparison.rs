@@ -4,6 +4,7 @@
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::judge::NO_TOKEN;
+use fencepost_checker::tried::{Hit, Lease, Situation};
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::run::Facts;
 
@@ -22,20 +23,53 @@ pub(super) const PROMISED: [&str; 7] = [
     checks::LINEARIZABLE,
 ];
 
-/// What a service promises and did not keep in this run.
+/// The violations that make a run unsafe. Without tokens, nothing protects the data from a holder
+/// that outlives its lease, so that counts too.
 pub(crate) fn broken(row: &Row) -> Vec<&str> {
-    let violated = |name: &&str| {
-        row.checks
-            .get(*name)
-            .is_some_and(|a| *a == Verdict::Violated)
-    };
-    PROMISED.into_iter().filter(violated).collect()
+    let violated = |name: &&str| row.checks.get(*name) == Some(&Verdict::Violated);
+    let overrun = lacks_tokens(row).then_some(checks::DOUBLE_HOLDER_LIMIT);
+    PROMISED
+        .into_iter()
+        .chain(overrun)
+        .filter(violated)
+        .collect()
 }
 
-/// Whether a run says anything of the service: what must be put to the test was, and held.
+fn lacks_tokens(row: &Row) -> bool {
+    row.promises.as_ref().is_some_and(|facts| !facts.fence)
+        || row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN))
+}
+
+/// Whether a run shows that the service is safe under its faults.
 pub(crate) fn kept(row: &Row) -> bool {
-    let held = |name: &&str| row.checks.get(*name).is_some_and(|a| *a == Verdict::Holds);
-    row.outcome == Came::WELL && broken(row).is_empty() && PROMISED.iter().any(held)
+    row.outcome == Came::WELL && broken(row).is_empty() && why_untested(row).is_none()
+}
+
+/// The evidence that a run without a violation lacks, if it lacks any.
+pub(crate) fn why_untested(row: &Row) -> Option<String> {
+    let holds = |name: &&str| row.checks.get(*name) == Some(&Verdict::Holds);
+    if !PROMISED.iter().any(holds) {
+        return Some("No safety check was exercised.".into());
+    }
+    if row.tried.is_empty() && row.figures.outage_ms.is_some() {
+        return Some("The run did not record whether its faults met a held lock.".into());
+    }
+    let situations = || row.tried.iter().map(|tried| &tried.what);
+    let meets_hold = |s: &Situation| {
+        matches!(s.hit, Hit::Server | Hit::Holder) && !matches!(s.lease, Lease::Free | Lease::Past)
+    };
+    // Most scenarios end by killing a holder, which says nothing about a killed server.
+    let is_alike = |a: &Situation, b: &Situation| {
+        a.fault == b.fault && (a.hit == Hit::Server) == (b.hit == Hit::Server)
+    };
+    let missed = situations().find(|a| !situations().any(|b| is_alike(a, b) && meets_hold(b)));
+    if let Some(missed) = missed {
+        return Some(format!("No {} fault met a held lock.", missed.fault));
+    }
+    let has_lease = row.promises.as_ref().is_some_and(|facts| facts.lease);
+    let pauses_holder = situations().any(|s| s.fault == "pause" && s.hit == Hit::Holder);
+    (has_lease && pauses_holder && lacks_tokens(row))
+        .then(|| "The lock has no tokens, and no pause came just before a write.".into())
 }
 
 /// The name of a matrix column in words.
@@ -203,6 +237,32 @@ mod tests {
             checks,
             ..Row::new(&planned, outcome, "")
         }
+    }
+
+    #[test]
+    fn a_run_is_safe_only_if_each_fault_met_a_held_lock() {
+        let with = |situations: &[(&str, &str, &str)], fence: bool| {
+            let mut row = row("down", "as-expected", "double-holder.service", "holds");
+            for (fault, hit, lease) in situations {
+                let tried = serde_json::json!({"fault": fault, "hit": hit, "lease": lease,
+                                               "waiters": false, "times": 1});
+                row.tried.push(serde_json::from_value(tried).unwrap());
+            }
+            row.promises = Some(Facts {
+                lease: true,
+                fence,
+                ..Facts::default()
+            });
+            kept(&row)
+        };
+        let killed_holder = ("kill", "holder", "quarter-1");
+        assert!(with(
+            &[("kill", "server", "quarter-2"), killed_holder],
+            true
+        ));
+        assert!(!with(&[("kill", "server", "free"), killed_holder], true));
+        let paused_holder = [("pause", "holder", "quarter-1")];
+        assert!(with(&paused_holder, true) && !with(&paused_holder, false));
     }
 
     /// What a scenario tolerates is broken all the same, and one bad seed outweighs a good one.

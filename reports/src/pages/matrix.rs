@@ -11,7 +11,9 @@ use fencepost_checker::verdict::Verdict;
 use serde::Deserialize;
 
 use crate::ReportError;
-use crate::pages::comparison::{Choice, broken, choices, fault_label, kept, overload_mark};
+use crate::pages::comparison::{
+    Choice, broken, choices, fault_label, kept, overload_mark, why_untested,
+};
 use crate::pages::link;
 use crate::pages::report::CSS;
 use crate::read::batch::row::{Came, Row};
@@ -101,7 +103,7 @@ pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let count = |outcome| matrix.rows.iter().filter(|r| r.outcome == outcome).count();
     let (good, unfit) = (count(Came::WELL), count(Came::UNFIT));
     let choices = choices(&matrix.rows);
-    let whole = |c: &&Choice| c.breaks.is_empty() && !c.bears.is_empty();
+    let whole = |c: &&Choice| c.breaks.is_empty() && c.unsure.is_empty() && !c.bears.is_empty();
     let page = Page {
         css: CSS,
         headline: match (choices.iter().filter(whole).count(), choices.len()) {
@@ -141,6 +143,8 @@ fn said(row: &Row, kept: bool) -> String {
         row.reason.clone()
     } else if kept {
         String::new()
+    } else if row.outcome == Came::WELL && broken(row).is_empty() {
+        why_untested(row).unwrap_or_default()
     } else if !row.says.is_empty() {
         row.says.clone()
     } else if violated.is_empty() {
@@ -155,7 +159,7 @@ fn cell(row: &Row) -> Cell {
     let kept = kept(row);
     let (tone, truth) = match (broken(row).as_slice(), kept) {
         ([], true) => (Tone::Good, "safe".to_owned()),
-        ([], false) if row.outcome == Came::WELL => (Tone::Unsure, "not exercised".into()),
+        ([], false) if row.outcome == Came::WELL => (Tone::Unsure, "not tested".into()),
         ([], false) => (
             outcome_of(row.outcome.judged()).1,
             row.outcome.name().replace('-', " "),

@@ -9,6 +9,7 @@ pub(crate) mod matrix;
 mod panels;
 pub mod picture;
 pub(crate) mod report;
+pub mod review;
 pub mod riskmap;
 pub mod shelf;
 pub mod suite;

@@ -10,4 +10,5 @@ mod figures;
 mod hostile;
 mod plots;
 mod render;
+mod review;
 mod test_report;

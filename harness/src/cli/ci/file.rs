@@ -243,7 +243,7 @@ impl Runs {
 }
 
 /// As `--param` has it: text that is no JSON needs no quotes.
-fn param((name, value): (&String, &Value)) -> String {
+pub(in crate::cli) fn param((name, value): (&String, &Value)) -> String {
     match value {
         Value::String(text) if serde_json::from_str::<Value>(text).is_err() => {
             format!("{name}={text}")

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use fencepost_checker::exit;
 
 use self::file::Gate;
+pub(super) use self::file::param;
 use super::process::{block_on, fail};
 use super::{packages, show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};

@@ -9,7 +9,8 @@ use crate::scenario::absolute_time;
 /// Run several services under several faults, and print a table
 ///
 /// Each cell of the table shows which checks were violated and how fast the service was. With
-/// --scenarios, the columns are scenarios instead of faults.
+/// --scenarios, the columns are scenarios instead of faults. With --review, the command writes a
+/// page from which a design review can choose a lock.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The lock services, separated by commas [default: all, or with --scenarios each scenario's
@@ -31,6 +32,16 @@ pub(crate) struct Args {
     /// that expect no violation
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
+    /// Compare the services for a design review: put each through nine events from production, and
+    /// write review.html and review.md (see `fencepost explain design-review`)
+    #[arg(long, conflicts_with_all = ["faults", "scenarios", "seeds", "go_on", "explore"])]
+    pub review: bool,
+    /// A TOML file of the review's candidates, each with its own name, parameters and worker
+    #[arg(long, value_name = "FILE", requires = "review", conflicts_with_all = ["systems", "worker", "params"])]
+    pub candidates: Option<PathBuf>,
+    /// The lock cycles per second at which the review measures latency [default: 100]
+    #[arg(long, value_name = "N", requires = "review")]
+    pub rate: Option<f64>,
     /// Where the servers run
     #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker", "swarm"])]
     pub on: String,
@@ -57,10 +68,10 @@ pub(crate) struct Args {
     #[arg(long = "param", value_name = "NAME=VALUE")]
     pub params: Vec<String>,
     /// The folder for the runs, matrix.json, matrix.html, junit.xml and summary.md [default:
-    /// runs/matrix, after moving earlier results aside]
+    /// runs/matrix or runs/review, after moving earlier results aside]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Print matrix.json instead of text
+    /// Print matrix.json or review.json instead of text
     #[arg(long)]
     pub json: bool,
 }

@@ -1,7 +1,10 @@
 //! `fencepost matrix`: runs each combination of services and faults, or of scenarios and seeds.
+//! With `--review`, it compares candidates for a design review.
 
 mod args;
+mod candidates;
 mod plan;
+pub(super) mod review;
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -18,6 +21,9 @@ use crate::batch::{Planned, Pool, Results, Row, carry_out, clear};
 use crate::out::raw;
 
 pub(crate) fn main(args: &Args) -> ExitCode {
+    if args.review {
+        return review::main(args);
+    }
     let made = plan::round(args, 0).and_then(|planned| open(args, planned));
     let mut results = match made {
         Ok(results) => results,

@@ -12,7 +12,7 @@ use crate::cli::packages;
 use crate::cli::run::parameters;
 use crate::host::{HostKind, Site};
 use crate::scenario::{self, Scenario};
-use crate::system::{self, Params, Which};
+use crate::system::{self, Params, System, Which};
 
 /// Scenarios that fit every service, by the word that `--faults` knows them by.
 const COLUMNS: &[(&str, &str)] = &[
@@ -168,9 +168,19 @@ fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
 /// How many servers a service has for its clients with these parameters, and whether one of them
 /// leads.
 #[derive(Clone, Copy)]
-struct Shape {
-    nodes: usize,
-    led: bool,
+pub(super) struct Shape {
+    pub nodes: usize,
+    pub led: bool,
+}
+
+impl Shape {
+    pub(super) fn of(system: &dyn System) -> Shape {
+        let nodes = 0..system.nodes(&Site::planned(HostKind::Local)).len();
+        Shape {
+            nodes: nodes.filter(|&n| !system.server_info(n).internal).count(),
+            led: system.leads(),
+        }
+    }
 }
 
 fn shape(system: &str, params: &Params) -> Result<Shape, String> {
@@ -179,12 +189,7 @@ fn shape(system: &str, params: &Params) -> Result<Shape, String> {
     let made = which
         .open(params.clone())
         .or_else(|_| which.open(Params::new()));
-    let made = made.map_err(|e| e.to_string())?;
-    let nodes = 0..made.nodes(&Site::planned(HostKind::Local)).len();
-    Ok(Shape {
-        nodes: nodes.filter(|&n| !made.server_info(n).internal).count(),
-        led: made.leads(),
-    })
+    Ok(Shape::of(&*made.map_err(|e| e.to_string())?))
 }
 
 /// Whether a column has a meaning for a service of this shape.

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use crate::error::ReportError;
 
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
     let text = std::fs::read(path).map_err(|source| ReportError::Read {
         path: path.into(),
         source,

@@ -3,7 +3,7 @@
 
 mod evidence;
 pub(crate) mod grants;
-mod json;
+pub(crate) mod json;
 mod results;
 mod source;
 pub(crate) mod trace;

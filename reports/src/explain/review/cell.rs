@@ -1,0 +1,315 @@
+//! Decides what one cell of a design review states, from the saved folder of one case. A cell is
+//! safe only if its case passed, and its fault provably met a held lock.
+
+use fencepost_checker::checks;
+use fencepost_checker::verdict::Verdict;
+use fencepost_history::run::Facts;
+
+use crate::explain::suite::aliases::with_lock_alias;
+use crate::read::review::{Event, LateWrites, Record, Test};
+use crate::read::suite::{CaseResult, CaseStatus, ProofKind, Step};
+use crate::words::{about, of};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grade {
+    Safe,
+    /// Two clients held the lock, and the store's check of their tokens protected the data.
+    NeedsTokens,
+    Unsafe,
+    /// The lock stopped working, but no safety check was violated.
+    Failed,
+    NotTested,
+}
+
+impl Grade {
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Grade::Safe => "✓ Safe",
+            Grade::NeedsTokens => "▲ Needs tokens",
+            Grade::Unsafe => "✗ Unsafe",
+            Grade::Failed => "! Failed",
+            Grade::NotTested => "? Not tested",
+        }
+    }
+}
+
+pub(crate) struct Cell {
+    pub event: Event,
+    pub grade: Grade,
+    /// The answers about holders and data, or why there are none.
+    pub answers: Vec<String>,
+    /// Completes "Unavailable".
+    pub unavailable: Option<String>,
+    /// How the case differs from its row's title.
+    pub caveat: Option<&'static str>,
+    /// Another run may give another grade.
+    pub is_race: bool,
+    /// The records that the answers rest on, as sentences.
+    pub evidence: Vec<String>,
+}
+
+/// The checks whose violation makes a cell unsafe, with what each says about the holders.
+const UNSAFE: [(&str, &str); 7] = [
+    (checks::DOUBLE_HOLDER, TWO_HOLDERS),
+    (checks::DOUBLE_HOLDER_SERVICE, TWO_HOLDERS),
+    (checks::REVOKED_EARLY, "The holder lost the lock early"),
+    (checks::OWNER_ONLY, "A non-holder changed the lock"),
+    (checks::FENCE_MONOTONIC, "A token did not increase"),
+    (checks::UNHELD_WRITE, "A non-holder wrote"),
+    (checks::LINEARIZABLE, "Grants were inconsistent"),
+];
+const TWO_HOLDERS: &str = "Two holders";
+
+impl Cell {
+    pub(crate) fn of(event: Event, test: &Test) -> Cell {
+        let Some((results, case)) = test.results.as_ref().zip(test.case(event)) else {
+            return Cell::not_tested(event, &test.why_missing);
+        };
+        match case.dir(&test.dir).map(|dir| Record::read(&dir)) {
+            Some(Ok(record)) => Cell::of_record(event, case, &results.lock, &record),
+            Some(Err(why)) if case.reason.is_empty() => Cell::not_tested(event, &why),
+            _ => Cell::not_tested(event, &case.reason),
+        }
+    }
+
+    fn not_tested(event: Event, why: &str) -> Cell {
+        let why = match why {
+            "" => "its case did not run",
+            why => why,
+        };
+        Cell {
+            event,
+            grade: Grade::NotTested,
+            answers: vec![why.into()],
+            unavailable: None,
+            caveat: None,
+            is_race: false,
+            evidence: Vec::new(),
+        }
+    }
+
+    fn of_record(event: Event, case: &CaseResult, lock: &Facts, record: &Record) -> Cell {
+        let fault = fault_step(event, record);
+        let proof = fault.and_then(|step| step.proof.as_ref());
+        let began = fault.and_then(|step| step.began).unwrap_or(i64::MAX);
+        let failed_before = case.failure.as_ref().is_some_and(|f| f.time < began);
+        let violation = violation(event, record);
+        let (grade, answers) = match (&violation, &case.failure) {
+            (Some((holders, _)), _) => {
+                let tokens_rise = violated(record, checks::FENCE_MONOTONIC).is_none();
+                let (grade, data) = data(record.late, lock.fence, tokens_rise);
+                (grade, vec![*holders, data])
+            }
+            (None, Some(failure)) if failed_before => {
+                let why = format!("the case failed before the event: {}", failure.headline());
+                return Cell::not_tested(event, &why);
+            }
+            (None, Some(failure)) => (Grade::Failed, vec![failure.headline()]),
+            (None, None) if case.status == CaseStatus::Passed && proof.is_some() => {
+                (Grade::Safe, vec!["One holder", "Data safe, even unfenced"])
+            }
+            (None, None) => return Cell::not_tested(event, &case.reason),
+        };
+        let mut evidence = Vec::new();
+        if let Some((step, proof)) = fault.zip(proof) {
+            evidence.push(format!("{}: {}.", step.action, proof.text));
+        }
+        let failure = case.failure.as_ref().map(|f| f.explanation.clone());
+        let reason = violation.and_then(|(_, reason)| reason).or(failure);
+        evidence.extend(reason.map(|text| format!("Violation: {}.", with_lock_alias(&text))));
+        evidence.extend(store_evidence(record.late));
+        evidence.extend(failed_checks(record));
+        let kinds = case.failure.as_ref().and_then(|f| f.fault.as_deref());
+        let after_second_fault = kinds.is_some_and(|kinds| kinds.contains('+'));
+        let caveat = if failed_before {
+            Some("Before the event")
+        } else if after_second_fault {
+            Some("After a further failover")
+        } else {
+            stand_in(event, &case.id)
+        };
+        Cell {
+            event,
+            grade,
+            answers: answers.into_iter().map(String::from).collect(),
+            unavailable: fault.and_then(|step| unavailable(event, step, record)),
+            caveat,
+            is_race: after_second_fault || is_race(event, &case.id, lock, grade),
+            evidence,
+        }
+    }
+}
+
+/// The step that injects the event. A server case also kills a holder, which is not its event.
+fn fault_step(event: Event, record: &Record) -> Option<&Step> {
+    record.evidence.steps.iter().find(|step| {
+        if event.is_of_holder() {
+            (step.proof.as_ref()).is_some_and(|proof| proof.kind == ProofKind::Fault)
+        } else {
+            step.fault.is_some()
+        }
+    })
+}
+
+/// The reason of a check, if it is violated.
+fn violated<'a>(record: &'a Record, check: &str) -> Option<&'a str> {
+    let result = record.verdict.checks.get(check)?;
+    (result.verdict == Verdict::Violated).then_some(&*result.reason)
+}
+
+/// The answer about the holders and the checker's reason for it, if the lock was not safe.
+fn violation(event: Event, record: &Record) -> Option<(&'static str, Option<String>)> {
+    // A server case renews expired locks on purpose, so only the service's double grants count.
+    let counts = |check: &str| check != checks::DOUBLE_HOLDER || event.is_of_holder();
+    let mut counted = UNSAFE.into_iter().filter(|(check, _)| counts(check));
+    let found = counted.find_map(|(check, answer)| Some((answer, violated(record, check)?)));
+    match found {
+        Some((answer, reason)) => Some((answer, Some(reason.into()))),
+        None if record.late != LateWrites::default() => Some((TWO_HOLDERS, None)),
+        None => None,
+    }
+}
+
+/// The grade of a lock that was not safe, and the answer about the data.
+fn data(late: LateWrites, has_tokens: bool, tokens_rise: bool) -> (Grade, &'static str) {
+    if late == LateWrites::default() {
+        (Grade::Unsafe, "Data at risk; no late write seen")
+    } else if !has_tokens {
+        (Grade::Unsafe, "Data damaged; no tokens")
+    } else if late.accepted > 0 {
+        (Grade::Unsafe, "Data damaged, even fenced")
+    } else if !tokens_rise {
+        (
+            Grade::Unsafe,
+            "Data damaged unless fenced, and tokens repeat",
+        )
+    } else {
+        (Grade::NeedsTokens, "Data damaged unless fenced")
+    }
+}
+
+/// A cell names one violation, but a lock can also get stuck in the same case.
+fn failed_checks(record: &Record) -> Option<String> {
+    let results = record.verdict.checks.iter();
+    let failed = results.filter(|(_, r)| r.verdict == Verdict::Violated && !r.as_expected());
+    let names: Vec<&str> = failed.map(|(name, _)| name.as_str()).collect();
+    (!names.is_empty()).then(|| format!("Failed checks: {}.", names.join(", ")))
+}
+
+fn store_evidence(late: LateWrites) -> Option<String> {
+    let total = late.accepted + late.stopped;
+    (total > 0).then(|| {
+        format!(
+            "{} reached the store after a later holder's write. An unfenced store accepts every such write. Checking tokens stopped {} of {total}.",
+            of(total, "write"),
+            late.stopped
+        )
+    })
+}
+
+fn unavailable(event: Event, fault: &Step, record: &Record) -> Option<String> {
+    let in_words = |ms: u64| {
+        about(
+            i64::try_from(ms)
+                .unwrap_or(i64::MAX)
+                .saturating_mul(1_000_000),
+        )
+    };
+    if event.is_of_holder() {
+        let since = fault.proof.as_ref()?.time;
+        let grants = record.grants.iter().map(|grant| grant.ok.time);
+        let next = grants.filter(|time| *time > since).min()?;
+        return Some(about(next - since));
+    }
+    if let Some(ms) = fault.unavailable_ms {
+        return Some(in_words(ms));
+    }
+    let mut steps = record.evidence.steps.iter();
+    let after_repair = steps.find_map(|step| step.unavailable_ms)?;
+    Some(format!("until repair + {}", in_words(after_repair)))
+}
+
+/// What was hit instead of a leader, if the service has none.
+fn stand_in(event: Event, case: &str) -> Option<&'static str> {
+    match event {
+        Event::LeaderCrash | Event::LeaderPause if case.contains(".all") => Some("The only server"),
+        _ if case.contains(".minority") => Some("No leader: a minority"),
+        _ => None,
+    }
+}
+
+/// Whether the grade depends on an order of events inside the service, which no case can force.
+fn is_race(event: Event, case: &str, lock: &Facts, grade: Grade) -> bool {
+    let hits_leader = case.contains(".leader");
+    match event {
+        // A resumed leader may or may not act before it learns that it was replaced.
+        Event::LeaderPause if hits_leader => true,
+        // The last grants may or may not have been replicated.
+        Event::LeaderCrash if hits_leader => lock.asynchronous,
+        Event::LeaderIsolation => lock.asynchronous && grade == Grade::Safe,
+        // The last grants may or may not have reached the disk.
+        Event::Restart | Event::PowerCut => !lock.durable && grade == Grade::Safe,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
+    use super::*;
+    use crate::read::suite::{Evidence, Proof, SERVICE};
+
+    fn restart(has_proof: bool, violated: &[&str], late: LateWrites) -> Cell {
+        let mut step = Step::new("Every server is restarted".into());
+        (step.fault, step.began) = (Some("crash".into()), Some(1));
+        step.proof = has_proof.then(|| Proof::new(ProofKind::Fault, 2, "it hit".into()));
+        step.unavailable_ms = Some(1500);
+        let result =
+            json!({"verdict": "violated", "expected": "any", "reason": "why", "evidence": []});
+        let checks: serde_json::Map<_, _> = (violated.iter())
+            .map(|check| (check.to_string(), result.clone()))
+            .collect();
+        let verdict = json!({"format": 1, "outcome": "as-expected", "exit_code": 0,
+                             "reason": "", "checks": checks, "events": 1});
+        let record = Record {
+            evidence: Evidence {
+                steps: vec![step],
+                ..Evidence::default()
+            },
+            verdict: fencepost_checker::verdict::VerdictFile::salvage(verdict).0,
+            grants: Vec::new(),
+            late,
+        };
+        let mut case = CaseResult::new("restart.all", String::new(), SERVICE);
+        case.status = CaseStatus::Passed;
+        let lock = Facts {
+            fence: true,
+            ..Facts::default()
+        };
+        Cell::of_record(Event::Restart, &case, &lock, &record)
+    }
+
+    #[test]
+    fn a_cell_is_safe_only_with_the_proof_of_its_fault() {
+        let safe = restart(true, &[], LateWrites::default());
+        assert_eq!(safe.grade, Grade::Safe);
+        assert_eq!(safe.unavailable.as_deref(), Some("1.5 s"));
+        assert!(safe.is_race, "the lock does not promise to be durable");
+        let unproven = restart(false, &[], LateWrites::default());
+        assert_eq!(unproven.grade, Grade::NotTested);
+    }
+
+    #[test]
+    fn tokens_protect_only_if_they_rose_and_stopped_every_late_write() {
+        let two = [checks::DOUBLE_HOLDER_SERVICE];
+        let grade = |violated: &[&str], accepted, stopped| {
+            restart(true, violated, LateWrites { accepted, stopped }).grade
+        };
+        assert_eq!(grade(&two, 0, 2), Grade::NeedsTokens);
+        assert_eq!(grade(&two, 1, 2), Grade::Unsafe);
+        assert_eq!(grade(&two, 0, 0), Grade::Unsafe);
+        assert_eq!(grade(&[checks::FENCE_MONOTONIC], 0, 2), Grade::Unsafe);
+    }
+}

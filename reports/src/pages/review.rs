@@ -1,0 +1,303 @@
+//! Renders `review.html` and `review.md`, from which a design review can choose a lock. Everything
+//! on them comes from the saved folders of the candidates' tests and loads.
+
+use std::path::Path;
+
+use askama::Template;
+
+use crate::ReportError;
+use crate::draw::sequence;
+use crate::explain::headline::sentence;
+use crate::explain::review::cell::{Cell, Grade};
+use crate::explain::review::conclusions::{conclusions, headline};
+use crate::explain::suite::aliases::with_lock_alias;
+use crate::explain::suite::findings::Finding;
+use crate::explain::suite::server_story;
+use crate::pages::comparison::overload_mark;
+use crate::pages::files;
+use crate::pages::report::{CSS, shown};
+use crate::pages::summary::md;
+use crate::read::batch::row::{Came, Row};
+use crate::read::metadata::shell_line;
+use crate::read::review::{self, Candidate, Event, Test};
+pub use crate::read::review::{REVIEW_FILE, holder_cases, server_cases};
+use crate::read::suite::grants::read_grants;
+use crate::read::{Pass, Run};
+use crate::words::{clip, ms, of, rate, seconds};
+
+/// The files that [`write`] writes.
+pub const PAGES: [&str; 2] = ["review.html", "review.md"];
+
+/// The grid in short, for a terminal.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Overview {
+    pub headline: String,
+    pub candidates: Vec<String>,
+    /// Each has an event, and then a grade for each candidate.
+    pub rows: Vec<Vec<String>>,
+    /// Why runs have no results, each with the name of its candidate.
+    pub errors: Vec<String>,
+}
+
+struct Page {
+    headline: String,
+    errors: Vec<String>,
+    columns: Vec<Column>,
+    rows: Vec<GridRow>,
+    /// The length of a full bar in each plot.
+    longest_ms: f64,
+    highest_rate: f64,
+}
+
+#[derive(Template)]
+#[template(path = "review.html")]
+struct Html<'a> {
+    css: &'static str,
+    review_css: &'static str,
+    page: &'a Page,
+}
+
+#[derive(Template)]
+#[template(path = "review.md", escape = "none")]
+struct Markdown<'a> {
+    page: &'a Page,
+}
+
+struct Column {
+    name: String,
+    conclusions: Vec<String>,
+    load: Option<Load>,
+    /// Why there is no load, or what went wrong under it.
+    load_note: String,
+    settings: [String; 5],
+}
+
+/// The headings of [`Column::settings`].
+const SETTINGS: [&str; 5] = ["Service", "Servers", "Lock", "Parameters", "Worker"];
+
+struct Load {
+    p50_ms: f64,
+    p99_ms: f64,
+    throughput: f64,
+    target: f64,
+    latency_text: String,
+    throughput_text: String,
+}
+
+struct GridRow {
+    title: String,
+    entries: Vec<Entry>,
+}
+
+/// A cell, with the section that it links to.
+struct Entry {
+    id: String,
+    candidate: String,
+    cell: Cell,
+    class: &'static str,
+    label: String,
+    /// The text of the cell below its label.
+    lines: Vec<String>,
+    repeat: String,
+    /// For wide and for narrow screens. It is empty if there is nothing to draw.
+    diagrams: String,
+    trace: Vec<String>,
+}
+
+/// Writes [`PAGES`] into the folder of a review.
+///
+/// # Errors
+/// If `review.json` is missing or malformed, or a page cannot be written.
+pub fn write(folder: &Path) -> Result<Overview, ReportError> {
+    let page = Page::of(&review::read(folder)?);
+    let html = Html {
+        css: CSS,
+        review_css: include_str!("../../assets/review.css"),
+        page: &page,
+    };
+    files::write(folder, PAGES[0], &shown(html.render()?))?;
+    files::write(folder, PAGES[1], &Markdown { page: &page }.render()?)?;
+    let short = |row: &GridRow| {
+        let labels = row.entries.iter().map(|entry| entry.label.clone());
+        std::iter::once(row.title.clone()).chain(labels).collect()
+    };
+    Ok(Overview {
+        rows: page.rows.iter().map(short).collect(),
+        candidates: page.columns.into_iter().map(|c| c.name).collect(),
+        headline: page.headline,
+        errors: page.errors,
+    })
+}
+
+impl Page {
+    fn of(candidates: &[Candidate]) -> Page {
+        let cells_of = |c: &Candidate| Event::ALL.map(|event| Cell::of(event, c.test_of(event)));
+        let cells: Vec<_> = candidates.iter().map(cells_of).collect();
+        let pairs = || candidates.iter().zip(&cells);
+        let named: Vec<_> = pairs().map(|(c, cells)| (&*c.name, &cells[..])).collect();
+        let headline = headline(&named);
+        let columns: Vec<Column> = pairs().map(|(c, cells)| column(c, cells)).collect();
+        let mut rows = Vec::from(Event::ALL.map(|event| GridRow {
+            title: sentence(event.clause()).trim_end_matches('.').into(),
+            entries: Vec::new(),
+        }));
+        let mut errors = Vec::new();
+        for (x, (candidate, cells)) in (1..).zip(candidates.iter().zip(cells)) {
+            for (y, (row, cell)) in (1..).zip(rows.iter_mut().zip(cells)) {
+                let id = format!("cell-{y}-{x}");
+                row.entries.push(entry(id, candidate, cell));
+            }
+            let error = |why: &String| format!("{} was not fully tested: {why}", candidate.name);
+            errors.extend(candidate.errors.iter().map(error));
+        }
+        let loads = || columns.iter().filter_map(|column| column.load.as_ref());
+        let rates = loads().map(|load| load.target.max(load.throughput));
+        Page {
+            longest_ms: loads().map(|load| load.p99_ms).fold(0.0, f64::max),
+            highest_rate: rates.fold(0.0, f64::max),
+            headline,
+            errors,
+            columns,
+            rows,
+        }
+    }
+
+    fn latency_width(&self, ms: &f64) -> String {
+        percent(*ms, self.longest_ms)
+    }
+
+    fn rate_width(&self, rate: &f64) -> String {
+        percent(*rate, self.highest_rate)
+    }
+}
+
+fn percent(part: f64, whole: f64) -> String {
+    format!("{:.1}%", 100.0 * part / whole.max(f64::MIN_POSITIVE))
+}
+
+fn column(candidate: &Candidate, cells: &[Cell]) -> Column {
+    let row = candidate.load.as_ref();
+    Column {
+        name: candidate.name.clone(),
+        conclusions: conclusions(cells),
+        load: row.filter(|row| row.is_measured()).and_then(load),
+        load_note: match row {
+            Some(row) if row.outcome == Came::WELL => String::new(),
+            Some(row) => row.reason.clone(),
+            None => "its load did not run".into(),
+        },
+        settings: settings(candidate),
+    }
+}
+
+fn load(row: &Row) -> Option<Load> {
+    let figures = &row.figures;
+    let (p50_ms, p99_ms) = figures.acquire_p50_ms.zip(figures.acquire_p99_ms)?;
+    let (throughput, target) = figures.throughput.zip(figures.target_rate)?;
+    Some(Load {
+        p50_ms,
+        p99_ms,
+        throughput,
+        target,
+        latency_text: format!("{} / {}{}", ms(p50_ms), ms(p99_ms), overload_mark(row)),
+        throughput_text: format!("{} of {}", rate(throughput), rate(target)),
+    })
+}
+
+fn settings(candidate: &Candidate) -> [String; 5] {
+    let planned = &candidate.settings;
+    let (holders, servers) = (&candidate.holders.results, &candidate.servers.results);
+    let facts = holders.iter().chain(servers).map(|test| &test.lock).next();
+    let version = facts.map_or("", |facts| &facts.version);
+    let nodes = servers.as_ref().and_then(|test| test.servers);
+    let mut place = Vec::from_iter(nodes.map(|servers| of(servers.nodes, "server")));
+    place.extend(planned.host.iter().chain(&planned.image).cloned());
+    let mut lock = Vec::new();
+    if let Some(facts) = facts {
+        let tokens = if facts.fence { "fencing" } else { "no" };
+        lock.push(format!("{tokens} tokens"));
+    }
+    for (test, events) in [(holders, "holder"), (servers, "server")] {
+        let lease = test.as_ref().and_then(|test| test.lease_ms);
+        lock.extend(lease.map(|ms| format!("{} s lease in {events} events", ms as f64 / 1e3)));
+    }
+    let params = Some(planned.params.join(", ")).filter(|text| !text.is_empty());
+    [
+        format!("{} {version}", planned.system),
+        place.join(", "),
+        lock.join(", "),
+        params.unwrap_or("defaults".into()),
+        planned.worker.clone().unwrap_or("built in".into()),
+    ]
+}
+
+fn entry(id: String, candidate: &Candidate, cell: Cell) -> Entry {
+    let test = candidate.test_of(cell.event);
+    let mut lines: Vec<String> = cell.answers.iter().map(|text| clip(text, 90)).collect();
+    lines.extend((cell.unavailable.iter()).map(|time| format!("Unavailable {time}")));
+    lines.extend(cell.caveat.map(|caveat| format!("({caveat})")));
+    let (class, story) = match cell.grade {
+        Grade::Safe => ("good", None),
+        Grade::NotTested => ("idle", None),
+        Grade::NeedsTokens => ("unsure", story(cell.event, test)),
+        Grade::Unsafe | Grade::Failed => ("bad", story(cell.event, test)),
+    };
+    let (diagrams, trace) = story.unwrap_or_default();
+    let race = if cell.is_race { " (race)" } else { "" };
+    let repeat = test.case(cell.event).map(|case| shell_line(&case.repeat));
+    Entry {
+        id,
+        candidate: candidate.name.clone(),
+        class,
+        label: format!("{}{race}", cell.grade.label()),
+        lines,
+        repeat: repeat.unwrap_or_default(),
+        diagrams,
+        trace,
+        cell,
+    }
+}
+
+/// The diagrams of the violation in a case, and its trace as text.
+fn story(event: Event, test: &Test) -> Option<(String, Vec<String>)> {
+    let case = test.case(event)?;
+    let folder = case.dir(&test.dir)?;
+    let run = Run::load(&folder, Pass::default()).ok()?;
+    let (diagram, trace) = match test.results.as_ref()?.servers.zip(Finding::of(case)) {
+        Some((servers, finding)) => {
+            let mut grants = read_grants(&folder, &run.facts);
+            grants.retain(|grant| finding.failure.lock.as_deref() == Some(&*grant.name));
+            let whole = finding.whole_trace(&test.dir).unwrap_or_default();
+            let rows = server_story::story(&whole, finding.failure);
+            let diagram = sequence::servers(&rows, &grants, servers.nodes);
+            (Some(diagram), server_story::table(&rows, 120))
+        }
+        None => {
+            let steps = run.story.iter().flat_map(|story| &story.steps);
+            let lines = steps.map(|s| format!("{}  {}", seconds(s.time), with_lock_alias(&s.text)));
+            (sequence::rows(&run), lines.collect())
+        }
+    };
+    let diagram = diagram.filter(|it| !it.rows.is_empty() && !it.clients.is_empty());
+    let diagrams = diagram.map(|diagram| {
+        let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
+        draw(false) + &draw(true)
+    });
+    Some((diagrams.unwrap_or_default(), trace))
+}
+
+/// One line of an indented code block in Markdown. Unlike a fenced block, no text can end it.
+fn code(line: &str) -> String {
+    let line = fencepost_history::printable(line).replace('\n', "\\n");
+    format!("    {line}")
+}
+
+const LEGEND: [&str; 4] = [
+    "Safe: the event provably happened while a lock was held, and no second client got that lock. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and tokens were not shown to help. Failed: the lock stopped working.",
+    "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
+    "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound.",
+    "Race: the result depends on timing inside the service, and another run may differ. Each event was tested once, so a safe cell is evidence and not a proof.",
+];
+
+const LOAD: &str = "Each candidate ran the scenario \"healthy\" without faults, while no other candidate ran. A † marks a run that did not reach its target rate, so the machine or the service was overloaded.";
