@@ -110,7 +110,8 @@ impl Excuses {
             match harm {
                 Harm::LostUpdate { has_token } => {
                     let is_tokenless = self.token_is_optional && !has_token;
-                    (!has_settled && (is_tokenless || allows(Excuse::LateWrite)))
+                    let may_delay = on_server || fault.is(FaultKind::hides_the_loss);
+                    (may_delay && !has_settled && (is_tokenless || allows(Excuse::LateWrite)))
                         .then_some(Excuse::LateWrite)
                 }
                 _ if !on_server => None,

@@ -63,8 +63,10 @@ impl Leaders {
             }
         }
         if let Some((_, several)) = self.0.last().filter(|(_, all)| all.len() > 1) {
-            let (names, each) = (several.join(" and "), ["both", "all"]);
-            let each = each[usize::from(several.len() > 2)];
+            let (names, each) = match several.len() {
+                2 => (several.join(" and "), "both"),
+                _ => (several.join(", "), "all"),
+            };
             warnings.push(format!(
                 "{names} {each} claim to lead at the end of the run"
             ));

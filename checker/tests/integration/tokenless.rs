@@ -92,6 +92,13 @@ fn an_inherited_token_is_not_required_and_its_absence_is_reported() {
 }
 
 #[test]
+fn a_lost_update_is_not_excused_by_a_fault_that_delays_no_write() {
+    let killed = history(NONE).replace("\"pause\"", "\"kill\"");
+    let v = verdict(&run_file(), &killed);
+    assert!(!v.checks["lost-update"].as_expected(), "{}", v.to_json());
+}
+
+#[test]
 fn fail_fast_does_not_stop_at_a_waived_check() {
     let stops_at = |tokens| {
         let mut live = Live::new(&RunFile::parse(&run_file().to_string()).unwrap());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::exit;
-use fencepost_reports::row::{Came, Planned, Row, exit_code};
+use fencepost_reports::row::{Came, EXCUSED, Planned, Row, exit_code};
 use fencepost_reports::summary::md;
 use fencepost_reports::words::clip;
 
@@ -41,7 +41,7 @@ pub(super) fn with_commands(
     let mark = if well { "✅" } else { "❌" };
     let parts = [
         format!("# {mark} {}: {}\n\n{}", md(title), tally(rows), table(rows)),
-        beside(compared) + &shares(rows),
+        beside(compared) + &notes(rows),
         first(dir, rows, code, command),
         others(rows, code),
         retried(rows),
@@ -82,9 +82,24 @@ fn beside(compared: &[Compared]) -> String {
     format!("\n| compared with the baseline | |\n|---|---|\n{lines}")
 }
 
-/// Of updates that were counted.
-fn shares(rows: &[Row]) -> String {
-    let lines = lost::pooled(rows);
+/// What was excused in the runs that passed, with the name of each run.
+pub(crate) fn excused(rows: &[Row]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for row in rows.iter().filter(|r| r.code() == Some(exit::OK)) {
+        let (p, notes) = (&row.planned, row.undemanded.iter());
+        for note in notes.filter(|note| note.starts_with(EXCUSED)) {
+            lines.push(format!(
+                "{} on {}, seed {}: {note}",
+                p.scenario, p.system, p.seed
+            ));
+        }
+    }
+    lines
+}
+
+/// The share of lost updates, and what was excused.
+fn notes(rows: &[Row]) -> String {
+    let lines = [lost::pooled(rows), excused(rows)].concat();
     let lines = lines.iter().map(|line| format!("\n{}\n", md(line)));
     lines.collect()
 }

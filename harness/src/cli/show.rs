@@ -138,12 +138,8 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
             );
         }
     }
-    for row in rows.iter().filter(|r| r.code() == Some(exit::OK)) {
-        let (p, notes) = (&row.planned, row.undemanded.iter());
-        for note in notes.filter(|note| note.starts_with(fencepost_reports::row::EXCUSED)) {
-            let run = format!("{} on {}, seed {}", p.scenario, p.system, p.seed);
-            wrapped("Note: ", &format!("{run}: {note}"));
-        }
+    for note in summary::excused(rows) {
+        wrapped("Note: ", &note);
     }
     let tokenless = |row: &&Row| row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN));
     let tokenless = rows.iter().filter(tokenless).count();

@@ -127,6 +127,10 @@ impl System for Configured {
         self.inner.leads()
     }
 
+    fn recovery(&self) -> Option<Duration> {
+        self.inner.recovery()
+    }
+
     fn worker(&self, dir: &Path) -> std::io::Result<Option<String>> {
         self.inner.worker(dir)
     }

@@ -125,3 +125,17 @@ fn a_missing_server_is_reported_with_its_source() {
         );
     }
 }
+
+#[test]
+fn the_recovery_time_of_a_system_lengthens_a_fault_that_it_must_serve_through() {
+    let dir = tempfile::tempdir().unwrap();
+    let system = "like = \"etcd\"\nready.recovery = \"8s\"\n";
+    std::fs::write(dir.path().join("slow.toml"), system).unwrap();
+    let out = fencepost(dir.path(), "run leader-cut --system slow.toml --plan");
+    let plan = stdout(&out);
+    assert!(
+        plan.contains(r#"for "11s", serves "within 8s""#),
+        "{}",
+        told(&out)
+    );
+}

@@ -467,3 +467,33 @@ fn a_leader_that_does_not_step_down_is_the_headline_of_an_election() {
     );
     assert_has(&report.html, "Step down before the lease can expire");
 }
+
+#[test]
+fn an_excused_violation_is_shown_with_its_count_and_its_fault() {
+    let history = start().acquire(0).restart_server().acquire(1);
+    let report = history.report_with(json!({"scenario": {"allow": {"excuses": ["crash"]}}}));
+    assert_has(&report.lines.what, "Two clients held one lock");
+    assert_has(&report.html, "Broken, as allowed");
+    assert_has(&report.html, "Excused: double-holder.service (1)");
+    assert_has(&report.html, "by the kill fault at");
+}
+
+#[test]
+fn an_early_revocation_has_its_own_headline() {
+    let history = start().acquire(0).event(0, "invoke", "release", owner(0));
+    let history = history.event(0, "ok", "release", json!({"held": false}));
+    assert_has(&history.report().lines.what, "its lease had not expired");
+}
+
+#[test]
+fn two_servers_that_claim_to_lead_are_named() {
+    let leader = |value: Value| json!({"process": "controller", "type": "info", "f": "leader", "value": value});
+    let both = json!({"node": null, "claimants": ["node:0", "node:1"]});
+    let history = start().push(leader(json!({"node": "node:0"}))).acquire(0);
+    let report = history.push(leader(both)).release(0).report();
+    assert_has(
+        &report.html,
+        "node:0 and node:1 claimed to lead at the same",
+    );
+    assert_has(&report.html, "node:0 and node:1 both claim to lead");
+}

@@ -251,7 +251,7 @@ fn who_leads_is_as_the_controller_saw_it() {
     let note = read.note("Leader");
     assert_eq!(
         note,
-        "the leader is blue and changed 1 time; no leader was observed for 150 ms"
+        "the leader is blue and changed 1 time; no single leader was observed for 150 ms"
     );
     for bar in [
         "node 0 leads, 0.401 s to 7.000 s",

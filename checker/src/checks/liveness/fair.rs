@@ -10,11 +10,12 @@
 use std::sync::Arc;
 
 use fencepost_history::RunFile;
+use fencepost_history::stamp::millis;
 use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, Otherwise, plural, seconds};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What};
+use crate::fold::{F, Fault, Fold, Grant, KeyId, Op, Scope, Stamp, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "fair",
@@ -117,6 +118,12 @@ impl Fair {
         let woken = w.woken.map_or(freed.time, |at| at.time.max(freed.time));
         let silent = (woken - freed.time).max(b.ok.time - woken);
         if silent <= limit || cx.fold.faults.any_between(w.queued.time, b.ok.time) {
+            return;
+        }
+        // A server that rejoins after a heal can force an election, which delays every grant.
+        let recovering = freed.time.saturating_sub(millis(cx.run.allow.recovery_ms));
+        let mut recent = cx.fold.faults.affecting(Scope::Any, recovering, b.ok.time);
+        if recent.any(Fault::is_on_servers) {
             return;
         }
         let f = Finding::new(format!(

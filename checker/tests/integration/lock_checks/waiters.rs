@@ -31,6 +31,18 @@ fn a_wake_up_is_lost_after_half_a_lease() {
 }
 
 #[test]
+fn a_wake_up_may_be_late_while_the_servers_recover() {
+    let late_after = |target: &str, ms| {
+        let healed = fifo().fault_on("cut", target).fault_off("cut", target);
+        let s = queued(healed.t(ms).grant(0, "a", 1), 1).gives_back(0, "a", 1);
+        s.t(ms + 900).got(1, "b", 2)
+    };
+    late_after("node:0", 100).unknown("fair");
+    late_after("node:0", 10_100).violates("fair");
+    late_after("worker:2", 100).violates("fair");
+}
+
+#[test]
 fn a_release_that_does_not_free_the_lock_need_wake_nobody() {
     let s = queued(fifo().grant(0, "a", 1), 1).rel(0, "a", 1);
     s.held(0, false).t(1500).got(1, "b", 2).unknown("fair");

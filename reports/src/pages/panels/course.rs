@@ -276,8 +276,18 @@ fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
         ),
     };
     let note = match without > 0 {
-        true => format!("{note}; no leader was observed for {}", span(without)),
+        true => format!(
+            "{note}; no single leader was observed for {}",
+            span(without)
+        ),
         false => note,
+    };
+    let note = match &run.scan.several_leaders {
+        Some((at, claimants)) => {
+            let (names, at) = (claimants.join(" and "), crate::words::seconds(at.time));
+            format!("{note}; {names} claimed to lead at the same time, at {at}")
+        }
+        None => note,
     };
     Some(((0..nodes).map(row).collect(), note))
 }

@@ -63,6 +63,8 @@ pub struct Scan {
     pub phases: Vec<(String, i64)>,
     /// Since when which server led.
     pub leaders: Vec<(Stamp, Option<u32>)>,
+    /// When several servers first claimed to lead at once, and which.
+    pub several_leaders: Option<(Stamp, Vec<Arc<str>>)>,
     /// Errors by operation and text.
     pub errors: BTreeMap<(String, String), u64>,
     pub exits: Vec<(String, i64, String, bool)>,
@@ -95,6 +97,7 @@ impl Default for Scan {
             more_faults: 0,
             phases: Vec::new(),
             leaders: Vec::new(),
+            several_leaders: None,
             errors: BTreeMap::new(),
             exits: Vec::new(),
             locks: Vec::new(),
@@ -158,6 +161,10 @@ impl Scan {
             let number = |n: &Arc<str>| n.strip_prefix("node:")?.parse().ok();
             self.leaders
                 .push((seen.now, node.as_ref().and_then(number)));
+            let claimants = event.claimants();
+            if claimants.len() > 1 {
+                self.several_leaders.get_or_insert((seen.now, claimants));
+            }
         }
         self.whole.push(seen, late);
     }
