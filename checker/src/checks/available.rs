@@ -26,13 +26,13 @@ pub(crate) const ENTRY: Entry = Entry {
     live: None,
 };
 
-/// What one worker's acquires came to.
+/// The results of one worker's acquires.
 #[derive(Default)]
 struct Worker {
     answered_before: bool,
-    /// Asked for after the heal.
+    /// Acquires that were invoked after the heal.
     since: Tally,
-    /// Of those, asked for once recovery was over.
+    /// Those among them that were invoked after the allowed recovery time.
     late: Tally,
     last: Option<Stamp>,
 }
@@ -40,11 +40,11 @@ struct Worker {
 #[derive(Default)]
 struct Available {
     findings: Findings,
-    /// Nanoseconds that recovery may take.
+    /// The allowed recovery time, in nanoseconds.
     allowed: i64,
     /// Acquires before the first fault.
     calm: Tally,
-    /// Other operations with no fault in force.
+    /// Other operations while no fault was active, by kind.
     quiet: BTreeMap<&'static str, Tally>,
     workers: BTreeMap<u32, Worker>,
     faulted: bool,
@@ -52,8 +52,8 @@ struct Available {
     recovery: Recovery,
     /// The first grant after the heal.
     recovered: Option<Stamp>,
-    /// Last answer to an acquire that was asked for after the heal, and last refusal of a lock
-    /// that nobody held.
+    /// The last response to an acquire that was invoked after the heal. `vain` is the last refusal
+    /// of a lock that nobody held.
     last: Option<Stamp>,
     vain: Option<Stamp>,
     drained: bool,
@@ -102,7 +102,7 @@ impl Available {
         }
     }
 
-    /// Another operation than an acquire. Right refusals are answers.
+    /// Counts an operation other than an acquire. A valid refusal is not a failure.
     fn other(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         // A library may raise an error if it is asked to release a grant that has ended.
         let has_ended = |g: &Grant| g.end.is_some_and(|(_, at)| at.index < op.invoke.index);
@@ -164,7 +164,7 @@ impl Available {
         }
     }
 
-    /// Workers that were served before the first fault, and are not any more.
+    /// Reports workers that were served before the first fault, but not after the heal.
     fn left_behind(&mut self) {
         let Some(healed) = self.healed.filter(|_| self.faulted) else {
             return;
@@ -183,7 +183,8 @@ impl Available {
         }
     }
 
-    /// Whether there was anything to say about recovery; a finding if it took too long.
+    /// Adds a finding if recovery took too long. Returns a note with the recovery time, if the
+    /// service recovered.
     fn slow(&mut self) -> Option<String> {
         let healed = self.healed.filter(|_| self.faulted)?;
         let (late, at) = match (self.recovery.time().zip(self.recovered), self.vain) {
@@ -211,8 +212,8 @@ impl Available {
     }
 }
 
-/// Right answers of a store or a lock, and of a client that has noticed its loss
-/// (docs/reference/worker-protocol.md).
+/// Whether an error is a valid refusal by the store, the service, or a client that has noticed its
+/// loss (docs/reference/worker-protocol.md).
 fn refusal(error: &str) -> bool {
     let mut known = Refusal::ALL.iter().filter(|r| **r != Refusal::Busy);
     known.any(|r| r.is(error)) || error.contains("expired")

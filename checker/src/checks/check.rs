@@ -7,7 +7,7 @@ use crate::fold::{Fold, Seen};
 use crate::store::StoreOp;
 use crate::verdict::CheckResult;
 
-/// What a check sees at an event.
+/// The context that a check gets with each event.
 pub struct Cx<'a> {
     pub run: &'a RunFile,
     /// The state after this event.
@@ -16,7 +16,7 @@ pub struct Cx<'a> {
     pub seen: &'a Seen,
 }
 
-/// What one check answers: by its own name, and by that of each of its classes, where it has some.
+/// The results of one check: its own, and one for each of its classes.
 pub struct Answers {
     pub own: CheckResult,
     pub classes: Vec<(&'static str, CheckResult)>,
@@ -29,55 +29,54 @@ impl From<CheckResult> for Answers {
     }
 }
 
-/// One check.
+/// A check of a lock history. It sees each event once, in order.
 pub trait Check: Send {
-    /// The next event.
+    /// Processes the next event.
     fn event(&mut self, cx: &Cx<'_>);
 
-    /// What it answers at the end.
+    /// Returns the results, after the last event.
     fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers;
 
-    /// The next line of the store's log, before the first event (or, during a run, whenever it
-    /// comes).
+    /// Processes the next line of the store's log. In a saved run, all lines come before the first
+    /// event. During a run, they come as they are written.
     fn store(&mut self, _: &StoreOp) {}
 
-    /// Whether the history has left a question for the store's log. Where no check has one, that is
-    /// not read again.
+    /// Whether the check needs a second pass over the store's log. If no check does, that pass is
+    /// skipped.
     fn asks_store(&self, _: &Fold) -> bool {
         false
     }
 
-    /// The next line of the store's log, after the last event.
+    /// Processes the next line of the store's log in the second pass, after the last event.
     fn store_again(&mut self, _: &Fold, _: &StoreOp) {}
 
-    /// What is certain already, since no later event takes it back, under the name of its entry in
-    /// `verdict.json`.
+    /// The findings that no later event can refute, with the name of their entry in `verdict.json`.
     fn found(&self) -> Option<(&'static str, &Findings)> {
         None
     }
 
-    /// How many violations that is.
+    /// The number of violations that are already certain.
     fn certain(&self) -> u64 {
         self.found().map_or(0, |(_, findings)| findings.count)
     }
 
-    /// The plainest of them.
+    /// The clearest of the certain findings, for each entry in `verdict.json`.
     fn tell(&self, _: &Fold) -> Vec<(&'static str, Finding)> {
         let found = self.found();
         found.map_or_else(Vec::new, |(name, findings)| findings.told(name))
     }
 }
 
-/// Begins a check.
+/// The constructor of a check.
 pub type New = fn(&RunFile) -> Box<dyn Check>;
 
-/// A check by its name, and how it begins.
+/// The registry entry of a check.
 pub struct Entry {
     pub name: &'static str,
     /// One line for `fencepost list`.
     pub about: &'static str,
     pub new: New,
-    /// The same during a run, in memory that is bounded by what is open; `None` where nothing is
-    /// certain before the end.
+    /// The constructor for use during a run, whose memory use is bounded by what is open. `None`
+    /// if the check can prove nothing before the end.
     pub live: Option<New>,
 }

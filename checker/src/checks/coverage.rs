@@ -27,7 +27,7 @@ struct Coverage {
     since: u64,
 }
 
-/// How many faults took hold, and the first that did not, in words.
+/// The number of faults that took effect, and a description of the first that did not.
 pub fn applied(faults: &Faults, planned: u64) -> (u64, Option<String>) {
     let sure = faults.all.iter().filter(|i| i.sure.is_some()).count() as u64;
     if planned > 0 && sure >= planned {

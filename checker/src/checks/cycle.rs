@@ -11,8 +11,9 @@ use std::collections::VecDeque;
 use petgraph::graph::{DiGraph, NodeIndex};
 use petgraph::visit::EdgeRef;
 
-/// A shortest cycle among things `0..n` as (thing, why it comes before the next one), from the
-/// lowest thing in it; the first found of equals. `None`: the orders agree.
+/// Finds a shortest cycle among the nodes `0..n`, or `None` if there is no cycle. Each step is a
+/// node and the reason why it precedes the next. The cycle starts at its lowest node, and the first
+/// one found wins a tie.
 pub fn shortest_cycle<W: Copy>(n: usize, before: &[(usize, usize, W)]) -> Option<Vec<(usize, W)>> {
     let mut graph: DiGraph<(), W> = DiGraph::new();
     let nodes: Vec<NodeIndex> = (0..n).map(|_| graph.add_node(())).collect();

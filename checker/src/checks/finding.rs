@@ -7,7 +7,7 @@ use crate::verdict::{
     CheckResult, Culprit, Details, Excused, Expected, FaultRecord, Step, Verdict,
 };
 
-/// One violation with its smallest evidence.
+/// One violation, with its minimal evidence.
 #[derive(Clone, Debug)]
 pub struct Finding {
     /// One lower-case line.
@@ -27,14 +27,15 @@ impl Finding {
         }
     }
 
-    /// An event that the finding rests on, told.
+    /// Adds an event to the evidence, and describes it in the trace.
     #[must_use]
     pub fn tell(mut self, at: Stamp, text: impl Into<String>) -> Finding {
         self.story.push(step(at, text));
         self.cite(at)
     }
 
-    /// Something that follows from an event, at another time (a lease that runs out).
+    /// Adds a step to the trace that follows from an event but happens at another time, such as the
+    /// expiry of a lease.
     #[must_use]
     pub fn follow(mut self, from: Stamp, time: i64, text: impl Into<String>) -> Finding {
         let at = Stamp {
@@ -45,14 +46,14 @@ impl Finding {
         self
     }
 
-    /// An event that the finding rests on, and that needs no words.
+    /// Adds an event to the evidence, without a step in the trace.
     #[must_use]
     pub fn cite(mut self, at: Stamp) -> Finding {
         self.evidence.push(at.index);
         self
     }
 
-    /// Records a grant in the details, without a step in the story.
+    /// Records a grant in the details, without a step in the trace.
     #[must_use]
     pub(crate) fn involving(mut self, grant: &Grant) -> Finding {
         if self.details.grants.iter().all(|g| g.id != grant.id) {
@@ -101,7 +102,7 @@ impl Finding {
         self
     }
 
-    /// How a grant came to be.
+    /// Adds a grant and its last renewal to the trace.
     #[must_use]
     pub fn granted(self, g: &Grant) -> Finding {
         let lease = match g.ttl {
@@ -120,8 +121,8 @@ impl Finding {
         }
     }
 
-    /// Completes a violation at `at` in which `g` was used after its hold had ended. Tells what
-    /// ended the hold, and the fault that hid the end from the holder, as far as they preceded
+    /// Completes a violation at `at`, in which `g` was used after its hold had ended. The trace
+    /// shows what ended the hold and the fault that hid this from the holder, if they preceded
     /// `at`.
     #[must_use]
     pub(crate) fn outlived(mut self, g: &Grant, at: Stamp, faults: &Faults) -> Finding {
@@ -151,7 +152,7 @@ impl Finding {
         self
     }
 
-    /// Tells the earliest possible expiry of `g`, as the bound that it is.
+    /// Adds the earliest possible expiry of `g` to the trace, worded as a bound.
     #[must_use]
     pub(crate) fn earliest_expiry(self, g: &Grant) -> Finding {
         let Some(time) = g.earliest_expiry() else {
@@ -188,12 +189,12 @@ pub(crate) fn with_token(fence: Option<u64>) -> String {
     fence.map_or_else(String::new, |f| format!(" with token {f}"))
 }
 
-/// `1.250 s`, from nanoseconds.
+/// Formats nanoseconds as `1.250 s`.
 pub fn seconds(ns: i64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
 }
 
-/// `a thing`, `3 things`.
+/// Formats a count as `1 thing` or `3 things`.
 pub fn plural(n: u64, thing: &str) -> String {
     match n {
         1 => format!("1 {thing}"),
@@ -201,7 +202,7 @@ pub fn plural(n: u64, thing: &str) -> String {
     }
 }
 
-/// Counts findings and keeps the one with the least evidence, the earliest of equals.
+/// Counts findings, and keeps the one that cites the fewest events. The earliest wins a tie.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     pub count: u64,
@@ -269,7 +270,7 @@ impl Findings {
         findings.into_iter().for_each(|f| self.add(f));
     }
 
-    /// The plainest under the name of its check, if there is any.
+    /// The best finding, if there is one, labelled with the check's name.
     pub fn told(&self, name: &'static str) -> Vec<(&'static str, Finding)> {
         self.best.iter().map(|f| (name, f.clone())).collect()
     }
@@ -278,7 +279,8 @@ impl Findings {
         self.count == 0 && self.excusable.is_empty()
     }
 
-    /// Violated by the findings; without any, `otherwise` holds or is unknown.
+    /// Builds the check's result. It is violated if there are findings, and otherwise `otherwise`
+    /// decides.
     pub(crate) fn conclude(self, exercised: u64, otherwise: Otherwise) -> CheckResult {
         let all_excused = !self.has_unexcused();
         let Some(best) = self.best.or(self.best_excused) else {
@@ -308,7 +310,7 @@ pub(crate) enum Otherwise {
     Unknown(String),
 }
 
-/// `holds` when the exercise condition was met, else unknown because `unmet`.
+/// The check holds if it was exercised. Otherwise it is unknown, with the reason `unmet`.
 pub(crate) fn holds_if(exercised: u64, why: String, unmet: &str) -> Otherwise {
     if exercised > 0 {
         Otherwise::Holds(why)
@@ -332,7 +334,7 @@ pub(crate) fn result(verdict: Verdict, reason: String, exercised: u64) -> CheckR
     }
 }
 
-/// Not a matter of this run, for this reason.
+/// The result of a check that does not apply to this run.
 pub(crate) fn not_applicable(reason: impl AsRef<str>) -> CheckResult {
     CheckResult {
         applicable: false,

@@ -14,12 +14,12 @@ use crate::verdict::CheckResult;
 /// Results by name, as `verdict.json` has them.
 pub type Results = BTreeMap<String, CheckResult>;
 
-/// Every registered check, fed together.
+/// All registered checks, and the state that they share.
 pub struct Lineup {
     run: RunFile,
     fold: Fold,
     checks: Vec<(&'static str, Box<dyn Check>)>,
-    /// Certain violations of each check that were asked for.
+    /// For each check, how many certain violations `news` has already reported.
     asked: Vec<u64>,
 }
 
@@ -28,7 +28,7 @@ impl Lineup {
         Lineup::of(run, |check| Some(check.new))
     }
 
-    /// Those checks that can be certain of something before the end.
+    /// The checks that can prove a violation before the run ends.
     pub(crate) fn live(run: &RunFile) -> Lineup {
         Lineup::of(run, |check| check.live)
     }
@@ -57,8 +57,8 @@ impl Lineup {
         self
     }
 
-    /// The next event, in the order of the history; gives what it showed. What no sequential client
-    /// can have caused is kept from the checks.
+    /// Processes the next event in history order, and returns its interpretation. The checks do not
+    /// see an event that no sequential client could have caused.
     pub fn event(&mut self, event: &Event) -> Seen {
         let seen = self.fold.step(event);
         if seen.odd.is_some() {
@@ -76,26 +76,27 @@ impl Lineup {
         seen
     }
 
-    /// The next line of the store's log, before the first event or during a run.
+    /// Passes on the next line of the store's log, before the first event or during a run.
     pub fn store(&mut self, op: &StoreOp) {
         for (_, check) in &mut self.checks {
             check.store(op);
         }
     }
 
-    /// Whether [`Lineup::store_again`] can change any answer.
+    /// Whether [`Lineup::store_again`] can change any result.
     pub fn asks_store(&self) -> bool {
         self.checks.iter().any(|(_, c)| c.asks_store(&self.fold))
     }
 
-    /// The next line of the store's log, from its beginning again, after the last event.
+    /// Passes on the next line of the second pass over the store's log, after the last event.
     pub fn store_again(&mut self, op: &StoreOp) {
         for (_, check) in &mut self.checks {
             check.store_again(&self.fold, op);
         }
     }
 
-    /// What became certain since this was asked last: entry of `verdict.json` and plainest finding.
+    /// For each check with new certain violations since the last call, its name in `verdict.json`
+    /// and its best finding.
     pub(crate) fn news(&mut self) -> Vec<(&'static str, Finding)> {
         let mut news = Vec::new();
         for ((_, check), asked) in self.checks.iter().zip(&mut self.asked) {
@@ -112,12 +113,12 @@ impl Lineup {
         &self.fold
     }
 
-    /// What each check answers.
+    /// The results of all checks.
     pub fn finish(self) -> Results {
         self.into_parts().0
     }
 
-    /// The answers, and the state after the last event.
+    /// The results, and the state after the last event.
     pub(crate) fn into_parts(self) -> (Results, Fold) {
         let mut out = Results::new();
         for (name, check) in self.checks {

@@ -5,9 +5,9 @@
 use super::registry::*;
 use crate::verdict::{CheckResult, Expected, Verdict};
 
-/// Checks in the order in which their violations are told: causes before their damage, and whoever
-/// can mend it first. The service's fault, the client's, what no lease can prevent; safety before
-/// liveness. Any other comes last.
+/// The order in which violations are reported. Causes precede their damage, and safety precedes
+/// liveness. Bugs of the service come first, then those of the client, then the limitations of all
+/// leases. Checks that are not listed come last.
 const TOLD_FIRST: &[&str] = &[
     DOUBLE_HOLDER_SERVICE,
     FENCE_MONOTONIC,
@@ -36,9 +36,10 @@ const TOLD_FIRST: &[&str] = &[
     LOST_EARLY,
 ];
 
-/// Violated checks, the one that is told first first: unexpected before expected before tolerated,
-/// those with a story before those without. Terminal, summary, report and outcome all tell by this
-/// order. A safety violation comes before `available` even if it is tolerated.
+/// The violated checks, in the order in which the terminal, the summary, the report and the outcome
+/// all present them. Unexpected violations come first, then expected ones, then tolerated ones.
+/// Within each group, those with a trace come first. A safety violation precedes `available` even
+/// if it is tolerated.
 pub fn told<'a>(
     checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
 ) -> Vec<(&'a str, &'a CheckResult)> {

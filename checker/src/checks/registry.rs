@@ -27,7 +27,7 @@ pub fn meaning(name: &str) -> Option<&'static str> {
     rest.split("\n#").next().map(str::trim)
 }
 
-/// The line of one check: how other code names it, and its file.
+/// Registers the checks. Each line gives the constant for a check's name, and its module.
 macro_rules! checks {
     ($($name:ident => $($module:ident)::+,)*) => {
         /// Every check.

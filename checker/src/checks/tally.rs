@@ -10,14 +10,14 @@ use super::check::Cx;
 use super::finding::{Finding, plural};
 use crate::fold::{Op, Stamp};
 
-/// Share of calm operations that may fail, as 1 in so many; and how many may in any case, so that
-/// one hiccup of the machine is no verdict.
+/// One in this many operations may fail. `HICCUP` failures are always tolerated, so that one stall
+/// of the machine is not a violation.
 const ONE_IN: u64 = 100;
 const HICCUP: u64 = 2;
-/// Texts of errors that are counted one by one.
+/// The maximum number of distinct error messages that are counted.
 const TEXTS: usize = 32;
 
-/// Operations of one kind, and how many of them got no answer.
+/// Counts the operations of one kind, and their failures.
 #[derive(Default)]
 pub(super) struct Tally {
     pub asked: u64,
@@ -33,7 +33,8 @@ impl Tally {
         self.count(op, cx.seen.now, error);
     }
 
-    /// One more, which failed by now where there is an error: its text, if it has one.
+    /// Counts one operation. `error` is `Some` if it failed, and contains its message if it has
+    /// one.
     pub(crate) fn count(&mut self, op: &Op, now: Stamp, error: Option<Option<&str>>) {
         self.asked += 1;
         let Some(error) = error else { return };
@@ -45,7 +46,7 @@ impl Tally {
         }
     }
 
-    /// More failed than a hiccup of the machine explains.
+    /// Whether more operations failed than a brief stall of the machine explains.
     pub(crate) fn fails(&self) -> bool {
         self.failed > HICCUP && self.failed * ONE_IN > self.asked
     }
@@ -72,7 +73,7 @@ impl Tally {
     }
 }
 
-/// Whether an acquire that ended so was not answered.
+/// Whether an acquire with this result counts as a failure of the service.
 pub(super) fn fails(kind: EventType, error: Option<&str>) -> bool {
     match kind {
         EventType::Fail => !error.is_some_and(|e| Refusal::Busy.is(e) || e.contains("expired")),

@@ -4,8 +4,8 @@ use std::fmt;
 
 use fencepost_history::RunFile;
 
-/// A caller: its process, the worker that carries it, and which of the worker's clients it is,
-/// where there are several.
+/// The caller of an operation: its process, its worker, and its client number if that worker has
+/// several clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Who {
     pub process: u64,
@@ -14,7 +14,7 @@ pub struct Who {
 }
 
 impl Who {
-    /// The worker with all its clients: whom a fault hits.
+    /// The whole worker, without a client. Faults affect whole workers.
     pub fn whole(self) -> Who {
         Who {
             client: None,
@@ -69,7 +69,8 @@ impl fmt::Display for Who {
     }
 }
 
-/// How many clients each worker has: process `p` is the (`p` mod their sum)th of all.
+/// The number of clients in each worker. Process `p` belongs to client `p` modulo their sum,
+/// counted across all workers.
 #[derive(Clone, Debug, Default)]
 pub struct Clients(Vec<u32>);
 
@@ -78,7 +79,7 @@ impl Clients {
         Clients(of_each.to_vec())
     }
 
-    /// Its client's number is told only where its worker has several.
+    /// Identifies a caller. The client number is set only if its worker has several clients.
     pub fn who(&self, process: u64, worker: Option<u32>) -> Who {
         Who {
             process,
@@ -87,8 +88,8 @@ impl Clients {
         }
     }
 
-    /// The same number for every process of one client, which goes on under a new one after an
-    /// unknown outcome.
+    /// A number that is the same for all processes of one client. A client gets a new process after
+    /// an unknown outcome.
     pub fn caller(&self, process: u64) -> u64 {
         match self.0.iter().map(|n| u64::from(*n)).sum() {
             0 => process,
@@ -137,7 +138,7 @@ mod tests {
         assert_eq!(who(5, Some(2)), "worker 2, client 1");
         // The same client under a new process.
         assert_eq!(who(5 + 6, Some(2)), "worker 2, client 1");
-        // Not as the run says: nothing is made up.
+        // If the process does not belong to that worker, no client is named.
         assert_eq!(who(0, Some(2)), "worker 2");
         assert_eq!(who(0, Some(9)), "worker 9");
         assert_eq!(who(7, None), "process 7");

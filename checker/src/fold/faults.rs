@@ -7,35 +7,35 @@ use fencepost_history::{FaultKind, Serves, Stamp};
 
 use super::grant::Grant;
 
-/// One fault from its first action to its last.
+/// The life cycle of one fault, from its injection to its healing.
 #[derive(Clone, Debug)]
 pub struct Fault {
     pub id: Arc<str>,
     /// Its name, such as `pause`.
     pub fault: Arc<str>,
-    /// `None` of one that could not even be built, which is skipped.
+    /// `None` if the fault could not be built, and was therefore skipped.
     pub kind: Option<FaultKind>,
-    /// What it was aimed at, as the nemesis names it.
+    /// Its targets, as the nemesis names them.
     pub targets: Vec<Arc<str>>,
     /// Workers that it affects.
     pub workers: Vec<u32>,
     /// Whether it affects anything else: the service or its store.
     pub nodes: bool,
-    /// Before the installation was tried.
+    /// The event just before the injection was attempted.
     pub start: Stamp,
-    /// Proven to have taken hold.
+    /// The event at which the fault was verified to be active.
     pub sure: Option<Stamp>,
-    /// Before the healing was tried.
+    /// The event just before the healing was attempted.
     pub heal: Option<Stamp>,
-    /// Proven to be gone.
+    /// The event at which the fault was verified to be gone.
     pub end: Option<Stamp>,
-    /// Surely without effect.
+    /// The fault provably had no effect.
     pub skipped: bool,
-    /// It may or may not have taken hold.
+    /// The fault may or may not have taken effect.
     pub indeterminate: bool,
     /// Why it was skipped, or is indeterminate.
     pub reason: Option<Arc<str>>,
-    /// What must go on from [`Fault::sure`] to [`Fault::heal`].
+    /// The availability that is required from [`Fault::sure`] to [`Fault::heal`].
     pub serves: Option<Serves>,
 }
 
@@ -50,7 +50,7 @@ impl Fault {
         self.is_proxy() || *self.fault == *fencepost_history::names::WALL_CLOCK
     }
 
-    /// Whether it is of a kind of which this is true.
+    /// Whether the fault's kind has this property.
     pub fn is(&self, of: fn(FaultKind) -> bool) -> bool {
         self.kind.is_some_and(of)
     }
@@ -61,9 +61,9 @@ impl Fault {
         self.nodes && self.workers.is_empty()
     }
 
-    /// From when to when it was in force: from its receipt, or where that does not say so surely,
-    /// from its start; until its healing began. `None`: it surely never was. An end of `None`:
-    /// its healing is not known to have worked.
+    /// The period in which the fault was active, or `None` if it was skipped. It begins when the
+    /// fault was verified, or at its start if it never was. It ends when the healing began, and has
+    /// no end unless the healing was verified.
     pub fn span(&self) -> Option<(Stamp, Option<Stamp>)> {
         let to = self.end.map(|end| self.heal.unwrap_or(end));
         (!self.skipped).then(|| (self.sure.unwrap_or(self.start), to))
@@ -79,7 +79,7 @@ pub enum Scope {
     Any,
 }
 
-/// What an event was the first to say of a fault.
+/// Whether an event is the first of a fault's injection, the first of its healing, or neither.
 pub(super) enum First {
     Begins,
     Healing,
@@ -90,12 +90,12 @@ pub(super) enum First {
 #[derive(Default)]
 pub struct Faults {
     pub all: Vec<Fault>,
-    /// Those not proven to be gone.
+    /// The positions of the faults that are not yet verified to be gone.
     open: Vec<usize>,
 }
 
 impl Faults {
-    /// Takes what the nemesis says in: which fault it is about, and what was said first of it.
+    /// Records a fault event. Returns the fault's position, and which step the event begins.
     pub(super) fn event(&mut self, said: &Told, now: Stamp) -> (Option<usize>, First) {
         let mut open = self.open.iter().rev().copied();
         let known = open.find(|&i| self.all[i].id == said.id);
@@ -149,7 +149,8 @@ impl Faults {
         self.open.retain(|&o| o != i);
     }
 
-    /// The worker is surely stopped now: state T was seen, and nobody has tried to continue it.
+    /// Whether the worker is provably paused now: its state T was verified, and its healing has not
+    /// begun.
     pub fn stopped(&self, worker: Option<u32>) -> bool {
         let Some(w) = worker else { return false };
         self.open.iter().any(|&i| {
@@ -217,18 +218,18 @@ impl Faults {
             .max_by_key(|end| end.index)
     }
 
-    /// A fault that affects the service or this worker may be in force between these times.
+    /// Whether a fault on the service or on this worker may have been active between these times.
     pub fn touch(&self, worker: Option<u32>, from: i64, to: i64) -> bool {
         let scope = worker.map_or(Scope::Any, Scope::WorkerOrServers);
         self.affecting(scope, from, to).next().is_some()
     }
 
-    /// A fault that affects this worker may be in force between these times.
+    /// Whether a fault on this worker may have been active between these times.
     pub fn touch_worker(&self, worker: Option<u32>, from: i64, to: i64) -> bool {
         worker.is_some_and(|w| self.affecting(Scope::Worker(w), from, to).next().is_some())
     }
 
-    /// Some fault may be in force between these times.
+    /// Whether any fault may have been active between these times.
     pub fn any_between(&self, from: i64, to: i64) -> bool {
         self.touch(None, from, to)
     }
@@ -266,7 +267,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// From when to when a fault was in force of which these events told, ten nanoseconds apart.
+    /// The span of a fault with these events, which are ten nanoseconds apart.
     fn span(told: &[(Action, FaultStatus)]) -> Option<(i64, Option<i64>)> {
         let mut faults = Faults::default();
         for (n, (action, status)) in (1..).zip(told) {

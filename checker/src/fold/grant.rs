@@ -18,13 +18,13 @@ pub type GrantId = u64;
 /// How the use of a grant by its worker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It asked to release it.
+    /// The client invoked its release.
     Released,
-    /// It noticed, and reported, that it had lost it.
+    /// The worker reported that it had lost the lock.
     Lost,
-    /// It was asked to close.
+    /// The worker was asked to close.
     Closed,
-    /// It ended.
+    /// The worker exited.
     Exited,
 }
 
@@ -36,22 +36,22 @@ pub struct Grant {
     pub name: Arc<str>,
     pub owner: Value,
     pub fence: Option<u64>,
-    /// No fence had gone back before it was granted: its own tells its place.
+    /// No token had gone backwards before this grant, so its token shows its order.
     pub ordered: bool,
     pub mode: Mode,
     pub process: u64,
     pub worker: Option<u32>,
     pub who: Who,
     pub(crate) naming: Naming,
-    /// The client that has it; `None` where locks are re-entrant, and whoever goes by the owner's
-    /// name may enter.
+    /// The client that holds it. `None` if locks are re-entrant, because any client with the
+    /// owner's name may then enter.
     pub(super) caller: Option<u64>,
     pub acquire: Stamp,
-    /// The try that was granted was sent no earlier: as its worker says, else the invoke of the
-    /// acquire.
+    /// A lower bound on when the successful attempt was sent. It comes from the worker, or else is
+    /// the acquire's invocation.
     pub asked: Stamp,
     pub ok: Stamp,
-    /// As granted, nanoseconds; `None` without a lease.
+    /// The granted lease in nanoseconds, or `None` if there is no lease.
     pub ttl: Option<i64>,
     /// It has a TTL, and its library renews it without reporting that.
     pub(crate) self_renewing: bool,
@@ -63,7 +63,7 @@ pub struct Grant {
     pub passed: Option<i64>,
     /// The sending and the response of the renewal that the earliest expiry rests on.
     pub renewed: Option<(Stamp, Stamp)>,
-    /// Times that one owner holds it (re-entrant), less the releases asked for.
+    /// The number of times that its owner has acquired it, minus the releases that were invoked.
     pub depth: u32,
     /// The first moment at which something other than its lease may have ended it: its worker
     /// could send a release, or could free it after reporting its loss, or its connection may
@@ -71,13 +71,13 @@ pub struct Grant {
     pub until: Option<Stamp>,
     /// Invocation of the release that ended it.
     pub release: Option<Stamp>,
-    /// When a release of it was answered "was held".
+    /// The response of the release that found it held.
     pub freed: Option<Stamp>,
-    /// The loss that its worker reported, no earlier than this.
+    /// If its worker reported a loss, a lower bound on when it noticed that.
     pub lost: Option<Stamp>,
-    /// Its worker surely believed in it until then at least.
+    /// The latest moment at which its worker provably believed that it held the lock.
     pub believed: Stamp,
-    /// What ended its worker's use of it, and when that was recorded. Says nothing of the service.
+    /// How its worker stopped using it, and when that was recorded. The service may still hold it.
     pub end: Option<(End, Stamp)>,
 }
 
@@ -109,24 +109,24 @@ impl Grant {
         (self.promised, self.passed) = (self.earliest_expiry(), self.latest_expiry());
     }
 
-    /// Has no lease, and may end when its session was silent for too long: by a setting of the
-    /// server, no promise.
+    /// Whether it has no lease, but may end if its session is idle for too long. That limit is a
+    /// server setting, not a promise.
     pub(crate) fn ends_idle(&self) -> bool {
         self.ttl.is_none() && self.lease.is_some()
     }
 
-    /// Whether it is surely held at this moment.
+    /// Whether it is provably held at this moment.
     pub fn certain_at(&self, s: Stamp) -> bool {
         self.ok.index <= s.index && self.outlasts(s)
     }
 
-    /// Whether it surely lasts beyond this moment, if it was made before.
+    /// Whether it provably lasts beyond this moment, assuming that it was granted earlier.
     pub fn outlasts(&self, s: Stamp) -> bool {
         self.until.is_none_or(|u| s.index < u.index)
             && self.earliest_expiry().is_none_or(|p| s.time < p)
     }
 
-    /// Whether its lease has passed, or its hold ended otherwise, by this moment.
+    /// Whether its lease has expired, or its hold has otherwise ended, by this moment.
     pub fn over_at(&self, s: Stamp) -> bool {
         self.until.is_some_and(|u| s.index >= u.index)
             || self.latest_expiry().is_some_and(|p| s.time > p)
@@ -187,8 +187,8 @@ impl Grant {
         end.or(self.until.map(|u| u.time))
     }
 
-    /// Time at which its lease passed or will pass, or its hold ended otherwise; `i64::MAX` while
-    /// that is open.
+    /// The latest expiry of its lease, or the time at which something else ended its hold. It is
+    /// `i64::MAX` while neither is known.
     pub fn end_time(&self) -> i64 {
         let until = self.until.map_or(i64::MAX, |u| u.time);
         self.latest_expiry().unwrap_or(i64::MAX).min(until)
@@ -205,8 +205,8 @@ impl Grant {
         (earliest, latest.max(earliest))
     }
 
-    /// Whether this is surely a later grant than `other`: asked for after the other was there, or
-    /// with a higher fence. (Answers may come in either order.)
+    /// Whether this grant is provably later than `other`: it was requested after `other` returned,
+    /// or it has a higher token. The order of the responses proves nothing.
     pub fn later_than(&self, other: &Grant) -> bool {
         match (self.fence, other.fence) {
             _ if self.asked.index > other.ok.index => true,
@@ -218,8 +218,8 @@ impl Grant {
         }
     }
 
-    /// One owner's re-entrant grants are one. Equal tokens of different workers, or of different
-    /// clients where nothing is re-entrant, are not one owner.
+    /// Whether both grants belong to one owner. An equal owner string is not enough if the workers
+    /// differ, or if the clients differ and the lock is not re-entrant.
     pub fn same_owner(&self, other: &Grant) -> bool {
         if self.owner == Value::Null && other.owner == Value::Null {
             return self.process == other.process;
@@ -231,7 +231,8 @@ impl Grant {
             }
     }
 
-    /// Whether the two may not be held at once. (Semaphores count instead.)
+    /// Whether the two grants must not be held at once. It is false for semaphores, whose permits
+    /// are counted instead.
     pub fn conflicts(&self, other: &Grant) -> bool {
         let modes = !matches!((self.mode, other.mode), (Mode::Shared, Mode::Shared))
             && self.mode != Mode::Semaphore;
@@ -244,12 +245,12 @@ impl Grant {
         }
     }
 
-    /// Who it is, for a story.
+    /// The holder's name, for a trace.
     pub fn who(&self) -> String {
         self.naming.name(self.who)
     }
 
-    /// When its worker reported that it had lost it, if that was before its lease had passed.
+    /// The event at which its worker reported a loss, if the lease had not expired by then.
     pub fn given_up(&self) -> Option<Stamp> {
         match self.end {
             Some((End::Lost, told)) if self.latest_expiry().is_none_or(|p| told.time <= p) => {
@@ -259,7 +260,7 @@ impl Grant {
         }
     }
 
-    /// What ended its hold before its lease did, if anything: follows "after it".
+    /// What ended its hold before its lease expired, if anything, as a phrase to follow "after it".
     pub fn ended_otherwise(&self) -> Option<&'static str> {
         let until = self.until?;
         if self.latest_expiry().is_some_and(|p| p < until.time) {

@@ -74,9 +74,9 @@ pub use self::operation::Op;
 pub use self::recovery::Recovery;
 pub use self::returned_grants::{Known, value_hash};
 
-/// Ended grants that are remembered, a key.
+/// The number of ended grants that are remembered for each lock.
 const PAST: usize = 64;
-/// Live grants of one key above which those that lapsed are treated as ended.
+/// If a lock has more live grants than this, those that have expired are treated as ended.
 const LIVE: usize = 64;
 
 #[derive(Default)]
@@ -85,9 +85,9 @@ struct Book {
     past: VecDeque<GrantId>,
 }
 
-/// What an event was.
-// One lives at a time, so a large variant costs nothing and a box would cost an allocation an
-// event.
+/// The kind of an event, as the fold interpreted it.
+// Only one exists at a time, so a large variant costs nothing. A box would cost an allocation for
+// each event.
 #[allow(clippy::large_enum_variant)]
 #[derive(Debug)]
 pub enum What {
@@ -97,44 +97,44 @@ pub enum What {
     Done(Op, EventType),
     /// The worker's acquire for this process is in the service's queue.
     Queued(u64),
-    /// A message of the service about this process's queued acquire reached its worker.
+    /// The service sent a wake-up for this process's queued acquire.
     Woken(u64),
-    /// The nemesis said something of this one of [`Faults::all`]; `None` of a healing of what never
-    /// began.
+    /// An event of the fault at this position in [`Faults::all`]. It is `None` for the healing of a
+    /// fault that never began.
     Fault(Option<usize>),
-    /// The run entered a phase; `None`: the event does not say which.
+    /// The run entered a phase, which is `None` if the event does not name it.
     Phase(Option<Phase>),
-    /// A worker ended, or (`None`) a server.
+    /// This worker exited, or a server did if it is `None`.
     Exit(Option<u32>),
     Other,
 }
 
-/// What an event showed.
+/// What the fold learned from one event.
 #[derive(Debug)]
 pub struct Seen {
     pub now: Stamp,
     pub what: What,
-    /// No sequential client can have caused this event: why. It was passed over.
+    /// Why the event was skipped, if no sequential client could have caused it.
     pub odd: Option<String>,
-    /// A grant became certain: an acquire was answered ok.
+    /// The new grant, if an acquire succeeded.
     pub granted: Option<GrantId>,
-    /// A renewal was answered ok: of this grant, sent then; and whether the grant had lapsed
-    /// before.
+    /// A successful renewal: its grant, when it was sent, and whether the lease had already
+    /// expired.
     pub renewed: Option<(GrantId, Stamp, bool)>,
-    /// The renewal was of a grant that nobody knows; the sending stamp.
+    /// When a renewal of an unknown grant was sent.
     pub renewed_unknown: Option<Stamp>,
-    /// Its worker reported the loss of this grant, which it noticed no earlier than this.
+    /// The grant that a worker reported as lost, and a lower bound on when it noticed that.
     pub lost: Option<(GrantId, Stamp)>,
-    /// What this event shows that workers believed.
+    /// The grants that this event proves their workers believed in.
     pub beliefs: SmallVec<[Belief; 2]>,
-    /// Grants that the fold keeps no longer, as they were in the end.
+    /// The grants that the fold has just forgotten, in their final state.
     pub forgotten: Vec<Grant>,
-    /// What the event carried, but for what is in the fold now: calls and grants.
+    /// The event's body. Calls and grants are not included, because they have moved into the fold.
     pub said: Body,
 }
 
-/// A worker surely believed in a grant, and had since it was granted, at this moment: belief
-/// that has ended never comes back.
+/// Proof that a worker believed it held a grant at the moment `at`. It must then have believed so
+/// ever since the grant, because a belief never returns once it has ended.
 #[derive(Clone, Copy, Debug)]
 pub struct Belief {
     pub grant: GrantId,
@@ -145,11 +145,11 @@ pub struct Belief {
 /// What shows that a worker believed in a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
-    /// Listed in a claim that was made no earlier.
+    /// The worker listed the grant in a claim, at that moment or later.
     Claimed,
-    /// An operation under it took effect no earlier.
+    /// An operation under the grant took effect at that moment or later.
     Acted,
-    /// Its loss was noticed no earlier.
+    /// The worker noticed the loss at that moment or later.
     Noticed,
 }
 
@@ -170,17 +170,18 @@ pub struct Fold {
     books: Vec<Book>,
     grants: HashMap<GrantId, Grant, foldhash::fast::FixedState>,
     next_grant: GrantId,
-    /// A fence was lower than that of a grant that was surely earlier: from here on they tell no
-    /// order.
+    /// A token has gone backwards, so tokens no longer show the order of grants.
     pub disordered: bool,
     pairs: Pairs<Op>,
-    /// The last claims of each worker: lower bound for claims that carry no stamp of their own.
+    /// Each worker's last `claims` event. It is the lower bound for a claim without a stamp of its
+    /// own.
     last_claims: HashMap<u32, Stamp>,
-    /// Where locks end with the connection: each worker surely lived then.
+    /// The last moment at which each worker was provably alive. It is tracked only if locks end
+    /// with their connection.
     alive: HashMap<u32, Stamp>,
-    /// Acquires of unknown outcome, a key: the first invocation.
+    /// For each lock, the invocation of its first acquire of unknown outcome.
     unknown: HashMap<KeyId, Stamp>,
-    /// Whatever an acquire returned.
+    /// The grants that acquires have returned.
     pub known: Known,
     /// All faults so far.
     pub faults: Faults,
@@ -188,16 +189,16 @@ pub struct Fold {
     excuses: Excuses,
 }
 
-/// Who names a grant.
+/// The client or worker that refers to a grant.
 #[derive(Clone, Copy)]
 enum By {
-    /// By its process.
+    /// A client, identified by its process.
     Client(u64),
     Worker(Option<u32>),
 }
 
 impl Fold {
-    /// Before the first event of a run of which `run.json` says this.
+    /// Creates the state before the first event of this run.
     pub fn new(run: &RunFile) -> Fold {
         let margins = run.clone();
         let lease = run.system.lease;
@@ -255,7 +256,7 @@ impl Fold {
         ids.into_iter().filter_map(|id| self.grants.get(&id))
     }
 
-    /// Grants of a key that have not ended, and those that ended lately.
+    /// A lock's live grants, and those that ended recently.
     pub fn grants_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
         let book = &self.books[key as usize];
         book.live
@@ -264,7 +265,7 @@ impl Fold {
             .filter_map(|id| self.grants.get(id))
     }
 
-    /// Grants of a key that have not ended (their leases may have lapsed).
+    /// A lock's grants that have not ended. Their leases may have expired.
     pub fn live_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
         let book = &self.books[key as usize];
         book.live.iter().filter_map(|id| self.grants.get(id))
@@ -279,14 +280,14 @@ impl Fold {
             .filter_map(|id| self.grants.get(id))
     }
 
-    /// Whether an acquire of unknown outcome, or one that is open, may have granted this key
-    /// to somebody whom no answer named.
+    /// Whether an acquire that is open, or has an unknown outcome, may have been granted this lock
+    /// without a response that shows it.
     pub fn may_have_returned(&self, key: KeyId) -> bool {
         let acquires = |o: &Op| o.key == key && o.f == F::Acquire;
         self.unknown.contains_key(&key) || self.open_ops().any(acquires)
     }
 
-    /// The client that this process is, whatever its process was before.
+    /// The client that this process belongs to. It stays the same if the client gets a new process.
     pub fn caller(&self, process: u64) -> u64 {
         self.clients.caller(process)
     }
@@ -301,7 +302,7 @@ impl Fold {
         self.pairs.open().values().map(|o| &o.kept)
     }
 
-    /// First invocation of an acquire of this key whose outcome is unknown for good.
+    /// The invocation of the first acquire of this lock that ended with an unknown outcome.
     pub(crate) fn unknown_acquire(&self, key: KeyId) -> Option<Stamp> {
         self.unknown.get(&key).copied()
     }
@@ -311,7 +312,7 @@ impl Fold {
         self.names.len() as KeyId
     }
 
-    /// Its name; empty where the history has one lock without a name.
+    /// The lock's name. It is empty if the history has a single unnamed lock.
     pub fn key_name(&self, key: KeyId) -> &Arc<str> {
         &self.names[key as usize]
     }
@@ -334,8 +335,8 @@ impl Fold {
         (id, name)
     }
 
-    /// The grant that (owner, fence) names; what is missing of it matches anything. Where several
-    /// go by one name, it is that of whoever names it.
+    /// Finds the grant with this owner and token. A missing owner or token matches any. If several
+    /// grants match, one that belongs to `by` is preferred.
     fn resolve(&self, key: KeyId, owner: &Value, fence: Option<u64>, by: By) -> Option<GrantId> {
         let nameless = *owner == Value::Null && fence.is_none();
         let fits = |g: &Grant| {
@@ -377,7 +378,7 @@ impl Fold {
         }
     }
 
-    /// A worker surely believed in a grant at this moment.
+    /// Records that a worker provably believed in a grant at this moment.
     fn believed(&mut self, grant: GrantId, at: Stamp, how: How, seen: &mut Seen) {
         if let Some(g) = self.grants.get_mut(&grant)
             && g.believed.index < at.index
@@ -393,7 +394,7 @@ impl Fold {
         seen.beliefs.push(Belief { grant, at, how });
     }
 
-    /// A worker uses nothing any longer that it held.
+    /// Records that a worker has stopped using all its grants.
     fn left(&mut self, worker: u32, how: End, now: Stamp) {
         for id in self.books.iter().flat_map(|b| &b.live) {
             if let Some(g) = self.grants.get_mut(id)
@@ -404,7 +405,7 @@ impl Fold {
         }
     }
 
-    /// Nothing held by `worker` (by anybody: `None`) is certain from here on.
+    /// From `now` on, no grant of `worker` is provably held. `None` means all workers.
     fn end_holds(&mut self, worker: Option<u32>, now: Stamp) {
         let ids: Vec<GrantId> = self.books.iter().flat_map(|b| b.live.clone()).collect();
         for id in ids {

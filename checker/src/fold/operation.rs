@@ -10,7 +10,7 @@ use fencepost_history::stamp::nanos;
 use super::client::Who;
 use super::grant::{GrantId, KeyId};
 
-/// What was asked for ([`Call`], whose members it has), and what the fold knows of it.
+/// An operation's arguments, and what the fold knows about it. It dereferences to its [`Call`].
 #[derive(Clone, Debug)]
 pub struct Op {
     pub call: Call,
@@ -19,21 +19,20 @@ pub struct Op {
     pub key: KeyId,
     pub name: Arc<str>,
     pub invoke: Stamp,
-    /// The operation took effect, if at all, no earlier than this: its invocation, or where its
-    /// worker was stopped then, or stopped at a point before the effect, the moment at which it
-    /// was let go.
+    /// A lower bound on when the operation took effect. That is its invocation, or the moment at
+    /// which it was resumed if its worker was paused or it had stopped at a named point.
     pub act: Stamp,
-    /// The worker is stopped, and what it does next for this operation it does after.
+    /// The worker is paused, so the operation can proceed only after it resumes.
     pub frozen: bool,
     pub at_point: bool,
-    /// The grant that it names, where that is known.
+    /// The grant that it refers to, if that is known.
     pub grant: Option<GrantId>,
-    /// A release was answered ok, and says whether the lock was held.
+    /// For a successful release, whether the lock was still held.
     pub held: Option<bool>,
 }
 
 impl Op {
-    /// For how many nanoseconds an acquire would wait.
+    /// How long an acquire may wait, in nanoseconds.
     pub(crate) fn wait(&self) -> i64 {
         nanos(self.wait_ms)
     }

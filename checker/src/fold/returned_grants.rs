@@ -9,7 +9,7 @@ use hashbrown::HashSet;
 
 use super::grant::KeyId;
 
-/// Entries of one generation; two are kept.
+/// The size of one generation of entries. Two generations are kept.
 const GENERATION: usize = 1 << 20;
 
 #[derive(Default)]
@@ -26,12 +26,12 @@ impl Known {
             self.old = std::mem::take(&mut self.young);
         }
         self.young.insert(hash(key, owner, fence));
-        // Operations may name the grant by its owner alone, or by its fence alone.
+        // An operation may identify its grant by the owner alone, or by the token alone.
         self.young.insert(hash(key, owner, None));
         self.young.insert(hash(key, &Value::Null, fence));
     }
 
-    /// `Some(false)`: surely never returned. `None`: too long ago to tell.
+    /// Whether an acquire has returned this grant. `None` means that it may have been forgotten.
     pub fn contains(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<bool> {
         let h = hash(key, owner, fence);
         if self.young.contains(&h) || self.old.contains(&h) {
@@ -49,7 +49,7 @@ fn hash(key: KeyId, owner: &Value, fence: Option<u64>) -> u64 {
     h.finish()
 }
 
-/// A hash of the value's meaning; lists and maps by their JSON text.
+/// Hashes a value. Lists and maps are hashed as their JSON text.
 pub(crate) fn hash_value(v: &Value, h: &mut impl Hasher) {
     match v {
         Value::Null => h.write_u8(0),
@@ -63,7 +63,7 @@ pub(crate) fn hash_value(v: &Value, h: &mut impl Hasher) {
     }
 }
 
-/// As `hash_value`, finished.
+/// The hash of a value, as computed by `hash_value`.
 pub fn value_hash(v: &Value) -> u64 {
     let mut h = foldhash::fast::FixedState::default().build_hasher();
     hash_value(v, &mut h);

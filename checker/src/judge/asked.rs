@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{Event, EventType, F, Refusal, names};
 
-/// Texts of errors that are counted one by one.
+/// The maximum number of distinct error messages that are counted.
 const TEXTS: usize = 64;
 
-/// What the acquires of a run came to.
+/// The results of a run's acquires.
 #[derive(Default)]
 pub(crate) struct Asked {
     faulted: bool,
     served: bool,
-    /// Answered otherwise, by their error, before the first fault.
+    /// The number of acquires that failed before the first fault, by error.
     errors: BTreeMap<String, u64>,
     refused: u64,
 }
@@ -41,8 +41,8 @@ impl Asked {
         }
     }
 
-    /// Why the run has shown nothing. A fault before the first answer excuses it, and so does any
-    /// later grant.
+    /// Explains why the run is useless, if every acquire failed. A fault before the first response
+    /// excuses the failures, and so does any later grant.
     pub(crate) fn useless(&self) -> Option<String> {
         if self.served {
             return None;

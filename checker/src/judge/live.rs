@@ -69,7 +69,8 @@ pub struct Live {
     run: RunFile,
     lineup: Lineup,
     told: HashSet<&'static str>,
-    /// Became certain at one event; told one at a time, unexpected ones first.
+    /// Violations that became certain at the same event. They are returned one at a time,
+    /// unexpected ones first.
     waiting: VecDeque<Certain>,
 }
 

@@ -91,7 +91,7 @@ pub fn judge_observed(
                 source,
             });
         }
-        // Out of order, or it looks malformed because it is.
+        // The events are out of order, which can also make them look malformed.
         Err(Stop::Read(ReadError::OutOfOrder { .. }) | Stop::Sequence) => {
             judging = Judging::new(&run, &scenario).sorted(folder, &history)?;
         }
@@ -169,7 +169,8 @@ fn run_file(folder: &Path) -> Result<(RunFile, Scenario), JudgeError> {
     Ok((run, Scenario { election, excuses }))
 }
 
-/// An engine knows the events of its story by index alone: their stamps come from the history.
+/// Fills in the times of trace steps from the history, because the linearizability engines know
+/// only indexes.
 fn stamp_stories(verdict: &mut VerdictFile, times: impl Iterator<Item = (u64, i64)>) {
     let stories = verdict.checks.values_mut().map(|c| &mut c.story);
     let mut bare: Vec<&mut Step> = stories.flatten().filter(|s| s.time == 0).collect();
@@ -201,7 +202,7 @@ pub fn history_of(folder: &Path) -> PathBuf {
         .unwrap_or_else(|| folder.join("history.jsonl"))
 }
 
-/// One folder on its way through the checks.
+/// The state of checking one run folder.
 struct Judging {
     lineup: Lineup,
     asked: Asked,
@@ -211,15 +212,15 @@ struct Judging {
     events: u64,
     warnings: Vec<String>,
     malformed: Option<String>,
-    /// The history was not judged to its end: what the store's log has beyond it proves nothing.
+    /// The history was not checked to its end, so the rest of the store's log proves nothing.
     cut: bool,
     known_until: i64,
     log: LogEnd,
-    /// The phase that was told last, if any was.
+    /// The last phase that was recorded, if any.
     phase: Option<Phase>,
     last: Option<u64>,
-    /// Writes and adds that the log says were accepted or refused, and those that clients were
-    /// told so of.
+    /// The numbers of writes and adds that the store's log shows as accepted and refused, and the
+    /// same numbers according to the clients.
     accepted: u64,
     refused: u64,
     acknowledged: u64,
@@ -270,8 +271,8 @@ impl Judging {
         line: u64,
         observer: &mut dyn Observer,
     ) -> Result<(), ReadError> {
-        // A lost machine is a fault that the history does not have: anybody might be accused of
-        // what it did.
+        // The history does not record the loss of a machine as a fault, so its effects could cause
+        // false positives.
         if event.time > self.known_until {
             if !std::mem::replace(&mut self.cut, true) {
                 self.warnings.push(format!(
@@ -332,7 +333,7 @@ impl Judging {
         self.warnings.extend(said);
     }
 
-    /// Reads all events, sorts them by index, and judges as far as they make sense.
+    /// Reads all events, sorts them by index, and checks them up to the first malformed one.
     fn sorted(self, folder: &Path, path: &Path) -> Result<Judging, JudgeError> {
         let mut judging = self.with_store(folder, &mut ())?;
         let history = match read_path(path) {
@@ -357,7 +358,7 @@ impl Judging {
         Ok(judging)
     }
 
-    /// A run that came to its end says so in its last phase; a record that does not was cut.
+    /// Detects a truncated history. A run that finished has `end` as its last phase.
     fn mind_the_end(&mut self, run: &RunFile) {
         let whole = matches!(run.status, Status::Complete | Status::Interrupted);
         let ended = self.phase.is_none_or(|phase| phase == Phase::End);
@@ -370,8 +371,8 @@ impl Judging {
         }
     }
 
-    /// Why the store's log is not whole. A write that was acknowledged and refused all the same is
-    /// no gap in it.
+    /// Explains why the store's log is incomplete, if it is. A write that was acknowledged although
+    /// the store refused it is not a gap.
     fn log_lacks(&self) -> Option<String> {
         let untold = self.refused.saturating_sub(self.told_refused);
         let lacking = self.acknowledged.saturating_sub(self.accepted + untold);
@@ -436,7 +437,7 @@ impl Judging {
     }
 }
 
-/// Which side a finding accuses depends on the kinds of the faults around it: none is guessed.
+/// Rejects a fault of unknown kind. The kind decides whom a finding blames, so it is never guessed.
 fn known_kind(told: &Told) -> Result<(), String> {
     match &told.kind {
         Ok(None) if told.status != Some(FaultStatus::Skipped) => {

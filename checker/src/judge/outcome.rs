@@ -10,19 +10,19 @@ use crate::checks::{
 };
 use crate::verdict::{CheckResult, Expected, Outcome, Verdict};
 
-/// What else decides: how the recording and the faults went.
+/// What decides the outcome besides the checks: whether the recording and the faults worked.
 #[derive(Default)]
 pub(crate) struct Circumstances {
-    /// Why the history could not be judged to its end.
+    /// Why the history could not be checked to its end.
     pub malformed: Option<String>,
-    /// The first fault that did not take hold.
+    /// The first fault that did not take effect.
     pub not_applied: Option<String>,
-    /// Why nothing was shown: every acquire failed.
+    /// The reason, if the run is useless because every acquire failed.
     pub useless: Option<String>,
 }
 
-/// What is expected of one entry. A check and its classes are one finding: whichever is named is
-/// compared.
+/// The expectation for one check or class. A check and its classes describe the same violations, so
+/// only those that the scenario names are compared.
 pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     let whole = whole_of(name);
     match run.expect.get(name) {
@@ -56,7 +56,7 @@ fn class_named(run: &RunFile, whole: &str) -> bool {
         .any(|k| k != whole && whole_of(k) == whole)
 }
 
-/// Notes in each result what was expected of it.
+/// Stores the expectation in each result.
 pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
     for (name, expected) in &run.expect {
         let result = checks
@@ -68,7 +68,8 @@ pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) 
         if run.expect.contains_key(name) {
             continue;
         }
-        // The classes and the whole are one finding: whichever is named is compared.
+        // A check and its classes describe the same violations, so compare only those that are
+        // named.
         let whole = whole_of(name);
         let by_class = class_named(run, whole);
         if (by_class && name == whole) || (!by_class && run.expect.contains_key(whole)) {
@@ -131,14 +132,15 @@ pub(crate) fn decide(
     }
 }
 
-/// Where no acquire ever worked, that accuses the set-up and not the service.
+/// Makes `available` unknown. If no acquire ever worked, the setup is more likely wrong than the
+/// service.
 pub(crate) fn not_of_the_service(why: &str, checks: &mut BTreeMap<String, CheckResult>) {
     if let Some(result) = checks.get_mut(checks::AVAILABLE) {
         *result = checks::unknown(why);
     }
 }
 
-/// Checks whose violations are the service's, where the client is one that is known.
+/// The checks whose violations are bugs of the service, if the client is a built-in one.
 const OF_THE_SERVICE: &[&str] = &[
     checks::DOUBLE_HOLDER_SERVICE,
     checks::REVOKED_EARLY,
@@ -151,8 +153,8 @@ const OF_THE_SERVICE: &[&str] = &[
     checks::OWNER_ONLY,
 ];
 
-/// With a client of somebody else's it is the lock that is broken, and nobody knows from here which
-/// part of it.
+/// Adds to the reasons that the bug may be in the library too. With a user's client, the history
+/// cannot show which of the two is broken.
 pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
     let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated;
     for name in OF_THE_SERVICE {
@@ -164,7 +166,7 @@ pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
             .reason
             .push_str("; the bug is in the library or the service");
         let said = result.reason.clone();
-        // The whole of a check says what its class says.
+        // The whole check repeats the reason of its class.
         if let Some((whole_name, _)) = name.split_once('.')
             && let Some(of_all) = checks.get_mut(whole_name).filter(|c| c.reason == whole)
         {

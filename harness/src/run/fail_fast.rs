@@ -21,11 +21,11 @@ use fencepost_history::{Event, RunFile};
 use super::core::{Command, CoreHandle};
 use super::promised::Promised;
 
-/// Starts to judge; events go into the sender in the order of the history. Ends with it. `log` is
-/// the store's log where the store writes it as it goes.
+/// Starts the checking thread, and returns the sender for events in history order. The thread ends
+/// when the sender is dropped. `log` is the store's log, if the store writes it during the run.
 ///
 /// # Errors
-/// When no thread can be started.
+/// If the thread cannot be started.
 pub(crate) fn observe(
     run: RunFile,
     excuses: Vec<Excuse>,
@@ -44,7 +44,7 @@ pub(crate) fn observe(
     Ok(to)
 }
 
-/// The first violation that ends the run; `None` when the run ends by itself.
+/// The first violation that ends the run, or `None` if the run finishes without one.
 fn first(
     mut run: RunFile,
     excuses: &[Excuse],
@@ -52,7 +52,7 @@ fn first(
     mut log: Option<Tail>,
     events: &Receiver<Event>,
 ) -> Option<Certain> {
-    // Before the load every worker has said what its lock promises.
+    // Wait for the load, because by then every worker has declared its lock's promises.
     let mut new = Vec::new();
     while !new.last().is_some_and(begins_load) {
         new.push(events.recv().ok()?);
@@ -60,7 +60,7 @@ fn first(
     promised.put_into(&mut run);
     let mut live = Live::new(&run).allowing(excuses);
     loop {
-        // As many as there are, then what the store has written by then.
+        // Process all queued events, and then what the store has logged so far.
         let more = std::iter::from_fn(|| events.try_recv().ok());
         for event in new.drain(..).chain(more) {
             let certain = live.push(&event);
@@ -83,11 +83,11 @@ fn begins_load(event: &Event) -> bool {
     matches!(Body::decode(event), Body::Phase { phase: told, .. } if told == phase)
 }
 
-/// A log that grows.
+/// Follows a log file as it grows.
 struct Tail {
     path: PathBuf,
     file: Option<File>,
-    /// The beginning of a line whose end is not there yet.
+    /// The start of a line that is not complete yet.
     rest: Vec<u8>,
     parser: ValueParser,
 }
@@ -102,7 +102,8 @@ impl Tail {
         }
     }
 
-    /// The operations since the last call. What cannot be read is for the end of the run to tell.
+    /// The operations since the last call. Unreadable lines are skipped, because the final check
+    /// reports them.
     fn more(&mut self) -> Vec<StoreOp> {
         if self.file.is_none() {
             self.file = File::open(&self.path).ok();

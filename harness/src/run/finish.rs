@@ -18,13 +18,13 @@ use super::setup::Setup;
 use crate::record::{RunFolder, events};
 use crate::testbed::RunError;
 
-/// Longest time that one final read may take.
+/// The timeout of one final read.
 const READ: Duration = Duration::from_secs(5);
 
-/// Reads what is left, stops everything, judges and reports.
+/// Reads the final state, stops all processes, checks the run and writes the reports.
 ///
 /// # Errors
-/// When the folder cannot be judged at all.
+/// If the folder cannot be checked at all.
 pub(crate) async fn finish(
     mut setup: Setup,
     mut ending: Ending,
@@ -101,10 +101,10 @@ fn note<E: std::fmt::Display>(warnings: &mut Vec<String>, what: &str, result: Re
     }
 }
 
-/// Judges a run folder.
+/// Checks a run folder.
 ///
 /// # Errors
-/// When it holds no run.
+/// If it does not hold a run.
 fn judge(folder: &RunFolder) -> Result<(fencepost_checker::verdict::VerdictFile, Pass), RunError> {
     Pass::judge(&folder.dir).map_err(|e| RunError::Judge {
         dir: folder.dir.display().to_string(),

@@ -16,7 +16,7 @@ use crate::scenario::{Mode, Scenario};
 use crate::system::{Facts, Which};
 use crate::testbed::RunError;
 
-/// Refuses faults on servers that are somebody else's, where no hook does them.
+/// Rejects faults on external servers, unless a hook can inject them.
 pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), RunError> {
     let hook = |deed| match &s.system {
         Which::Described(d) => d.can(deed),
@@ -26,7 +26,7 @@ pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), R
         .map_err(|why| RunError::Unfit(format!("system `{}` {why}", s.system)))
 }
 
-/// Refuses what the lock does not offer.
+/// Rejects a scenario that needs a feature which the lock lacks.
 pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
     let unfit = |why: String| Err(RunError::Unfit(format!("system `{}` {why}", s.system)));
     let expects = |check: &str, answers: &[Expected]| {
@@ -105,12 +105,12 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     if !facts.lease {
         let mut rests_on_leases = vec![checks::LEASE_OVERRUN];
         rests_on_leases.extend((!facts.ends_with_connection).then_some(checks::FREED_IN_TIME));
-        // Nobody goes on with a lock that ran out, to release it late.
+        // Without a lease, no client holds an expired lock that it could release late.
         rests_on_leases.extend((!s.story.again).then_some(checks::OWNER_ONLY));
         rests_on_leases.retain(|check| demanded(s, check));
         let reason = "it has no lease: a hold ends with its connection";
         why.extend(undemanded(s, &rests_on_leases, reason));
-        // They are exercised by nothing here, and a violation would be one all the same.
+        // Nothing exercises these checks here, but a violation must still fail the run.
         for check in rests_on_leases {
             s.expect.remove(check);
         }

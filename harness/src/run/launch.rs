@@ -11,11 +11,11 @@ use super::core::{Command, CoreHandle};
 use crate::host::{Host, HostKind, Process, ProcessSpec, Unit, UnitId};
 use crate::worker::Link;
 
-/// Starts workers, and knows those that run.
+/// Starts workers, and keeps track of the running ones.
 pub(crate) struct Launcher {
     host: Arc<dyn Host>,
     program: Vec<String>,
-    /// `worker` is filled in for each.
+    /// The template of the `init` request. Each worker gets its own `worker` and `seed`.
     init: Init,
     units: Mutex<Vec<Option<Arc<Unit>>>>,
 }
@@ -35,7 +35,7 @@ impl Launcher {
         }
     }
 
-    /// Every worker that runs.
+    /// The processes of all running workers.
     pub(crate) fn procs(&self) -> impl Iterator<Item = Proc> + use<> {
         let units = self.units.lock().clone();
         units.into_iter().filter_map(|unit| unit?.proc(None))

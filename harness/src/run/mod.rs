@@ -33,11 +33,10 @@ use self::setup::Setup;
 use crate::record::LogLimiter;
 use crate::testbed::{RunError, signals};
 
-/// Carries a scenario out and judges it.
+/// Runs a scenario and checks it. Everything that was started is stopped, even after an error.
 ///
 /// # Errors
-/// When the run did not get as far as its load, or its folder cannot be judged. Everything that
-/// was started is stopped in any case.
+/// If the run did not reach its load, or its folder cannot be checked.
 pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
     let mut setup = Setup::open(&options).await?;
     let mut signals = signals::listen();
@@ -67,7 +66,7 @@ pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Rep
     }
 }
 
-/// The part between the first worker's start and the last one's end.
+/// Runs the workers, the load and the faults, until the last worker has exited.
 async fn drive(
     setup: &mut Setup,
     options: &Options,
@@ -105,7 +104,7 @@ async fn drive(
     watch.abort();
     leader.abort();
     interrupts.abort();
-    // Ends by itself once no more actions can come; faults that still hold are healed there.
+    // The nemesis ends once its channel closes, and heals any remaining faults first.
     let _ = nemesis.await;
     if let Some(why) = setup.promised.refusal() {
         return Err(RunError::Unfit(why));

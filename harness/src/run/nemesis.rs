@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::core::{Command, CoreHandle};
 
-/// Works until no more actions can come, then heals whatever still holds.
+/// Carries out actions until the channel closes, and then heals all remaining faults.
 pub(crate) async fn work(
     env: Arc<dyn Env>,
     core: CoreHandle,
@@ -58,7 +58,7 @@ async fn heal(nemesis: &mut Nemesis, core: &CoreHandle, id: &str) {
     }
 }
 
-/// Waits until the beginning of an action is in the history: it may not take effect before.
+/// Waits until the start of an action is recorded, because it must not take effect earlier.
 async fn begun(core: &CoreHandle, report: Report) {
     let (recorded, done) = oneshot::channel();
     core.tell(Command::Report {

@@ -9,37 +9,37 @@ use fencepost_reports::terminal::Digest;
 use super::core::Figures;
 use crate::scenario::Scenario;
 
-/// What a run is asked to do.
+/// The inputs of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub scenario: Scenario,
     pub seed: u64,
-    /// The run folder itself; a new one below `runs/` when none is named.
+    /// The run folder. If it is `None`, a new one is created in `runs/`.
     pub out: Option<PathBuf>,
-    /// Command line of the workers; our own when none is given.
+    /// The workers' command line. If it is `None`, the system's own worker is used.
     pub worker: Option<String>,
-    /// Image for the system's nodes, instead of the one that its recipe names.
+    /// An image that replaces the system's own for its nodes.
     pub image: Option<String>,
     /// A `schedule.jsonl` to follow instead of the scenario's faults.
     pub replay: Option<PathBuf>,
     /// The command that repeats this run.
     pub command: Vec<String>,
-    /// What is not demanded of this service, and why.
+    /// Notes on the checks that are waived for this service, and why.
     pub undemanded: Vec<String>,
 }
 
-/// What a run came to.
+/// The results of a run.
 pub(crate) struct Report {
     pub dir: PathBuf,
-    /// What its reports say first; empty when they could not be written.
+    /// The summary with which its reports begin. It is empty if they could not be written.
     pub digest: Digest,
     pub verdict: VerdictFile,
     pub figures: Figures,
     pub target_rate: f64,
-    /// What went wrong beside the verdict: a report that could not be written.
+    /// Problems that do not affect the verdict, such as a report that could not be written.
     pub warnings: Vec<String>,
     pub undemanded: Vec<String>,
     pub failure: Option<String>,
-    /// Where there were several.
+    /// The machines, if the run used several.
     pub machines: Vec<fencepost_history::run::MachineFacts>,
 }

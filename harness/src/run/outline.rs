@@ -60,11 +60,11 @@ impl fmt::Display for Outline {
 /// Plans a run.
 ///
 /// # Errors
-/// What a run would refuse before it starts anything.
+/// If a real run would be rejected before it starts anything.
 pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
     let s = &options.scenario;
     let system = s.system.open(s.params.clone())?;
-    // What a worker of somebody's own promises is known once it runs.
+    // The promises of a user's worker are known only once it runs.
     if options.worker.is_none() {
         fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
     }
@@ -156,7 +156,7 @@ fn command_line(words: &[String]) -> String {
     quoting::shell(&passwords::mask_words(words))
 }
 
-/// Hooks and questions of a described system.
+/// Describes the hooks and other commands of a system file.
 fn commands(system: &Which) -> Vec<String> {
     let Which::Described(d) = system else {
         return Vec::new();
@@ -192,7 +192,7 @@ fn words(targets: &Targets) -> String {
         .join(", ")
 }
 
-/// Every key that says when and how long.
+/// Describes the keys of a plan that set its start and its duration.
 fn when(plan: &Plan) -> String {
     let Ok(Value::Object(said)) = serde_json::to_value(plan) else {
         return String::new();

@@ -19,7 +19,7 @@ use crate::system::promises::merged;
 pub(crate) struct Promised {
     scenario: Scenario,
     service: Facts,
-    /// Before any worker has spoken.
+    /// The promises that apply before any worker has declared its own.
     known: Facts,
     told: OnceLock<Facts>,
     fence_declared: AtomicBool,
@@ -51,11 +51,11 @@ impl Promised {
         self.told.get().unwrap_or(&self.known)
     }
 
-    /// Takes in what a worker says of its lock.
+    /// Records the promises that a worker declares.
     ///
     /// # Errors
-    /// The scenario asks for something that the lock does not have; or another worker said
-    /// otherwise.
+    /// If the scenario needs something that the lock lacks, or another worker declared other
+    /// promises.
     pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
         let facts = merged(&self.service, &[said, &self.scenario.promises]);
         if *self.told.get_or_init(|| facts.clone()) != facts {
@@ -71,18 +71,17 @@ impl Promised {
         })
     }
 
-    /// Why the scenario does not fit the lock, once a worker has spoken.
+    /// Why the scenario does not fit the promises that a worker declared, if it does not.
     pub(crate) fn refusal(&self) -> Option<String> {
         self.refused.lock().clone()
     }
 
-    /// The lease in ms that a cycle asks for, if it wants so many; `None` where the lock has no
-    /// lease.
+    /// The lease that a cycle requests: `ttl_ms`, or `None` if the lock has no lease.
     pub(crate) fn lease(&self, ttl_ms: u64) -> Option<u64> {
         self.facts().lease.then_some(ttl_ms)
     }
 
-    /// Writes into `run.json` what the checks are to rest on.
+    /// Stores the promises in `run.json`, where the checks read them.
     pub(crate) fn put_into(&self, file: &mut RunFile) {
         file.system = Facts {
             version: std::mem::take(&mut file.system.version),

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use crate::host::Running;
 use crate::system::Service;
 
-/// Leads where there is no other.
+/// Reports the only server of a service as its leader.
 pub(crate) struct OnlyServer;
 
 #[async_trait]
@@ -26,10 +26,10 @@ impl LeaderHint for OnlyServer {
     }
 }
 
-/// The plans without those choices of a `mix` that could not take hold.
+/// Returns the plans, without the choices of a `mix` that are impossible on these servers.
 ///
 /// # Errors
-/// Why a plan could never take hold.
+/// If a plan could never take effect.
 pub(crate) fn possible(
     plans: &[Plan],
     service: &Service,
@@ -46,7 +46,7 @@ pub(crate) fn possible(
     plans.iter().map(|plan| cluster.of_plan(plan)).collect()
 }
 
-/// Refuses targets on engines that a run of so many does not have.
+/// Rejects targets on an engine that a run with `count` engines does not have.
 pub(crate) fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
     let missing = |t: &&Target| matches!(t, Target::Engine(n) | Target::EngineNodes(n) if *n as usize >= count);
     let mut targets = plans
@@ -63,7 +63,7 @@ pub(crate) fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
 
 struct Cluster<'a> {
     service: &'a Service,
-    /// Where somebody else started its servers.
+    /// Set if the servers are external, rather than started by the run.
     running: Option<&'a Running>,
     nodes: usize,
     workers: u32,
@@ -96,7 +96,7 @@ impl Cluster<'_> {
             membership: self.service.membership.is_some(),
             admin: self.service.admin.is_some(),
         };
-        // What its parameters lack was said when the scenario was read.
+        // Invalid parameters were already reported when the scenario was read.
         let Ok(built) = build_fault(fault, params) else {
             return Ok(());
         };
@@ -106,7 +106,8 @@ impl Cluster<'_> {
                     return so("does not report which server is the leader".into());
                 }
                 Target::Followers if self.nodes < 2 => return so("has no followers".into()),
-                // A clock or a disk of the only server is worth a fault; a takeover has no taker.
+                // A clock or disk fault on the only server is useful, but a failover needs a second
+                // server.
                 Target::Leader if self.nodes < 2 && built.deposes() => {
                     return so("has one server, so no other can become the leader".into());
                 }
@@ -142,11 +143,11 @@ impl Cluster<'_> {
     }
 }
 
-/// What can be refused before anything was asked: what would be done to servers that are somebody
-/// else's. `can` says for which deeds there is a hook.
+/// Rejects faults that are impossible on external servers, which is known before anything starts.
+/// `can` reports which hooks exist.
 ///
 /// # Errors
-/// Why a plan could never take hold.
+/// If a plan could never take effect.
 pub(crate) fn allowed(
     plans: &[Plan],
     running: Option<&Running>,
@@ -156,7 +157,7 @@ pub(crate) fn allowed(
         if !targets.0.iter().any(Target::is_node) {
             return Ok(());
         }
-        // What its parameters lack was said when the scenario was read.
+        // Invalid parameters were already reported when the scenario was read.
         let Ok(built) = build_fault(fault, params) else {
             return Ok(());
         };
@@ -168,10 +169,10 @@ pub(crate) fn allowed(
         .try_for_each(|plan| narrowed(plan, &able).map(drop))
 }
 
-/// Whether a fault, with these parameters, can take hold on these targets; else why not.
+/// Checks whether a fault with these parameters can take effect on these targets.
 type Able<'a> = &'a dyn Fn(&str, &Targets, &Map<String, Value>) -> Result<(), String>;
 
-/// The plan without those choices of its `mix` that are not able. One of them is enough.
+/// Removes the impossible choices from a plan's `mix`. At least one must remain.
 fn narrowed(plan: &Plan, able: Able) -> Result<Plan, String> {
     if let Some(fault) = &plan.fault {
         able(fault, &plan.target, &plan.params)?;
@@ -200,7 +201,7 @@ fn cannot(what: &str, fault: &str, targets: &Targets) -> String {
     format!("{what}: fault `{fault}`{on} cannot take effect")
 }
 
-/// Refuses what would be done to servers that are somebody else's.
+/// Rejects a fault that cannot be injected on external servers.
 fn touches(
     running: Option<&Running>,
     can: &dyn Fn(Deed) -> bool,
@@ -214,14 +215,14 @@ fn touches(
             Err("has data that Fencepost does not manage".into())
         }
         Some(Running::Containers(_)) => Ok(()),
-        // The way between them and the workers is ours.
+        // The run controls the network between the workers and these servers.
         Some(Running::Endpoints(_)) if from == Some("workers") => Ok(()),
         Some(Running::Endpoints(_)) => {
             let what = "has servers that Fencepost does not manage";
             let hooks = match kind {
                 FaultKind::Pause => [Deed::Pause, Deed::Resume],
                 FaultKind::Kill => [Deed::Kill, Deed::Start],
-                // The service is asked, and does it itself.
+                // The service performs a failover itself, on request.
                 FaultKind::Failover => return Ok(()),
                 _ => return Err(what.into()),
             };
@@ -287,7 +288,7 @@ mod tests {
         }
         let why = of("node-rolled-back", true, 1).unwrap_err();
         assert!(why.starts_with("has no node:2"), "{why}");
-        // Between workers and servers there is another side.
+        // One server can still be partitioned from the workers.
         assert!(of("holder-cut-off", true, 1).is_ok());
     }
 

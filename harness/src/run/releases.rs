@@ -13,10 +13,11 @@ pub(crate) fn wanted(plans: &[Plan]) -> Vec<Release> {
     faults.filter_map(|(fault, _)| fault.release()).collect()
 }
 
-/// Each node in each of these releases. `host` is `None` where somebody else started the servers.
+/// The specification of each node in each wanted release. `host` is `None` if the servers are
+/// external.
 ///
 /// # Errors
-/// Why the service cannot be brought to one of them.
+/// If the service cannot be changed to one of the releases.
 pub(crate) fn nodes(
     wanted: &[Release],
     nodes: &[NodeSpec],

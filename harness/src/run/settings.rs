@@ -35,7 +35,7 @@ pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Pat
         promised,
         ttl,
         timeout: s.timeout(),
-        // The workers refuse one that is no such number.
+        // An invalid value is reported by the workers.
         grace: Duration::from_millis(param(&s.params, "grace_ms", 0u32).unwrap_or(0).into()),
         start_timeout: nanos(&s.start_timeout),
         rate: s.load.rate,
@@ -51,7 +51,7 @@ pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Pat
     }
 }
 
-/// Each kind of cycle with what it does not say taken from the load; one where there is no mix.
+/// The kinds of cycle, with missing settings taken from `[load]`. Without a mix, there is one kind.
 fn kinds(s: &Scenario) -> Vec<Kind> {
     let own = [crate::scenario::Kind::default()];
     let said = match &s.load.mix[..] {

@@ -36,20 +36,20 @@ pub(crate) struct Setup {
     pub promised: Arc<Promised>,
     pub store: StoreConf,
     pub store_kind: &'static StoreKind,
-    /// Command line of the workers, where they are not our own.
+    /// The workers' command line, unless they are built in.
     worker: Option<String>,
     system: Box<dyn System>,
     testbed: Option<Testbed>,
     witness: Option<Process>,
-    /// What the history's stamps count from.
+    /// The instant from which the history's times count.
     origin: Instant,
 }
 
 impl Setup {
-    /// Makes the run folder. Nothing runs yet.
+    /// Creates the run folder, and starts nothing yet.
     ///
     /// # Errors
-    /// When system and scenario do not fit, or the folder cannot be made.
+    /// If the scenario does not fit the system, or the folder cannot be created.
     pub(crate) async fn open(options: &Options) -> Result<Self, RunError> {
         let s = &options.scenario;
         let system = s.system.open(s.params.clone())?;
@@ -57,7 +57,7 @@ impl Setup {
             Some(_) => Promised::of_own_worker(s, system.facts()),
             None => Promised::new(s, system.facts()),
         };
-        // What a worker of somebody's own promises is known once it runs.
+        // The promises of a user's worker are known only once it runs.
         if options.worker.is_none() {
             fits::fits(s, promised.facts())?;
         }
@@ -113,7 +113,7 @@ impl Setup {
     /// Starts the service and the store.
     ///
     /// # Errors
-    /// What the host or the service says.
+    /// If the host or the service fails.
     pub(crate) async fn start(
         &mut self,
         options: &Options,
@@ -137,7 +137,7 @@ impl Setup {
         testbed.start_servers(&*self.system).await?;
         let (host, service) = (testbed.host.clone(), &mut testbed.service);
         self.file.machines = host.machines().await?;
-        // Of servers elsewhere nobody sees whether they run on.
+        // The run cannot monitor remote servers for exits.
         self.file.nodes = Some(match self.system.running() {
             Some(Running::Endpoints(_)) => 0,
             _ => testbed.nodes.len() as u64,
@@ -158,7 +158,8 @@ impl Setup {
         record::write(&self.folder.dir, &self.file, s).map_err(RunError::io("run.json"))
     }
 
-    /// An image may take minutes to build: no fault shall wait for that.
+    /// Fetches the images of other releases in advance. Building one can take minutes, which would
+    /// delay its fault.
     async fn fetch_releases(&self, s: &Scenario, host: &dyn Host) -> Result<(), RunError> {
         let (wanted, nodes) = (releases::wanted(&s.faults), self.system.nodes(host.site()));
         let ours = host.owns_nodes().then_some(host.site().kind);
@@ -171,10 +172,10 @@ impl Setup {
         Ok(())
     }
 
-    /// The plans without what the servers that run cannot suffer.
+    /// Returns the plans, without the faults that are impossible on the running servers.
     ///
     /// # Errors
-    /// When a plan could never take hold.
+    /// If a plan could never take effect.
     pub(crate) fn possible(&self, plans: &[Plan]) -> Result<Vec<Plan>, RunError> {
         reach::engines(plans, self.file.machines.len()).map_err(RunError::Unfit)?;
         let Testbed { service, nodes, .. } = self.testbed()?;
@@ -233,10 +234,10 @@ impl Setup {
         (self.testbed.as_ref()).ok_or_else(|| RunError::Setup("the host is not open".into()))
     }
 
-    /// The core for this run, with its history begun.
+    /// Creates the run's history and its core.
     ///
     /// # Errors
-    /// When the history cannot be created.
+    /// If the history cannot be created.
     pub(crate) fn core(
         &mut self,
         options: &Options,
@@ -260,10 +261,10 @@ impl Setup {
         .map_err(RunError::io("the core's waker"))
     }
 
-    /// The checks, shown every event.
+    /// Starts the thread that checks events during the run.
     ///
     /// # Errors
-    /// When no thread can be started.
+    /// If the thread cannot be started.
     pub(crate) fn observer(
         &self,
         core: CoreHandle,
@@ -275,10 +276,10 @@ impl Setup {
             .map_err(RunError::io("starting the thread of the checks"))
     }
 
-    /// Ready to start workers.
+    /// Creates the launcher of the workers.
     ///
     /// # Errors
-    /// When the program of the workers is unknown.
+    /// If the workers' program cannot be found.
     pub(crate) fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
         let s = &options.scenario;
         let host = &self.testbed()?.host;
@@ -303,7 +304,7 @@ impl Setup {
         )))
     }
 
-    /// The run as faults see it.
+    /// The environment through which faults act on the run.
     pub(crate) fn env(
         &self,
         options: &Options,
@@ -321,10 +322,10 @@ impl Setup {
         Arc::new(env)
     }
 
-    /// A client of the store for the end of the run.
+    /// A client of the store, for the final reads.
     ///
     /// # Errors
-    /// When the store's parameters are of the wrong kind.
+    /// If the store's parameters are invalid.
     pub(crate) fn store_admin(
         &self,
         timeout: Duration,
@@ -338,12 +339,12 @@ impl Setup {
         (self.store_kind.admin)(cx).map_err(|e| RunError::Wrong(e.to_string()))
     }
 
-    /// Stops everything that was started and closes `run.json`.
+    /// Stops everything that was started, and writes the final `run.json`.
     pub(crate) async fn close(&mut self, status: Status) {
         self.witness = None;
         if let Some(Testbed { host, .. }) = self.testbed.take() {
             let stopped = host.stop().await;
-            // Whatever else has failed may have come of it.
+            // A lost machine may have caused any other failure, so it is reported instead.
             if let Some(lost) = host.lost() {
                 self.file.known_until =
                     Some(lost.heard.saturating_duration_since(self.origin).as_nanos() as i64);

@@ -13,7 +13,7 @@ use crate::testbed::env::FaultEnv;
 
 const EVERY: Duration = Duration::from_millis(100);
 
-/// How often a service is asked who leads it, at most.
+/// The shortest interval between two queries for the leader.
 const LEADER: Duration = Duration::from_millis(250);
 /// Longer than the timeout of a hook, so that one paused server does not hide the others.
 const LEADER_QUERY: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub(crate) async fn leader(env: Arc<FaultEnv>, core: CoreHandle) {
     }
 }
 
-/// Watches until it is aborted.
+/// Reports the exits of servers, until the task is aborted.
 pub(crate) async fn nodes(env: Arc<FaultEnv>, core: CoreHandle) {
     let mut told = BTreeSet::new();
     let mut each = tokio::time::interval(EVERY);

@@ -19,7 +19,7 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|_| Box::new(Deadlock::default())),
 };
 
-/// Who holds this and waits for that.
+/// One client in a cycle, with the lock that it holds and the acquire in which it waits.
 struct Link {
     process: u64,
     holds: Grant,
@@ -67,8 +67,8 @@ impl Deadlock {
         }
     }
 
-    /// Whether who is in the way of `op` waits, by way of others maybe, for what `first` holds.
-    /// `links` are those on the way, from the last one on.
+    /// Whether the holder that blocks `op` waits, directly or through other clients, for a lock
+    /// that `first` holds. `links` collects the clients on that path.
     fn follow(&self, fold: &Fold, op: &Op, first: u64, now: Stamp, links: &mut Vec<Link>) -> bool {
         let way = links.len();
         let blocks = |g: &&Grant| {
@@ -97,13 +97,13 @@ impl Deadlock {
         false
     }
 
-    /// An acquire was answered: circles that it was part of are over, and were some if it had
-    /// waited in vain till then.
+    /// Handles the response to an acquire, which ends every cycle that it was in. Those cycles were
+    /// deadlocks if it had been blocked until now.
     fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let busy = cx.event.says(Refusal::Busy);
         let now = cx.seen.now;
-        // A lock that avoids deadlocks refuses at once; one that polls gives up a little before its
-        // wait is over.
+        // A lock that avoids deadlocks refuses at once. One that polls may give up shortly before
+        // its wait is over, so half the wait is enough.
         let waited = kind == EventType::Ok || (busy && now.time - op.invoke.time >= op.wait() / 2);
         let part = |c: &mut Circle| c.links.iter().any(|l| l.waits.process == op.process);
         for circle in self.open.extract_if(.., part) {

@@ -24,19 +24,19 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(Fair::new(run))),
 };
 
-/// A queue that sleeps longer than half a lease after a release has lost its wake-up; at least
-/// this.
+/// A waiter that is silent for half a lease after a release has lost its wake-up. This is the lower
+/// bound of that limit.
 const SLEEP: i64 = 500_000_000;
 
 struct Waiter {
     key: KeyId,
     invoke: Stamp,
     queued: Stamp,
-    /// Until when it surely has its place, if it says how long it waits.
+    /// The time until which it provably keeps its place, if its wait is known.
     until: Option<i64>,
     /// When it last reported a wake-up.
     woken: Option<Stamp>,
-    /// The first grant to somebody who asked later.
+    /// The first grant to a client that requested the lock later.
     overtaken: Option<Arc<Grant>>,
 }
 
@@ -45,7 +45,7 @@ struct Fair {
     promised: bool,
     findings: Findings,
     waiting: HashMap<u64, Waiter>,
-    /// Last release that was answered "was held", with nothing granted since.
+    /// The last release of each lock that found it held, if nothing has been granted since.
     freed: HashMap<KeyId, (Stamp, Stamp)>,
     /// Grants to a waiter with others behind it.
     exercised: u64,
@@ -79,10 +79,10 @@ impl Fair {
         }
     }
 
-    /// `b` is granted at last: was somebody who asked later granted before?
+    /// Reports a violation if a client that requested the lock later was granted it before `b`.
     fn overtaken(&mut self, fold: &Fold, b: &Grant, w: &Waiter) {
         let Some(other) = &w.overtaken else { return };
-        // With a lower fence it was granted first after all, and its answer came late.
+        // A lower token shows that `b` was granted first, and only its response was late.
         let first = matches!((b.fence, other.fence), (Some(x), Some(y)) if x < y);
         if first || fold.faults.any_between(w.queued.time, b.ok.time) || b.mode != other.mode {
             return;
@@ -143,7 +143,7 @@ impl Fair {
     fn done(&mut self, cx: &Cx<'_>, op: &Op) {
         match op.f {
             F::Acquire => drop(self.waiting.remove(&op.process)),
-            // Once another grant is there, this release is not what a waiter waited for.
+            // If another client already holds the lock, this release does not free it for a waiter.
             F::Release
                 if op.held == Some(true)
                     && cx.fold.live_of(op.key).all(|g| g.release.is_some()) =>

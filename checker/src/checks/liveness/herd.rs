@@ -22,7 +22,7 @@ pub(crate) const ENTRY: Entry = Entry {
     live: None,
 };
 
-/// Wake-ups that a finding cites.
+/// The maximum number of wake-ups that a finding cites.
 const CITED: usize = 4;
 
 /// Wake-ups of one lock between two of its grants.
@@ -36,7 +36,7 @@ struct Burst {
 
 #[derive(Default)]
 struct Lock {
-    /// Acquires that were answered, or never will be.
+    /// The number of acquires that have ended, including those of unknown outcome.
     left: u64,
     woken: u64,
     now: Burst,
@@ -46,9 +46,10 @@ struct Lock {
 #[derive(Default)]
 struct Herd {
     locks: HashMap<KeyId, Lock>,
-    /// Where each waiter was told that it is in the queue.
+    /// Each waiter's lock, and the event at which it reported that it was queued.
     waiting: HashMap<u64, (KeyId, Stamp)>,
-    /// Grants to waiters, those of them with others waiting, and the most that did.
+    /// The number of grants to waiters, how many of those had other waiters, and the most waiters
+    /// at one grant.
     handed: u64,
     exercised: u64,
     most: usize,
@@ -61,7 +62,7 @@ impl Herd {
         else {
             return;
         };
-        // A connection that is made anew may be told again what it was told before.
+        // A client that reconnects may get the same notification again.
         if cx.fold.faults.any_between(queued.time, cx.seen.now.time) {
             return;
         }

@@ -26,14 +26,16 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(LostEarly::new(run))),
 };
 
-/// Clients stop a margin before the end; none is as wide as this part of a lease.
+/// A loss is early if more than 1/`LEFT` of the lease remains. Clients stop shortly before the end,
+/// but no margin is that wide.
 const LEFT: i64 = 4;
-/// The reason of who was told by the service (docs/reference/worker-protocol.md).
+/// The reason that a worker gives if the service reported the loss
+/// (docs/reference/worker-protocol.md).
 const TOLD: &str = Refusal::NotHeld.name();
-/// Losses that wait for their release, at most: the others are forgotten.
+/// The maximum number of losses that wait for their release. Further ones are ignored.
 const WAITING: usize = 4096;
 
-/// A loss that came early, if the lock was held then.
+/// A loss that was early, provided that its release finds the lock still held.
 struct Loss {
     told: Stamp,
     why: String,
@@ -41,7 +43,7 @@ struct Loss {
 
 struct LostEarly {
     findings: Findings,
-    /// How long after a fault its traces may last.
+    /// How long the effects of a fault may last after it ends.
     recovery: i64,
     lost: HashMap<GrantId, Loss>,
     /// The newest exclusive grant of each lock.
@@ -149,7 +151,7 @@ impl Check for LostEarly {
                 self.findings.add(found.at(cx.seen.now, &cx.fold.faults));
             }
             Some(_) => {}
-            // Kept alive to its release.
+            // The lease was renewed until its release.
             None if was_renewed(g, op.invoke) && g.lost.is_none() && !self.disturbed(cx, g) => {
                 self.exercised += 1;
             }

@@ -24,7 +24,8 @@ const REPEATS: u32 = 3;
 const PROMPT: i64 = 20_000_000;
 /// The longest pause between a polling client's last attempt and the end of its wait.
 const LAST_TRY: i64 = 500_000_000;
-/// The most refusals that wait for a concurrent acquire. The newest replaces the last one.
+/// The maximum number of refusals that wait for a concurrent acquire. A further one replaces the
+/// last.
 const MAX_PENDING: usize = 1024;
 
 /// The earliest time at which an acquire can have made its last attempt. An acquire that gave up

@@ -29,9 +29,9 @@ pub(crate) const ENTRY: Entry = Entry {
 #[derive(Default)]
 struct Servers {
     findings: Findings,
-    /// The fault that may end each of these servers.
+    /// For each server that a fault may cause to exit, that fault's name.
     may_end: HashMap<Arc<str>, Arc<str>>,
-    /// Servers that such a fault ended.
+    /// Descriptions of the exits that such faults excuse.
     excused: Vec<String>,
 }
 

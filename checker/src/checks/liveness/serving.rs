@@ -18,16 +18,15 @@ use crate::checks::tally::{Tally, fails};
 use crate::checks::{Cx, Finding};
 use crate::fold::{F, Fault, Fold, Op, Stamp};
 
-/// How much longer than it may wait for the lock an acquire may stay open before it counts as
-/// unanswered.
+/// An acquire counts as unanswered if it is still open this long after its wait has ended.
 const SLACK: i64 = 1_000_000_000;
 
-/// One fault, from its effect to its healing.
+/// The period from when one fault takes effect until it is healed.
 struct Window {
     /// Position in [`crate::fold::Faults::all`].
     fault: usize,
     sure: Stamp,
-    /// Nanoseconds; acquires that were asked for before are not demanded.
+    /// Only acquires that are invoked from this time on must be served. It is in nanoseconds.
     from: i64,
     serves: Serves,
     tally: Tally,
@@ -55,11 +54,11 @@ impl Window {
         op.f == F::Acquire && op.invoke.index > self.sure.index && op.invoke.time >= self.from
     }
 
-    /// `lease` is the longest time for which a lock may stay held without a living holder.
+    /// Whether the service failed in this window. `lease` is the longest time for which a lock may
+    /// stay taken without a live holder.
     fn fails(&self, lease: Option<i64>) -> bool {
         let t = &self.tally;
-        // A change of leaders may begin each lease anew: until it has ended, busy is a right
-        // answer.
+        // A new leader may restart every lease, so `busy` is valid until that lease has ended.
         let vain = lease.is_some_and(|lease| self.busy > self.from.saturating_add(lease));
         let short = match self.serves.share {
             Some(share) => ((t.asked - t.failed) as f64) < share * t.asked as f64,
@@ -94,7 +93,7 @@ impl Window {
     }
 }
 
-/// All such faults of a run.
+/// The windows of all faults in a run that set `serves`.
 #[derive(Default)]
 pub(crate) struct Serving {
     windows: Vec<Window>,
@@ -103,7 +102,7 @@ pub(crate) struct Serving {
 }
 
 impl Serving {
-    /// After a fault event.
+    /// Opens or closes windows after a fault event.
     pub(crate) fn fault(&mut self, fold: &Fold, now: Stamp) {
         for (at, i) in fold.faults.all.iter().enumerate() {
             let (Some(serves), Some(sure)) = (i.serves, i.sure) else {
@@ -117,7 +116,7 @@ impl Serving {
         }
     }
 
-    /// An acquire was answered, or has failed.
+    /// Counts an acquire that has returned or failed.
     pub(crate) fn answered(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
         let (now, error) = (cx.seen.now, cx.event.error.as_deref());
         let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
@@ -137,14 +136,15 @@ impl Serving {
         }
     }
 
-    /// The load is over.
+    /// Closes all windows at the end of the load.
     pub(crate) fn end(&mut self, fold: &Fold, now: Stamp) {
         for w in self.windows.iter_mut().filter(|w| w.open) {
             close(w, fold, now);
         }
     }
 
-    /// Adds what is violated. What it says else: why nothing is known, where nobody asked.
+    /// Adds the violations to `findings`. If a window had no acquires, returns the reason why the
+    /// result is unknown.
     pub(crate) fn finish(
         &self,
         run: &RunFile,
@@ -164,7 +164,7 @@ impl Serving {
     }
 }
 
-/// What is open now for longer than it may wait has had no answer.
+/// Closes a window. An acquire that is still open long after its wait counts as unanswered.
 fn close(w: &mut Window, fold: &Fold, now: Stamp) {
     w.open = false;
     let untouched = |op: &&Op| {

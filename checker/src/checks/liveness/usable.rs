@@ -71,7 +71,7 @@ fn recovery(cx: &Cx<'_>) -> i64 {
     millis(cx.run.allow.recovery_ms)
 }
 
-/// Whether no client that believes that it holds the lock is in the way of `op`.
+/// Whether the clients that believe they hold the lock leave room for `op`.
 fn has_room(cx: &Cx<'_>, op: &Op) -> bool {
     let mut holders = cx
         .fold
@@ -138,7 +138,8 @@ impl Usable {
         }
         let is_old = |end: i64| end.saturating_add(recovery(cx)) <= op.invoke.time;
         let should_free = if kind == EventType::Ok {
-            // What a fault left behind before an exclusive grant cannot block the lock after it.
+            // Anything that a fault left behind before an exclusive grant cannot block the lock
+            // after it.
             let calm = calm_since(cx.fold, may_lose_requests);
             is_old(calm) || (g.mode == Mode::Exclusive && calm <= g.ok.time)
         } else {
@@ -252,7 +253,7 @@ impl Usable {
                 lock.refusals = Some((first, now.time));
                 now.time - first
             }
-            // The time of a slow try is no proof that the lock was taken.
+            // A slow attempt does not prove that the lock was taken all that time.
             Some((first, last)) if baseline.refusal_ms.is_some() => {
                 last - first + (now.time - from).min(op.wait())
             }

@@ -22,7 +22,7 @@ pub(crate) const ENTRY: Entry = Entry {
     name: "double-holder",
     about: "two clients hold, claim or use one lock at once",
     new: |run| Box::new(DoubleHolder::new(run)),
-    // The log is gone through again at the end only.
+    // The store's log gets its second pass only after the run.
     live: Some(|run| {
         Box::new(DoubleHolder {
             store_order: None,
@@ -36,7 +36,7 @@ pub(crate) const CLIENT: &str = "double-holder.client";
 pub(crate) const LIMIT: &str = "double-holder.limit";
 pub(crate) const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
-/// Pairs that were told already, above which forgotten grants are looked for among them.
+/// If more pairs than this have been reported, those of forgotten grants are dropped.
 const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
@@ -68,7 +68,8 @@ impl DoubleHolder {
         }
     }
 
-    /// The worker of `a` believed in it at `b.at`: who else surely held then?
+    /// Handles evidence that a worker believed in a grant, and reports the rivals that provably
+    /// held the lock at that moment.
     fn believed(&mut self, cx: &Cx<'_>, belief: Belief) {
         let Some(a) = cx.fold.grant(belief.grant) else {
             return;
@@ -115,7 +116,7 @@ impl DoubleHolder {
         let at = proof.at;
         let fault = excuse(fold, a, proof);
         let fault = fault.filter(|fault| fault.start.index < at.index);
-        // To notice a loss late is neither a claim nor a use.
+        // Noticing a loss late is neither a claim nor a use.
         let excused = fault.is_some() || a.ends_idle();
         if !excused && proof.how == How::Noticed {
             return;
@@ -125,7 +126,7 @@ impl DoubleHolder {
             return;
         }
         if self.told.len() > TOLD {
-            // Only remembered grants are believed in.
+            // The fold reports beliefs only for grants that it remembers.
             self.told
                 .retain(|(a, b, _)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
         }
@@ -137,14 +138,14 @@ impl DoubleHolder {
     }
 }
 
-/// What could have conflicted at all.
+/// Counts the grants that could have conflicted, to tell whether the check was exercised.
 #[derive(Default)]
 struct Met {
     exclusive: u64,
     shared: u64,
-    /// Grants of a semaphore with which it was full.
+    /// The number of grants that filled a semaphore.
     full: u64,
-    /// Most permits of one semaphore that were surely held at once.
+    /// The most permits of one semaphore that were provably held at once.
     most: u64,
 }
 
@@ -162,7 +163,7 @@ impl Met {
         }
     }
 
-    /// How often it was put to the test, and what is said where nothing was wrong.
+    /// How often the check was exercised, and its result if there is no violation.
     fn conclude(&self, handovers: u64, permits: u64) -> (u64, Otherwise) {
         let handed = plural(handovers, "handoff");
         if self.most > 0 {
@@ -201,7 +202,7 @@ fn times(n: u64) -> String {
     }
 }
 
-/// What showed that a worker still believed.
+/// The evidence that a worker still believed it held the lock.
 struct Proof {
     how: How,
     act: Stamp,
@@ -216,8 +217,8 @@ struct Proof {
 /// The fault that may have kept the holder of `a` from knowing that it had lost the lock.
 fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
     let faults = &fold.faults;
-    // An operation that began in time can stand at a point until a pause takes over, even if the
-    // lease ends before that.
+    // An operation that began in time may wait at a named point until the worker is paused, even if
+    // the lease expires before the pause begins.
     let paused_in_operation = || {
         let in_time = |from: &Stamp| {
             a.earliest_expiry().is_some_and(|expiry| from.time < expiry)
@@ -237,13 +238,12 @@ fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
     }
 }
 
-/// `b` was surely held at some moment after `a` was over, up to `x`, and the two were never both
-/// certain (that is the service's class).
+/// Whether `b` was provably held at some moment between the end of `a` and `x`. It is false if both
+/// were provably held at once, because that is the class `service`.
 ///
-/// `b` may have waited for long, and its own promised end counts from when it asked. But it was
-/// granted after the lease of `a` had run out, or else the service granted it within the lease of
-/// `a`: two held at once in either case, and in the first the lease of `b` lasts from the promised
-/// end of `a` at least.
+/// `b` may have waited for a long time, and its earliest expiry counts from its request. But it was
+/// granted either within the lease of `a` or after it, and there were two holders in both cases. In
+/// the second case, its lease counts from the earliest expiry of `a` or later.
 fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
     if b.id == a.id || !b.conflicts(a) || b.ok.index > x.index {
         return false;
@@ -374,7 +374,7 @@ impl Check for DoubleHolder {
     }
 }
 
-/// Violated if any class is; else what the service's class says.
+/// The result of the whole check: violated if any class is, and otherwise that of `service`.
 fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
     let violated = classes.iter().filter(|c| c.verdict == Verdict::Violated);
     let worst = violated.min_by_key(|c| c.details.all_excused);
@@ -383,8 +383,8 @@ fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
     all
 }
 
-/// Whether this grant followed another owner's that it conflicts with, and whether that one's lease
-/// ran out under it.
+/// Returns whether this grant follows a conflicting grant to another owner (a handoff), and whether
+/// that owner's lease expired before it released the lock (a takeover).
 pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
     let mut handed = false;
     for a in fold.recent_of(b.key, 2) {

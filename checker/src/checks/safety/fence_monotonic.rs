@@ -20,7 +20,7 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|_| Box::new(FenceMonotonic::default())),
 };
 
-/// Entries of one generation of recent fences; two are kept.
+/// The size of one generation of recent tokens. Two generations are kept.
 const RECENT: usize = 1 << 15;
 
 type Recent = HashMap<(KeyId, u64), Arc<Grant>, foldhash::fast::FixedState>;
@@ -28,14 +28,14 @@ type Recent = HashMap<(KeyId, u64), Arc<Grant>, foldhash::fast::FixedState>;
 #[derive(Default)]
 struct FenceMonotonic {
     findings: Findings,
-    /// The grant with the highest fence, a key.
+    /// For each lock, the grant with the highest token.
     top: HashMap<KeyId, Arc<Grant>, foldhash::fast::FixedState>,
-    /// For each process with an open acquire, the top when it was invoked.
+    /// For each process with an open acquire, the value of `top` when it was invoked.
     floor: HashMap<u64, Arc<Grant>, foldhash::fast::FixedState>,
     young: Recent,
     old: Recent,
     ordered: u64,
-    /// Grants with a fence, and without.
+    /// The numbers of grants with and without a token.
     fences: u64,
     fenceless: u64,
 }
@@ -110,14 +110,14 @@ fn least_excusable<'g>(fold: &'g Fold, top: &'g Grant, b: &Grant) -> &'g Grant {
     contradicted.max_by_key(|a| a.asked.index).unwrap_or(top)
 }
 
-/// Of one that waited: the highest that was answered before the try that was granted. Where several
-/// hold at once, one that stands in a queue under an older number may hear of its turn later than
-/// one with a newer.
+/// For an exclusive grant that waited, the grant with the highest token that returned before its
+/// successful attempt. Other modes are exempt, because a waiter with an older token may be notified
+/// after one with a newer token.
 fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
     if b.asked == b.acquire || b.mode != Mode::Exclusive {
         return None;
     }
-    // A stamp names the last event before the try.
+    // `asked` is the last event before the attempt, so an equal index counts as earlier.
     let before = |a: &&Grant| a.fence.is_some() && a.ok.index <= b.asked.index;
     let highest = fold.grants_of(b.key).filter(before).max_by_key(|a| a.fence);
     highest.cloned().map(Arc::new)

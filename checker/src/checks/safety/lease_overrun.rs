@@ -21,7 +21,7 @@ pub(crate) const ENTRY: Entry = Entry {
             ..LeaseOverrun::default()
         })
     },
-    // The log is gone through again at the end only.
+    // The store's log gets its second pass only after the run.
     live: Some(|_| Box::new(LeaseOverrun::default())),
 };
 

@@ -27,13 +27,14 @@ pub(crate) const ENTRY: Entry = Entry {
     live: None,
 };
 
-/// Events handed over at a time, and batches under way.
+/// The number of events in a batch for the checker's thread. `UNDER_WAY` is the number of batches
+/// that its channel holds.
 const BATCH: usize = 1024;
 const UNDER_WAY: usize = 16;
-/// Configurations that the general search may explore, a key.
+/// The maximum number of states that the general search explores for one key.
 const STATES: u64 = 2_000_000;
 const MEMORY: u64 = 1 << 30;
-/// Characters of an owner's name that a story tells.
+/// The number of characters of an owner's name that a trace shows.
 const OWNER: usize = 10;
 
 type Answer = Result<Report, CheckError>;
@@ -42,12 +43,12 @@ struct Linearizable {
     engine: Option<(SyncSender<Vec<Event>>, JoinHandle<Answer>)>,
     batch: Vec<Event>,
     model: Result<String, &'static str>,
-    /// Grants with a fence, and without.
+    /// The numbers of grants with and without a token.
     fences: u64,
     fenceless: u64,
-    /// The worker that carries each process: stories name workers.
+    /// The worker of each process, because traces name workers.
     workers: HashMap<u64, String>,
-    /// Leases that overlapped: a model whose leases may end at any time cannot see them.
+    /// Detects overlapping leases, which a model cannot see if its leases may expire at any time.
     overlapping: Option<OverlappingGrants>,
 }
 
@@ -58,7 +59,7 @@ pub(crate) fn model_of(run: &RunFile) -> Result<String, &'static str> {
         true => Mode::Shared,
         false => run.mode,
     };
-    // A hold that ends with its connection ends as a lease does: without a release.
+    // A lock that ends with its connection behaves like a lease: it can end without a release.
     if s.lease || s.ends_with_connection {
         return match (s.fence, mode, s.reentrant) {
             (false, ..) => Err("a lease can expire unobserved, and the lock has no fencing token"),
@@ -100,7 +101,7 @@ impl Linearizable {
             let model = model.clone();
             (to, std::thread::spawn(move || engine(from, &model)))
         });
-        // An engine that is gone has its answer already.
+        // If the engine's thread has ended, it already has its result.
         let _ = to.send(std::mem::take(&mut self.batch));
     }
 }
@@ -109,8 +110,8 @@ fn options() -> Options {
     Options {
         memory: MEMORY,
         max_states: Some(STATES),
-        // `busy` may mean a lock-delay, a full queue, or a poll that missed: no proof that it was
-        // held.
+        // `busy` does not prove that the lock was held. It may mean a lock-delay, a full queue, or
+        // a poll that missed.
         busy_counts: false,
         parallel: false,
         ..Options::default()
@@ -121,13 +122,13 @@ fn engine(from: Receiver<Vec<Event>>, model: &str) -> Answer {
     check_events(from.into_iter().flatten(), model, None, &options())
 }
 
-/// Whether the lock's model is shown this event: a client's acquire or release.
+/// Whether the model gets this event. It gets only the acquires and releases of clients.
 pub fn is_modelled(e: &Event) -> bool {
     matches!(e.process, Process::Client(_)) && (F::Acquire.is(&e.f) || F::Release.is(&e.f))
 }
 
-/// A violation of this check once more, with what a picture of it needs, from the acquires and
-/// releases of the violated lock. `None`: no model fits, or they contradict none.
+/// Checks the acquires and releases of a violated lock again, and collects the data for a diagram.
+/// Returns `None` if no model fits, or there is no violation.
 pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Report> {
     let model = model_of(run).ok()?;
     let options = Options {
@@ -139,8 +140,7 @@ pub fn pictured(run: &RunFile, events: impl Iterator<Item = Event>) -> Option<Re
     report.picture.is_some().then_some(report)
 }
 
-/// A step's text with its worker for its process, and owners as short as people can tell them
-/// apart.
+/// Rewrites a step of a trace: replaces the process by its worker, and shortens the owner.
 fn named(text: &str, workers: &HashMap<u64, String>) -> String {
     let whole = || {
         let (process, rest) = text.strip_prefix("process ")?.split_once(": ")?;

@@ -29,9 +29,9 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(LostUpdate::new(run, false))),
 };
 
-/// Consumed `prev`s of one generation; two are kept. What is forgotten is still found by its tip,
-/// at the end: during a run fewer are enough, since two updates from one value are mostly close
-/// together.
+/// The size of one generation of consumed `prev` values. Two generations are kept. A forgotten
+/// conflict is still found through its tip at the end. Fewer are enough during a run, because two
+/// updates from one value are usually close together.
 const CONSUMED: usize = 1 << 19;
 const CONSUMED_LIVE: usize = 1 << 16;
 
@@ -89,20 +89,20 @@ type Consumed = HashMap<(u32, u64), Update, foldhash::fast::FixedState>;
 
 #[derive(Default)]
 struct LostUpdate {
-    /// The store was under a fault: nothing is certain.
+    /// A fault affected the store, so nothing can be proven.
     silent: bool,
-    /// Why updates cannot be demanded.
+    /// Why the check does not apply to this run, if it does not.
     undemanded: Option<&'static str>,
-    /// The end will be seen, so what must be there is remembered.
+    /// The check will see the final read, so it remembers what that read must contain.
     to_the_end: bool,
-    /// Updates that share a `prev`: the better story.
+    /// Pairs of updates with the same `prev`. They give a clearer trace than those in `gone`.
     findings: Findings,
     gone: Findings,
     registers: HashMap<u32, Register>,
-    /// Who first updated from this value.
+    /// The first update that was made from each value.
     young: Consumed,
     old: Consumed,
-    /// Acknowledged elements, a set: hash, invocation and answer.
+    /// For each set, the hash, invocation and response of every acknowledged element.
     elements: HashMap<u32, Vec<(u64, Stamp, Stamp)>>,
     last: HashMap<u32, Last>,
     updates: u64,
@@ -201,8 +201,8 @@ impl LostUpdate {
 }
 
 impl Register {
-    /// A later write was made from `value`, or it is the final one: it applied, and so did what it
-    /// was made from.
+    /// Marks `value` and the values that it derives from as applied. Call it if a later write was
+    /// made from `value`, or if it is the final value.
     fn cover(&mut self, mut value: u64) {
         loop {
             self.tips.remove(&value);
@@ -217,7 +217,8 @@ impl Register {
     }
 }
 
-/// Read, work and write back is an update only under a lock of one's own, in a store that keeps it.
+/// Why the check does not apply. A read-modify-write cycle is safe only under an exclusive lock,
+/// and needs a store that keeps values.
 fn undemanded(run: &RunFile) -> Option<&'static str> {
     let mode = run.mode;
     if run.store.kind == StoreFacts::NONE {
@@ -320,7 +321,7 @@ impl Check for LostUpdate {
                 }
                 _ => {}
             },
-            // The controller's own final read, where it is recorded as an event of its own.
+            // The controller's final read, if it is recorded as a separate event.
             What::Other => {
                 let name = cx.event.key.as_deref().unwrap_or_default();
                 if let Some(key) = cx.fold.find_key(name) {

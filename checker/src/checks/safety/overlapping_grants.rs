@@ -22,20 +22,20 @@ use crate::fold::{
 };
 use crate::verdict::{Culprit, Role};
 
-/// Certain unless a loss that was noticed earlier is reported later.
+/// A finding that stands unless a worker later reports that it had already lost the lock.
 struct Pending {
     holders: Vec<GrantId>,
-    /// Those whose workers have not shown since that they believed still.
+    /// The grants whose workers have not yet shown that they still believed in them.
     unsure: Vec<GrantId>,
     at: Stamp,
     finding: Finding,
     excuses: Vec<Candidate>,
 }
 
-/// Findings that may still be taken back, at most.
+/// The maximum number of findings that may still be withdrawn.
 const PENDING: usize = 256;
 
-/// Notices grants that do not fit beside those that surely stand.
+/// Detects grants that conflict with those that are provably held.
 pub(super) struct OverlappingGrants {
     permits: u64,
     pending: Vec<Pending>,
@@ -45,15 +45,15 @@ pub(super) struct OverlappingGrants {
     refused: HashMap<KeyId, u64, foldhash::fast::FixedState>,
 }
 
-/// Whether the lease of `b`, which began at some instant up to this answer, overlaps the hold of
-/// `a` for sure.
+/// Whether the lease of `b`, which began at some instant up to `answer`, provably overlaps the hold
+/// of `a`.
 fn overlap(a: &Grant, b: &Grant, answer: Stamp) -> bool {
     let there = a.ok.index < answer.index && a.certain_at(answer);
     let stands = b.until.is_none_or(|u| answer.index < u.index);
     there && stands && b.outlasts(a.ok)
 }
 
-/// The same of `b` as it was granted.
+/// Like `overlap`, at the response that granted `b`.
 pub(super) fn overlaps(a: &Grant, b: &Grant) -> bool {
     overlap(a, b, b.ok)
 }
@@ -70,8 +70,7 @@ impl OverlappingGrants {
     }
 
     pub(crate) fn event(&mut self, cx: &Cx<'_>) {
-        // A renewal that was answered ok after the lease's end made it hold again: a lease as if
-        // granted.
+        // A renewal that succeeds after the lease has ended revives it, and counts as a new grant.
         let revived = cx.seen.renewed.filter(|(_, _, lapsed)| *lapsed);
         let begun = cx.seen.granted.or(revived.map(|(id, ..)| id));
         if let Some(b) = begun.and_then(|id| cx.fold.grant(id)) {
@@ -93,7 +92,7 @@ impl OverlappingGrants {
         }
     }
 
-    /// A grant is there from now on: does it fit beside those that surely are?
+    /// Checks whether a new or revived grant conflicts with those that are provably held.
     fn begins(&mut self, cx: &Cx<'_>, b: &Grant) {
         let now = cx.seen.now;
         let beside: Vec<&Grant> = cx
@@ -178,7 +177,7 @@ impl OverlappingGrants {
         });
     }
 
-    /// Takes back what a loss, noticed before the moment in question, explains.
+    /// Withdraws the findings that are explained by a loss which was noticed before the overlap.
     fn recheck(&mut self, fold: &Fold) {
         self.pending.retain(|p| {
             p.holders.iter().all(|id| {
@@ -188,7 +187,8 @@ impl OverlappingGrants {
         });
     }
 
-    /// Belief from then on: no loss can have been noticed before.
+    /// Confirms pending findings. If a worker believed in its grant at or after the overlap, it
+    /// cannot have noticed a loss before it.
     fn confirm(&mut self, belief: Belief) {
         let confirmed = |p: &mut Pending| {
             if belief.at.index >= p.at.index {
@@ -201,12 +201,12 @@ impl OverlappingGrants {
         }
     }
 
-    /// Those that nothing can take back any more.
+    /// The findings that no later event can refute.
     pub(crate) fn certain(&self) -> &Findings {
         &self.sure
     }
 
-    /// All, at the end of the record.
+    /// All findings, at the end of the history.
     pub(crate) fn finish(mut self, fold: &Fold) -> Findings {
         for p in std::mem::take(&mut self.pending) {
             self.sure.add_excusable(p.finding, p.excuses);

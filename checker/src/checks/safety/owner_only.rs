@@ -18,16 +18,16 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|_| Box::new(OwnerOnly::default())),
 };
 
-/// Ended grants that are looked through for one that superseded.
+/// The number of ended grants that are searched for one that superseded the caller's.
 const LOOK_BACK: usize = 8;
 
 #[derive(Default)]
 struct OwnerOnly {
     findings: Findings,
-    /// Those that rest on the order of fences: nothing if any went back.
+    /// Findings that rely on the order of tokens. They are dropped if any token went backwards.
     by_fence: Vec<(Finding, Vec<Candidate>)>,
     pending: UnreturnedGrants,
-    /// Releases and renewals of what was not held, whatever the answer.
+    /// The number of releases and renewals of a lock that was not held, whatever their response.
     exercised: u64,
     /// Releases whose responses do not say whether the lock was held.
     silent: u64,
@@ -105,7 +105,8 @@ impl OwnerOnly {
         }
     }
 
-    /// Of a grant that nobody knows: surely never acquired, or too long ago to tell.
+    /// Handles an operation on an unknown grant. It is a violation only if the grant provably never
+    /// existed, rather than having been forgotten.
     fn stranger(&mut self, cx: &Cx<'_>, op: &Op, success: bool) {
         let never = cx.fold.known.contains(op.key, &op.owner, op.fence) == Some(false)
             && cx.fold.unknown_acquire(op.key).is_none();

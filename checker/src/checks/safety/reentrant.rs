@@ -19,7 +19,7 @@ pub(crate) const ENTRY: Entry = Entry {
 struct Reentrant {
     promised: bool,
     findings: Findings,
-    /// Locks that their holder was granted once more.
+    /// The number of times that a holder acquired its lock again.
     entered: u64,
 }
 

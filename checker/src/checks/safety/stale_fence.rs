@@ -22,10 +22,10 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(StaleFence::new(run))),
 };
 
-/// Violations that are looked up in the history; the rest are counted.
+/// The maximum number of violations that are looked up in the history. The rest are only counted.
 const TOLD: usize = 32;
 
-/// An operation of the log, and what the history says of it.
+/// An operation in the store's log, with the matching events of the history.
 #[derive(Clone)]
 struct Line {
     seq: u64,
@@ -48,18 +48,18 @@ type Slot = (Arc<str>, Option<Arc<str>>);
 
 #[derive(Default)]
 struct StaleFence {
-    /// Why the log says nothing.
+    /// Why the store's log proves nothing in this run.
     silent: Option<&'static str>,
     exclusive: bool,
     highest: HashMap<Slot, Line>,
-    /// As `highest`, of writes alone: a write makes the plainer story.
+    /// Like `highest`, but only for writes, which give a clearer trace.
     written: HashMap<Slot, Line>,
     pairs: Vec<Pair>,
     count: u64,
-    /// Operations with a superseded fence that reached the store.
+    /// The number of operations with a superseded token that reached the store.
     exercised: u64,
     lines: u64,
-    /// Of those, with a fence.
+    /// The number of log lines that have a token.
     fenced: u64,
 }
 
@@ -90,7 +90,7 @@ impl StaleFence {
         }
     }
 
-    /// An operation below the highest fence reached the store.
+    /// Handles an operation whose token is below the highest accepted one.
     fn stale(&mut self, op: &StoreOp, slot: Slot, low: Line) {
         self.exercised += 1;
         if !op.accepted {
@@ -105,7 +105,7 @@ impl StaleFence {
         }
     }
 
-    /// Finds the history's events for the operations in question.
+    /// Matches this event with the log lines of the violations.
     fn look_up(&mut self, cx: &Cx<'_>) {
         let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
         let done = match &cx.seen.what {
@@ -148,7 +148,7 @@ fn verb(f: F) -> &'static str {
     }
 }
 
-/// During a run the grant was there before the log's line.
+/// Finds a log line's grant in the fold. During a run, the grant's event precedes the line.
 fn granted(fold: &Fold, pair: &Pair, line: &Line) -> Option<Grant> {
     let key = fold.find_key(&pair.key)?;
     fold.grants_of(key)
@@ -183,14 +183,14 @@ fn story(pair: &Pair, fold: &Fold) -> Finding {
         .chain(high.done)
         .max_by_key(|s| s.index);
     if let Some((a, at)) = grant(low).zip(at) {
-        // If the fences went backwards, the lower one belongs to the newer holder.
+        // If the tokens went backwards, the lower one belongs to the newer holder.
         let superseded = grant(high).is_some_and(|b| a.is_superseded_by(&b));
         if let Some(invoke) = low.invoke.filter(|_| superseded && low.f.changes()) {
             f = f.caused_by(Culprit::under(Role::LateWrite, &a, invoke, low.done));
         }
         f = f.outlived(&a, at, &fold.faults);
     }
-    // In the order of the store, which the stamps of the answers need not follow.
+    // List them in the store's order, which may differ from the order of the responses.
     for (line, words) in [(high, "is accepted"), (low, "is accepted after it")] {
         if let Some(done) = line.done {
             f = f.tell(
@@ -247,8 +247,8 @@ impl Check for StaleFence {
 }
 
 impl StaleFence {
-    /// The first operation that was undercut, and the last that undercut it: an update reads before
-    /// it writes.
+    /// The clearest violation. It pairs the first operation that a lower token followed with the
+    /// last such follower, which is usually the write of an update rather than its read.
     fn plainest(&self) -> Option<&Pair> {
         let first = self.pairs.first()?;
         self.pairs.iter().rfind(|p| p.high.seq == first.high.seq)

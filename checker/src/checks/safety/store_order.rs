@@ -19,13 +19,14 @@ use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What, value_hash};
 use crate::store::{ChangeId, StoreOp};
 use crate::verdict::{Culprit, Role};
 
-/// Rivals remembered for one write, and grants looked at for more.
+/// The maximum number of rivals that are remembered for one write. `LOOK` limits the later grants
+/// that are examined for more.
 const RIVALS: usize = 80;
 const LOOK: u32 = 4096;
-/// Suspect writes remembered in all.
+/// The maximum number of suspect writes that are remembered.
 const SUSPECTS: usize = 4096;
 
-/// A write of `a` landed after `b`'s grant, which came after `a`'s promised end.
+/// A write of `a` that reached the store after the grant of `b`, which followed the lease of `a`.
 pub(crate) struct LateWrite {
     pub a: Grant,
     pub b: Arc<Grant>,
@@ -50,14 +51,14 @@ impl LateWrite {
 struct Suspect {
     change: ChangeId,
     a: Grant,
-    /// From then on this write is past the lease of `a`.
+    /// After this time, the write is past the lease of `a`.
     deadline: i64,
     op: Stamp,
     done: Option<Stamp>,
     rivals: Vec<Arc<Grant>>,
-    /// Later grants that were looked at.
+    /// The number of later grants that have been examined.
     looked: u32,
-    /// The rival that the log has shown first.
+    /// The first rival whose operation has appeared in the store's log.
     shown: Option<Arc<Grant>>,
     told: bool,
 }
@@ -65,13 +66,14 @@ struct Suspect {
 type Rival = (u32, Arc<Grant>);
 type Suspects = SmallVec<[u32; 2]>;
 
-/// Collects suspects from the history, then meets them in the log.
+/// Collects suspect writes from the history, and then looks for them in the store's log.
 #[derive(Default)]
 pub(crate) struct StoreOrder {
     suspects: Vec<Suspect>,
-    /// Writes of unknown outcome, which may land at any later time, that lack rivals still.
+    /// Writes of unknown outcome that still need rivals. Such a write may arrive at any later
+    /// time.
     afloat: HashMap<KeyId, Vec<u32>>,
-    /// What the log's lines are looked up in, once the history has ended.
+    /// The lookup tables for the log's lines, built after the history has ended.
     index: Option<Index>,
 }
 
@@ -111,7 +113,7 @@ impl StoreOrder {
         let Some(a) = op.grant.and_then(|id| fold.grant(id)) else {
             return;
         };
-        // Without a promised end nobody is granted the lock after it.
+        // Without a lease, a write cannot be late.
         let Some(deadline) = a.write_deadline(op.act) else {
             return;
         };
@@ -119,7 +121,7 @@ impl StoreOrder {
         if !late {
             return;
         }
-        // Where the stamps alone show that it came after another's grant, the log adds nothing.
+        // If the timestamps already prove that it followed another grant, the log adds nothing.
         if !afloat && a.late_write(op.act, fold.grants_of(a.key)).is_some() {
             return;
         }
@@ -154,7 +156,7 @@ impl StoreOrder {
         !self.suspects.is_empty() || fold.open_ops().any(|op| op.f.changes())
     }
 
-    /// The next line of the log; a late if this line shows one.
+    /// Processes the next line of the log, and returns the late write that it proves, if any.
     pub(crate) fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<LateWrite> {
         if self.index.is_none() {
             let open: Vec<Op> = fold.open_ops().cloned().collect();
@@ -217,12 +219,12 @@ fn indexed(suspects: &mut [Suspect]) -> Index {
     index
 }
 
-/// `b` is a later, conflicting grant that was answered after the lease of `a` had passed.
+/// Whether `b` is a later, conflicting grant that returned after the lease of `a` had expired.
 fn rivals(a: &Grant, deadline: i64, b: &Grant) -> bool {
     a.is_superseded_by(b) && b.ok.time > deadline
 }
 
-/// The line is of an operation under this grant.
+/// Whether the log line is an operation under this grant.
 fn under(g: &Grant, line: &StoreOp) -> bool {
     let owner = line.owner == Value::Null || line.owner == g.owner;
     let named = line.owner != Value::Null || line.fence.is_some();

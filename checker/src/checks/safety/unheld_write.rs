@@ -25,8 +25,8 @@ struct UnheldWrite {
     findings: Findings,
     pending: UnreturnedGrants,
     writes: u64,
-    /// Sum of the [`mark`]s of the log's writes, less those of the history's under known grants: 0
-    /// where they are the same.
+    /// The sum of the [`mark`]s of the log's writes, minus those of the history's writes under
+    /// known grants. It is 0 if the two sets match.
     unexplained: u64,
 }
 

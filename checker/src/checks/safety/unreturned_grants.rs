@@ -9,7 +9,7 @@ use fencepost_history::{EventType, Value};
 use crate::checks::Finding;
 use crate::fold::{F, Fold, KeyId, Op};
 
-/// Findings in question at a time.
+/// The maximum number of findings that are held back at once.
 const MOST: usize = 256;
 
 struct Question {
@@ -25,7 +25,8 @@ struct Question {
 pub(crate) struct UnreturnedGrants(Vec<Question>);
 
 impl UnreturnedGrants {
-    /// The finding itself where no acquire of the key is open; else it waits for them.
+    /// Returns the finding if no acquire of its lock is open. Otherwise holds it back until those
+    /// acquires have ended.
     pub(crate) fn add(&mut self, fold: &Fold, op: &Op, finding: Finding) -> Option<Finding> {
         let acquires = fold
             .open_ops()
@@ -46,7 +47,8 @@ impl UnreturnedGrants {
         None
     }
 
-    /// An acquire has returned: what no other can have made true any more.
+    /// Handles the end of an acquire. Returns the findings that no open acquire can refute any
+    /// more.
     pub(crate) fn returned(&mut self, fold: &Fold, acquire: &Op, kind: EventType) -> Vec<Finding> {
         let mut certain = Vec::new();
         for mut q in std::mem::take(&mut self.0) {

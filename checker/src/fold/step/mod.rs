@@ -10,8 +10,8 @@ use fencepost_history::{Event, Process};
 use super::{Fold, Seen};
 
 impl Fold {
-    /// Takes the next event in. What no sequential client can have caused is passed over, and said
-    /// in [`Seen::odd`].
+    /// Processes the next event. An event that no sequential client could have caused is skipped,
+    /// and reported in [`Seen::odd`].
     pub fn step(&mut self, e: &Event) -> Seen {
         let mut seen = Seen::nothing(e);
         match (&e.process, Body::decode(e)) {

@@ -10,7 +10,7 @@ impl Fold {
     pub(super) fn named(&mut self, worker: Option<u32>, e: &Event, said: &Body, seen: &mut Seen) {
         match said {
             Body::Claims { grants, after } => self.claims(worker, grants, *after, seen),
-            // Without a stamp it cannot be said when the renewal was sent.
+            // Without a stamp, it is unknown when the renewal was sent.
             Body::OwnRenewal {
                 grant,
                 ok: Some(true),
@@ -80,7 +80,7 @@ impl Fold {
             let Some(id) = self.claimed(worker, claim) else {
                 continue;
             };
-            // While a release is under way its worker may list the grant still.
+            // A worker may still list a grant while its release is in progress.
             let asked = self.grants.get(&id).and_then(|g| g.release);
             if asked.is_none_or(|r| made.index < r.index) {
                 self.believed(id, made, How::Claimed, seen);
@@ -125,7 +125,7 @@ impl Fold {
         self.retire(id, seen);
     }
 
-    /// The grant that a worker names.
+    /// The grant that a worker's report refers to.
     fn claimed(&self, worker: Option<u32>, claim: &Claim) -> Option<GrantId> {
         let of = |key| self.resolve(key, &claim.owner, claim.fence, By::Worker(worker));
         match &claim.key {

@@ -222,23 +222,24 @@ impl Fold {
         self.grants_of(a.key).find(holds).map(|b| b.ok)
     }
 
-    /// A hold that ends with its connection is never certain where that may be closed at any
-    /// moment.
+    /// If a lock ends with its connection and a fault may close that at any moment, returns the
+    /// point from which the hold is uncertain.
     fn uncertain_from(&self, op: &Op, now: Stamp) -> Option<Stamp> {
         let worker = op.worker.filter(|_| self.ends_with_connection);
         self.faults.may_close(worker, op.invoke, now)
     }
 
-    /// Whether a grant that was surely there before this was asked for has a higher fence.
+    /// Whether a grant that returned before `asked` has a higher token.
     fn goes_back(&self, key: KeyId, asked: Stamp, fence: u64) -> bool {
         let higher = |g: &Grant| g.fence.is_some_and(|f| f > fence);
         let earlier = |g: &Grant| g.ok.index < asked.index && higher(g);
-        // Nearly every fence is above the last ones: older grants need no look then.
+        // Almost every token exceeds the latest ones, so the older grants rarely need to be
+        // searched.
         self.recent_of(key, 1).any(higher) && self.grants_of(key).any(earlier)
     }
 
-    /// A live grant that this acquire entered once more or, where locks are not re-entrant, that
-    /// its client was told again.
+    /// The live grant that this acquire re-entered. If locks are not re-entrant, it is the grant
+    /// that the same client received a second time.
     fn entered_again(&self, op: &Op, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
         if *owner == Value::Null {
             return None;
@@ -298,8 +299,8 @@ impl Fold {
     }
 }
 
-/// When the try that was granted was sent, at the earliest. What its worker says counts where it
-/// lies within the acquire: before it lies the last keepalive of a session.
+/// A lower bound on when the successful attempt was sent. The worker's stamp is used only if it
+/// lies within the acquire, because an earlier one is the last keepalive of a session.
 fn try_sent(op: &Op, told: Option<Stamp>, now: Stamp) -> Stamp {
     let within = |s: &Stamp| {
         let times = op.invoke.time..=now.time;

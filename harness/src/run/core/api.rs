@@ -17,77 +17,78 @@ use crate::run::promised::Promised;
 use crate::scenario::{Workload, longest};
 use crate::worker::Link;
 
-/// What the core needs to know of a scenario. Times in nanoseconds.
+/// The settings of a scenario that the core needs. Integer times are in nanoseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub seed: u64,
     pub workers: usize,
     pub clients: u32,
-    /// How the story's lock is taken.
+    /// The mode in which the `[story]` lock is acquired.
     pub mode: Mode,
     pub permits: Option<u32>,
-    /// What is asked of locks depends on what they promise.
+    /// The lock's promises, which determine what is requested of it.
     pub promised: Arc<Promised>,
-    /// Of the story's lock; sets the pace of pings as well.
+    /// The lease of the `[story]` lock. It also sets the interval between pings.
     pub ttl: Duration,
     pub timeout: Duration,
     /// How long an operation may wait for a grant that is in jeopardy.
     pub grace: Duration,
-    /// Longest time until every worker has answered `init`, and until a restarted one has.
+    /// The timeout for a worker's response to `init`, at the start and after a restart.
     pub start_timeout: i64,
     pub rate: f64,
     pub locks: u32,
     pub workload: Workload,
-    /// What cycles of the load are like; never none.
+    /// The kinds of cycle in the load. There is at least one.
     pub kinds: Vec<Kind>,
     pub duration: i64,
     pub calm: i64,
-    /// Longest time that a service may take to grant again once every fault is healed.
+    /// The time within which the service must grant a lock again after all faults are healed.
     pub recovery: i64,
     pub story: Option<StoryClients>,
     /// Whether each worker has a keeper and a prober.
     pub held: bool,
-    /// Where the standard error of workers goes, for messages.
+    /// The folder with the workers' logs, for use in messages.
     pub log_dir: std::path::PathBuf,
 }
 
 /// A kind of cycle of the load.
 #[derive(Clone, Debug)]
 pub(crate) struct Kind {
-    /// In proportion to the other kinds'.
+    /// The frequency of this kind, relative to the other kinds.
     pub share: f64,
     pub mode: Mode,
     pub ttl_ms: u64,
     pub work: Span,
     pub wait: Duration,
-    /// Locks held at once, and whether they are taken in the order of their numbers.
+    /// The number of locks held at once. If `ordered` is set, they are acquired in numerical
+    /// order.
     pub holds: usize,
     pub ordered: bool,
-    /// How often each is taken.
+    /// How many times each lock is acquired.
     pub takes: usize,
-    /// What was released is released once more.
+    /// Whether the release is repeated later.
     pub again: bool,
 }
 
-/// Clients set aside for one lock: one of worker 0, one each of the next workers.
+/// The clients that compete for the `[story]` lock: one in worker 0, and one in each of the next
+/// `rivals` workers.
 #[derive(Clone, Debug)]
 pub(crate) struct StoryClients {
     pub lock: Arc<str>,
     pub rivals: usize,
-    /// Under one grant.
+    /// The number of writes for each grant.
     pub writes: NonZeroU32,
     pub work: Span,
     pub wait: Duration,
     pub pause: Span,
-    /// What was released is released once more, before the next cycle.
+    /// Whether the release is repeated before the next cycle.
     pub again: bool,
     /// A holder works until it loses the lock or the load ends.
     pub election: bool,
 }
 
 impl Settings {
-    /// Longest time that any one operation may take before its worker counts as hung, in
-    /// nanoseconds.
+    /// How long an operation may take before its worker counts as hung, in nanoseconds.
     pub(crate) fn patience(&self) -> i64 {
         let waits = self.kinds.iter().map(|k| k.wait);
         let waits = waits.chain(self.story.iter().map(|s| s.wait));
@@ -97,28 +98,28 @@ impl Settings {
         (wait + work + self.grace + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64
     }
 
-    /// Time in which some acquire is granted where locks work at all, in nanoseconds: one that
-    /// waits does not fail.
+    /// The time within which a working service grants its first lock, in nanoseconds. An acquire
+    /// that waits has not failed.
     pub(crate) fn first_grant(&self) -> i64 {
         (self.timeout + Duration::from_secs(1)).as_nanos() as i64
     }
 }
 
-/// What others ask of the core.
+/// A command from another task to the core.
 pub(crate) enum Command {
-    /// A worker was started (again).
+    /// A worker was started or restarted.
     Attach {
         worker: usize,
         link: Link,
         init: Box<Init>,
     },
-    /// A fault's report, to be recorded; `holds` says whether something has to be healed later.
+    /// Record a fault's report. `holds` is whether the fault must be healed later.
     Report {
         report: Box<fencepost_nemesis::Report>,
         holds: bool,
         recorded: Option<oneshot::Sender<()>>,
     },
-    /// Nothing holds under this id any more.
+    /// The fault with this id is no longer active.
     NothingToHeal {
         id: String,
     },
@@ -130,19 +131,19 @@ pub(crate) enum Command {
         worker: usize,
         how: String,
     },
-    /// A server ended, and no fault ended it.
+    /// A server exited, and no fault caused that.
     NodeEnded(Box<Ended>),
-    /// Another server leads, or none.
+    /// The set of servers that claim to lead has changed.
     Leads(fencepost_nemesis::env::LeaderClaims),
-    /// End in order, now.
+    /// Shut down cleanly, starting now.
     Interrupt,
-    /// This entry is surely violated, and the scenario wants to end then.
+    /// This check is provably violated, and the scenario sets `fail_fast`.
     Violated(&'static str),
-    /// Something that the run rests on has failed: end in order.
+    /// Something that the run depends on has failed, so shut down cleanly.
     Fail(String),
 }
 
-/// The way to the core.
+/// A handle for sending commands to the core.
 #[derive(Clone)]
 pub(crate) struct CoreHandle {
     commands: mpsc::Sender<Command>,
@@ -154,7 +155,7 @@ impl CoreHandle {
         CoreHandle { commands, waker }
     }
 
-    /// Hands a command over; after the core's end it has no effect.
+    /// Sends a command. It has no effect if the core has ended.
     pub(crate) fn tell(&self, command: Command) {
         if self.commands.send(command).is_ok() {
             self.waker.wake();
@@ -162,7 +163,7 @@ impl CoreHandle {
     }
 }
 
-/// Why a run ends before its time.
+/// Why a run ends early.
 #[derive(Default)]
 pub(crate) struct Early {
     pub interrupted: bool,
@@ -177,7 +178,7 @@ impl Early {
         self.interrupted || self.stopped_by.is_some() || self.failure.is_some()
     }
 
-    /// The run ends in order; the first reason is the one that is told.
+    /// Ends the run cleanly as a failure. Only the first reason is reported.
     pub(crate) fn fail(&mut self, why: String) {
         self.failure.get_or_insert(why);
     }
@@ -188,7 +189,7 @@ pub(crate) struct Ending {
     pub recorder: Recorder,
     pub figures: Figures,
     pub early: Early,
-    /// Per worker, what it called itself.
+    /// The name that each worker reported for itself.
     pub names: Vec<String>,
     pub next_process: u64,
 }

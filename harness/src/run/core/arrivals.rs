@@ -10,13 +10,13 @@ use rand_chacha::rand_core::SeedableRng;
 /// A cycle that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Arrival {
-    /// Intended start: latency counts from here even when no client was free.
+    /// The intended start. Latency counts from here, even if no client was free.
     pub at: i64,
     pub lock: u32,
 }
 
-/// Draws arrivals: one in every interval of 1/rate, at a random place in it. So the count is
-/// exact and the seed alone decides the times.
+/// Generates one arrival at a random point in each interval of 1/rate. The count is therefore
+/// exact, and the seed alone decides the times.
 pub(crate) struct Arrivals {
     interval: f64,
     locks: u32,
@@ -24,12 +24,12 @@ pub(crate) struct Arrivals {
     drawn: u64,
     next: Option<Arrival>,
     start: i64,
-    /// Due, and without a client so far.
+    /// Arrivals that are due, but have no client yet.
     waiting: VecDeque<Arrival>,
 }
 
 impl Arrivals {
-    /// `rate` cycles a second over `locks` locks; a rate of 0 never arrives.
+    /// Generates `rate` cycles per second over `locks` locks. A rate of 0 generates none.
     pub(crate) fn new(rate: f64, locks: u32, seed: u64) -> Self {
         let interval = if rate > 0.0 { 1e9 / rate } else { 0.0 };
         Arrivals {
@@ -50,7 +50,7 @@ impl Arrivals {
         }
     }
 
-    /// Nothing comes any more, and what waits is given up.
+    /// Stops generating arrivals, and drops those that are waiting.
     pub(crate) fn stop(&mut self) {
         self.next = None;
         self.waiting.clear();
@@ -66,7 +66,7 @@ impl Arrivals {
         });
     }
 
-    /// Lets everything come that is due; whether something waits then.
+    /// Queues all arrivals that are due. Returns whether any is waiting.
     pub(crate) fn come(&mut self, now: i64) -> bool {
         while let Some(due) = self.next.filter(|a| a.at <= now) {
             self.waiting.push_back(due);
@@ -75,17 +75,17 @@ impl Arrivals {
         !self.waiting.is_empty()
     }
 
-    /// The one that has waited longest.
+    /// Removes the arrival that has waited longest.
     pub(crate) fn take(&mut self) -> Option<Arrival> {
         self.waiting.pop_front()
     }
 
-    /// When the next one comes.
+    /// The time of the next arrival.
     pub(crate) fn next(&self) -> Option<i64> {
         self.next.map(|a| a.at)
     }
 
-    /// How many have come so far.
+    /// The number of arrivals that have been due so far.
     pub(crate) fn due(&self) -> u64 {
         self.drawn.saturating_sub(1)
     }

@@ -19,7 +19,7 @@ use crate::scenario::Workload;
 pub(crate) struct Clients {
     cfg: Arc<Settings>,
     slots: Vec<Slot>,
-    /// Clients of the load without a cycle, the longest idle first.
+    /// The idle clients of the load, with the one that has been idle longest first.
     idle: VecDeque<usize>,
     jobs: Jobs,
     rng: ChaCha8Rng,
@@ -36,14 +36,15 @@ impl Index<usize> for Clients {
     }
 }
 
-/// How often a prober tries a lock, and a keeper looks whether it has lost its own, in one lease.
+/// How many times in one lease a prober tries a lock, and a keeper checks whether it has lost its
+/// own.
 const PROBES_PER_LEASE: u32 = 8;
 
 fn held_lock(worker: usize) -> Arc<str> {
     format!("held-{worker}").into()
 }
 
-/// All clients of all workers: on each worker the story's client first, where it has one.
+/// All clients of all workers. In each worker, the `[story]` client comes first.
 fn slots(cfg: &Settings) -> Vec<Slot> {
     let mut all = Vec::new();
     for worker in 0..cfg.workers {
@@ -97,19 +98,19 @@ impl Clients {
         }
     }
 
-    /// A process id that nobody has had.
+    /// A process id that has not been used yet.
     pub(crate) fn next_process(&self) -> u64 {
         self.next_process
     }
 
-    /// Whether no client has anything under way.
+    /// Whether all clients are idle or parked.
     pub(crate) fn at_rest(&self) -> bool {
         let rests = |s: &Slot| matches!(s.step, Step::Idle | Step::Parked);
         self.slots.iter().all(rests)
     }
 
-    /// A worker is there and carries so many clients: returns those that can work now. The others
-    /// stay parked.
+    /// Activates the first `carries` clients of a worker that has started, and returns them. The
+    /// others stay parked.
     pub(crate) fn unpark(&mut self, worker: usize, carries: u32) -> Vec<usize> {
         let parked = |s: &Slot| s.worker == worker && s.client < carries && s.step == Step::Parked;
         let there: Vec<usize> = (0..self.slots.len())
@@ -121,7 +122,7 @@ impl Clients {
         there
     }
 
-    /// A worker is gone, and with it what its clients held.
+    /// Parks the clients of a worker that has exited, and forgets their grants.
     pub(crate) fn park(&mut self, worker: usize) {
         for s in self.slots.iter_mut().filter(|s| s.worker == worker) {
             s.step = Step::Parked;
@@ -137,23 +138,23 @@ impl Clients {
         self.slots[slot].drop_all();
     }
 
-    /// The load begins: its clients wait for cycles. Returns the others.
+    /// Queues the load's clients for cycles, and returns the other clients.
     pub(crate) fn begin(&mut self) -> Vec<usize> {
         let ready = (0..self.slots.len()).filter(|s| self.slots[*s].step == Step::Idle);
         let (mut load, story): (Vec<usize>, Vec<usize>) =
             ready.partition(|s| self.slots[*s].role == Role::Load);
-        // Neighbours in the queue are of different workers, so that a low rate reaches all of them.
+        // Interleave the workers in the queue, so that a low rate still reaches all of them.
         load.sort_by_key(|s| (self.slots[*s].client, self.slots[*s].worker));
         self.idle = load.into();
         story
     }
 
-    /// A client of the load has nothing to do.
+    /// Returns an idle client of the load to the queue.
     pub(crate) fn rest(&mut self, slot: usize) {
         self.idle.push_back(slot);
     }
 
-    /// A client that can start a cycle. Those of a worker that is stopped stay in the queue.
+    /// Takes a client that can start a cycle. Clients of a paused worker stay in the queue.
     pub(crate) fn free(&mut self, stopped: impl Fn(usize) -> bool) -> Option<usize> {
         for _ in 0..self.idle.len() {
             let slot = self.idle.pop_front()?;
@@ -168,7 +169,8 @@ impl Clients {
         None
     }
 
-    /// Begins a cycle of the load, on the lock of its arrival and maybe others of these.
+    /// Begins a cycle of the load. It uses the arrival's lock, and more of `locks` if its kind
+    /// holds several.
     pub(crate) fn cycle(&mut self, slot: usize, arrival: Arrival, locks: &[Arc<str>]) -> Op {
         let cfg = self.cfg.clone();
         let kind = self.kind(&cfg.kinds);
@@ -204,7 +206,7 @@ impl Clients {
         self.acquire(slot, job, work, ask, arrival.at)
     }
 
-    /// What the next cycle is like. Where all are of one kind nothing is drawn.
+    /// Draws the kind of the next cycle. If there is only one kind, no random number is used.
     fn kind<'a>(&mut self, kinds: &'a [Kind]) -> &'a Kind {
         let [rest @ .., last] = kinds else {
             unreachable!("invariant: a load has a kind of cycle");
@@ -221,8 +223,8 @@ impl Clients {
         hit.unwrap_or(last)
     }
 
-    /// What a client of the load does before its next cycle: release once more what it has
-    /// released.
+    /// The repeated release that a client of the load sends before its next cycle, if its kind has
+    /// one.
     pub(crate) fn again(&mut self, slot: usize, now: i64) -> Option<Op> {
         let s = &mut self.slots[slot];
         let op = if s.again { s.again() } else { None }?;
@@ -254,8 +256,8 @@ impl Clients {
         self.acquire(slot, Job::Nothing, work, ask, now)
     }
 
-    /// Begins the next cycle of a client outside the load. A story's client may first release once
-    /// more what it has released.
+    /// Begins the next cycle of a client outside the load. A `[story]` client may first repeat its
+    /// last release.
     pub(crate) fn story_cycle(&mut self, slot: usize, now: i64) -> Option<Op> {
         if self.slots[slot].step != Step::Idle {
             return None;
@@ -271,8 +273,8 @@ impl Clients {
             return Some(op);
         }
         let work = story.work.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;
-        // Points and stale writes are a register's; a story without any load's writes has none
-        // either.
+        // Named points and stale writes need a register, so these clients update one. If the load
+        // never writes, they do not either.
         let job = match (cfg.workload, cfg.mode) {
             (Workload::Lock, _) => Job::Nothing,
             (_, Mode::Shared) => Job::Look,
@@ -320,12 +322,12 @@ impl Clients {
         if !story.again {
             return Some(pause);
         }
-        // The release once more comes somewhere in the pause, which stays as long as it was on
-        // average.
+        // The repeated release comes at a random point in the pause, whose average length does not
+        // change.
         Some((pause as f64 * self.rng.random::<f64>()) as i64)
     }
 
-    /// A client has worked long enough; `None` if it went on meanwhile.
+    /// Ends a client's work period. Returns `None` if the client has moved on in the meantime.
     pub(crate) fn worked(&mut self, slot: usize, process: u64) -> Option<Next> {
         let s = &mut self.slots[slot];
         if s.process != process || s.step != Step::Working {
@@ -334,8 +336,8 @@ impl Clients {
         Some(s.worked(self.next_value))
     }
 
-    /// An operation is asked at this time: what it writes is used up. Its latency counts from here,
-    /// or from when it was due.
+    /// Records that an operation is sent at `at`, which uses up the value that it writes. Its
+    /// latency counts from `at`, or from when it was due.
     pub(crate) fn asks(&mut self, slot: usize, op: &Op, at: i64) {
         if matches!(op, Op::Write(_) | Op::Add(_)) {
             self.next_value += 1;
@@ -344,7 +346,7 @@ impl Clients {
         slot.op_start = slot.due(op).unwrap_or(at);
     }
 
-    /// An operation was answered. A client whose outcome is unknown goes on under a new process id.
+    /// Handles a response. After an unknown outcome, the client continues with a new process id.
     pub(crate) fn answered(&mut self, slot: usize, answer: &Answer) -> Next {
         if let Answer::Info(_) = answer {
             self.renumber(slot);
@@ -356,7 +358,8 @@ impl Clients {
         s.answered(answer, self.next_value)
     }
 
-    /// Whoever knows how many clients there are knows which of them a process is.
+    /// Gives a client a new process id. Adding the number of clients lets a reader derive the
+    /// client from the id.
     pub(crate) fn renumber(&mut self, slot: usize) {
         let clients = self.slots.len() as u64;
         let process = &mut self.slots[slot].process;

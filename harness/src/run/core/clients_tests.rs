@@ -15,7 +15,7 @@ fn clients(kinds: Vec<Kind>) -> Clients {
     all
 }
 
-/// What so many cycles ask for first, and the locks that they take after that.
+/// The first acquire of each of `n` cycles, and the locks that it acquires afterwards.
 fn cycles(kinds: Vec<Kind>, n: usize) -> Vec<(Acquire, Vec<Arc<str>>)> {
     let mut all = clients(kinds);
     let locks: Vec<Arc<str>> = (0..4).map(lock_name).collect();

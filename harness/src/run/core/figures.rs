@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// Operations whose latency is kept, and the whole cycle last.
+/// The operations whose latency is measured. `None` stands for the whole cycle.
 const TIMED: [Option<OpName>; 7] = [
     Some(OpName::Acquire),
     Some(OpName::Read),
@@ -23,7 +23,7 @@ const TIMED: [Option<OpName>; 7] = [
     None,
 ];
 
-/// Errors with a meaning of their own (docs/reference/worker-protocol.md).
+/// The errors that the worker protocol defines (docs/reference/worker-protocol.md).
 const MEANT: [&str; 6] = [
     Refusal::Busy.name(),
     Refusal::NotHeld.name(),
@@ -32,7 +32,7 @@ const MEANT: [&str; 6] = [
     Refusal::Deadline.name(),
     names::WORKER_GONE,
 ];
-/// Texts of errors that are counted one by one.
+/// The maximum number of distinct error messages that are counted.
 const TEXTS: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -40,32 +40,32 @@ pub(crate) struct Series {
     pub ok: u64,
     pub fail: u64,
     pub info: u64,
-    /// Of those answered ok, in microseconds.
+    /// The latencies of successful operations, in microseconds.
     pub latency: Histogram<u64>,
 }
 
-/// What a run's load came to.
+/// The counts and latencies of a run's load.
 #[derive(Clone, Debug)]
 pub(crate) struct Figures {
-    /// Cycles that the schedule wanted so far.
+    /// The number of cycles that have been due so far.
     pub due: u64,
-    /// Cycles of the load that ended, and those of them that found the lock busy.
+    /// The number of cycles that ended, and how many of them found the lock busy.
     pub ended: u64,
     pub busy: u64,
-    /// Cycles of the load that got every lock that they asked for.
+    /// The number of cycles that were granted every lock that they requested.
     pub granted: u64,
-    /// Every operation asked, stories included.
+    /// The number of operations sent, including those of the `[story]` clients.
     pub requests: u64,
-    /// Nanoseconds from the load's beginning to its end.
+    /// The duration of the load, in nanoseconds.
     pub load_ns: i64,
     series: Vec<Series>,
-    /// How often each text of a `fail` or `info` was heard; the first so many texts.
+    /// The count of each error message of a `fail` or `info`, for the first `TEXTS` messages.
     errors: BTreeMap<Arc<str>, u64>,
 }
 
 impl Default for Figures {
     fn default() -> Self {
-        // Three digits from 1 µs to an hour: 200 kB in all.
+        // Three significant digits from 1 µs to one hour take 200 kB in total.
         let histogram =
             || Histogram::new_with_bounds(1, 3_600_000_000, 3).expect("invariant: valid bounds");
         let series = || Series {
@@ -93,7 +93,7 @@ impl Figures {
         self.series.get_mut(at)
     }
 
-    /// Counts an answer; `ns` runs from the intended start.
+    /// Counts a response. `ns` is its latency from the intended start.
     pub(crate) fn answered(&mut self, op: OpName, answer: &Answer, ns: i64) {
         if let Answer::Fail(text) | Answer::Info(text) = answer
             && (self.errors.len() < TEXTS || self.errors.contains_key(text))
@@ -111,7 +111,7 @@ impl Figures {
         }
     }
 
-    /// Acquires that were granted or found the lock busy, and those that failed.
+    /// The number of acquires that were granted or found the lock busy, and the number that failed.
     pub(crate) fn acquires(&self) -> (u64, u64) {
         let acquire = self
             .timed()
@@ -126,8 +126,8 @@ impl Figures {
         })
     }
 
-    /// The error that was heard most often, and how often. Those that the protocol gives a meaning
-    /// do not count where there is another.
+    /// The most frequent error, and its count. Errors that the protocol defines are chosen only if
+    /// there is no other.
     pub(crate) fn most_frequent_error(&self) -> Option<(&str, u64)> {
         let meant = |text: &str| MEANT.iter().any(|m| text.starts_with(m));
         let most = |(text, n): &(&Arc<str>, &u64)| (!meant(text), **n);
@@ -135,7 +135,7 @@ impl Figures {
         Some((text, *n))
     }
 
-    /// Why a run in which no acquire was served can show nothing.
+    /// The failure message for a run in which every acquire failed.
     pub(crate) fn useless(&self) -> String {
         let (_, asked) = self.acquires();
         let (error, n) = self.most_frequent_error().unwrap_or(("", 0));
@@ -145,7 +145,7 @@ impl Figures {
         )
     }
 
-    /// Counts a cycle that ran through, from its intended start.
+    /// Counts a completed cycle. `ns` is its latency from the intended start.
     pub(crate) fn cycled(&mut self, ns: i64) {
         if let Some(s) = self.of(None) {
             s.ok += 1;
@@ -153,7 +153,7 @@ impl Figures {
         }
     }
 
-    /// Name and figures of everything that was timed.
+    /// The name and statistics of each operation that occurred.
     pub(crate) fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
         TIMED
             .iter()
@@ -162,7 +162,7 @@ impl Figures {
             .filter(|(_, s)| s.ok + s.fail + s.info > 0)
     }
 
-    /// Cycles a second that ended.
+    /// The achieved rate, in cycles per second.
     pub(crate) fn achieved(&self) -> f64 {
         per_second(self.ended, self.load_ns)
     }
@@ -214,7 +214,7 @@ pub(crate) struct Progress {
     pub requests: AtomicU64,
     pub elapsed_ms: AtomicU64,
     pub phase: AtomicU8,
-    /// What happened last: a fault, a point.
+    /// The latest notable event, such as a fault.
     pub note: Mutex<String>,
 }
 

@@ -18,7 +18,7 @@ struct Lock {
     waiters: Vec<u32>,
 }
 
-/// Name of a lock of the load.
+/// The name of the load's `n`th lock.
 pub(crate) fn lock_name(n: u32) -> Arc<str> {
     format!("L{n}").into()
 }
@@ -48,7 +48,7 @@ impl Holders {
         self.with(key, |l| l.waiters.push(worker));
     }
 
-    /// An acquire was answered.
+    /// Records the response to a worker's acquire.
     pub(crate) fn answered(&self, key: &Arc<str>, worker: u32, granted: bool) {
         self.with(key, |l| {
             if let Some(at) = l.waiters.iter().position(|w| *w == worker) {
@@ -60,12 +60,13 @@ impl Holders {
         });
     }
 
-    /// A grant of this worker is over.
+    /// Records that this worker no longer holds the lock.
     pub(crate) fn leaves(&self, key: &Arc<str>, worker: u32) {
         self.with(key, |l| l.holder = l.holder.filter(|h| *h != worker));
     }
 
-    /// The holder of a lock, or of the first held one by name when none is named.
+    /// The worker that holds `lock`. Without a lock, the holder of the first held lock in name
+    /// order.
     pub(crate) fn holder(&self, lock: Option<&str>) -> Option<u32> {
         self.find(lock, |l| l.holder)
     }

@@ -5,16 +5,15 @@
 use std::sync::Arc;
 
 pub(crate) struct Jobs {
-    /// Number and name of those that are on offer.
+    /// The index and name of each job that is on offer.
     open: Vec<(usize, Arc<str>)>,
-    /// The first that was never on offer.
+    /// The index of the first job that has not been offered yet.
     next: usize,
     at_once: usize,
 }
 
 impl Jobs {
-    /// Half as many are on offer as there are clients: so there is somebody to ask for a job that
-    /// another works on.
+    /// Offers half as many jobs as there are clients, so that clients compete for each job.
     pub(crate) fn new(clients: usize) -> Jobs {
         Jobs {
             open: Vec::new(),
@@ -23,7 +22,7 @@ impl Jobs {
         }
     }
 
-    /// The number among `all` of the job whose turn it is; `None` when all are done.
+    /// The index in `all` of the next job to offer, or `None` if all are done.
     pub(crate) fn offer(&mut self, all: &[Arc<str>]) -> Option<usize> {
         while self.open.len() < self.at_once && self.next < all.len() {
             self.open.push((self.next, all[self.next].clone()));
@@ -34,7 +33,7 @@ impl Jobs {
         Some(number)
     }
 
-    /// Its result was acknowledged, or read.
+    /// Withdraws a job whose result was acknowledged or read.
     pub(crate) fn done(&mut self, job: &str) {
         self.open.retain(|(_, name)| &**name != job);
     }

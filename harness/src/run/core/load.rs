@@ -21,7 +21,7 @@ use crate::record::events;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
     Work,
-    /// Between two cycles of the story.
+    /// The pause between two cycles of a client outside the load.
     Pause,
 }
 
@@ -30,7 +30,8 @@ pub(crate) struct Load {
     pub figures: Figures,
     pub holders: Arc<Holders>,
     arrivals: Arrivals,
-    /// By slot; the process id tells one that went on meanwhile.
+    /// The clients' timers, each with its slot and process id. A changed process id shows that the
+    /// timer is stale.
     waits: Timers<(Wait, usize, u64)>,
 }
 
@@ -52,19 +53,19 @@ impl Load {
         }
     }
 
-    /// No cycle arrives any more, and leaders resign.
+    /// Stops new cycles from arriving, and makes leaders resign.
     pub(crate) fn stop(&mut self) {
         self.arrivals.stop();
         self.clients.end_terms(|_| true);
     }
 
-    /// It is over, after so many nanoseconds.
+    /// Ends the load, which lasted for `lasted` nanoseconds.
     pub(crate) fn end(&mut self, lasted: i64) {
         (self.figures.load_ns, self.figures.due) = (lasted, self.arrivals.due());
         self.stop();
     }
 
-    /// When a cycle arrives next, or a client has waited long enough.
+    /// The time of the next arrival, or of the next client's timer if that is earlier.
     pub(crate) fn next(&self) -> Option<i64> {
         self.waits
             .next()
@@ -73,7 +74,7 @@ impl Load {
             .min()
     }
 
-    /// Gives the oldest cycle that is due to a free client, of a worker that is not stopped.
+    /// Gives the oldest due cycle to an idle client whose worker is not paused.
     pub(crate) fn arrive(
         &mut self,
         now: i64,
@@ -92,7 +93,7 @@ impl Load {
         Some((slot, op))
     }
 
-    /// The next client that has waited long enough, and what it asks.
+    /// The next client whose timer has expired, and its next operation.
     pub(crate) fn wake(&mut self, now: i64, under_load: bool) -> Option<(usize, Op)> {
         while let Some((wait, slot, process)) = self.waits.pop_due(now) {
             let op = match wait {
@@ -112,7 +113,7 @@ impl Load {
         None
     }
 
-    /// The invocation of a client's operation was recorded at this time.
+    /// Handles the invocation of a client's operation, which was recorded at `at`.
     pub(crate) fn invoked(&mut self, slot: usize, op: &Op, at: i64) -> Option<Cue> {
         self.clients.asks(slot, op, at);
         self.figures.requests += 1;
@@ -125,7 +126,7 @@ impl Load {
         })
     }
 
-    /// Its completion was recorded at this time.
+    /// Handles the completion of a client's operation, which was recorded at `at`.
     pub(crate) fn completed(
         &mut self,
         slot: usize,
@@ -164,7 +165,7 @@ impl Load {
         (next, cue)
     }
 
-    /// Lets a client go on; what it asks, if it does so at once.
+    /// Advances a client. Returns its next operation, if it sends one immediately.
     pub(crate) fn proceed(&mut self, slot: usize, next: Next, now: i64) -> Option<Op> {
         let s = &self.clients[slot];
         match next {
@@ -184,7 +185,7 @@ impl Load {
         None
     }
 
-    /// A client waits for its next cycle.
+    /// Makes a client wait for its next cycle.
     fn rest(&mut self, slot: usize, now: i64) {
         let s = &self.clients[slot];
         let wait = (Wait::Pause, slot, s.process);
@@ -195,8 +196,8 @@ impl Load {
         }
     }
 
-    /// A worker is there: its clients can work. Those of one that comes when the load has `begun`
-    /// go on under new process ids.
+    /// Activates the clients of a worker that has started. If the load has already `begun`, they
+    /// get new process ids.
     pub(crate) fn revive(&mut self, worker: usize, carries: u32, begun: bool, now: i64) {
         for slot in self.clients.unpark(worker, carries) {
             if begun {
@@ -206,7 +207,7 @@ impl Load {
         }
     }
 
-    /// The outcome of a client's operation will never be known: its completion.
+    /// Gives up on a client's operation, and returns its completion with an unknown outcome.
     pub(crate) fn give_up(&mut self, slot: usize, op: OpName, why: &str) -> Option<Event> {
         let s = &self.clients[slot];
         let event = events::unknown(s.process, events::operation(op)?, &s.key, why);
@@ -218,7 +219,7 @@ impl Load {
         Some(event)
     }
 
-    /// A worker, `name` in the history, has renewed or lost a grant.
+    /// Handles a worker's report that it has renewed or lost a grant.
     pub(crate) fn grant_event(&mut self, worker: usize, said: &WorkerEvent) -> Option<Cue> {
         let cue = |kind, key: &Arc<str>, owner: &Arc<str>| {
             Some(Cue::new(kind, worker as u32, Some(key.clone())).owner(Some(owner.clone())))
@@ -238,7 +239,7 @@ impl Load {
         }
     }
 
-    /// A worker has reported where a client's operation stands.
+    /// Handles a worker's report that an operation is queued, or has reached a named point.
     pub(crate) fn client_event(&self, slot: usize, said: WorkerEvent) -> Option<Cue> {
         match said {
             WorkerEvent::Queued { .. } => Some(self.cue(CueKind::Queued, slot)),
@@ -249,20 +250,20 @@ impl Load {
         }
     }
 
-    /// A client goes on from its point.
+    /// The event for a client that continues from its named point.
     pub(crate) fn let_go(&self, name: &Arc<str>, slot: usize) -> Event {
         let s = &self.clients[slot];
         events::point(name, &s.key, &BEFORE_STORE_WRITE.into(), s.process, true)
     }
 
-    /// Something that a client did, for the schedule.
+    /// Describes a client's action for the fault schedule.
     fn cue(&self, kind: CueKind, slot: usize) -> Cue {
         let s = &self.clients[slot];
         Cue::new(kind, s.worker as u32, Some(s.key.clone())).owner(s.owner())
     }
 }
 
-/// What an answer means to the schedule.
+/// The cue that a response gives to the fault schedule, if any.
 fn cue_kind(op: OpName, answer: &Answer) -> Option<CueKind> {
     if matches!(answer, Answer::Fail(_) | Answer::Info(_)) {
         return None;

@@ -54,14 +54,14 @@ use self::timers::Timers;
 use self::workers::Workers;
 use crate::record::{Recorder, events};
 
-/// How often the core looks for workers that hang, and at its own phases.
+/// How often the core checks for hung workers and for the end of a phase, in nanoseconds.
 const WATCH: i64 = 100_000_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// Look for workers that do not answer.
+    /// Check for workers that do not respond.
     Watch,
-    /// Every worker has answered `init` by now.
+    /// The deadline for every worker's response to `init`.
     Greeted,
 }
 
@@ -70,23 +70,23 @@ pub(crate) struct Core {
     timers: Timers<Timer>,
     commands: mpsc::Receiver<Command>,
     wakes: Wakes,
-    /// Nothing new begins any more.
+    /// The run is shutting down, so no new cycle or fault starts.
     winding_up: bool,
 }
 
-/// A core and what it is connected with.
+/// A core, and the channels that connect it to the rest of the run.
 pub(crate) struct Wiring {
     pub core: Core,
     pub handle: CoreHandle,
-    /// What the nemesis has to do; ends with the core.
+    /// The actions for the nemesis. The channel closes when the core ends.
     pub actions: tokio_mpsc::UnboundedReceiver<Action>,
 }
 
 impl Core {
-    /// `schedule` takes the lines of `schedule.jsonl`.
+    /// Creates a core and its channels. `schedule` receives the lines of `schedule.jsonl`.
     ///
     /// # Errors
-    /// When the socket pair of its waker cannot be made.
+    /// If the waker's socket pair cannot be created.
     pub(crate) fn wire(
         cfg: Settings,
         recorder: Recorder,
@@ -123,7 +123,7 @@ impl Core {
         })
     }
 
-    /// Shows every event to somebody, from the first on.
+    /// Sends every event to `observer`, starting with the first.
     pub(crate) fn show_to(&mut self, observer: mpsc::Sender<Event>) {
         self.router.recording.show_to(observer);
     }
@@ -202,8 +202,7 @@ impl Core {
                     .record(events::phase(body::Phase::Interrupted));
             }
             Command::Interrupt => {}
-            // Nothing more can be learned of this check; a run that is ending already goes on with
-            // that.
+            // A run that is already ending does not need to stop early.
             Command::Violated(check) => {
                 if router.phases.now() < Phase::Drain && !router.early.any() {
                     router.early.stopped_by = Some(check);
@@ -214,7 +213,7 @@ impl Core {
         }
     }
 
-    /// Looks for workers that are late.
+    /// Handles the expired timers, which detect unresponsive workers.
     fn ring(&mut self, now: i64) {
         while let Some(timer) = self.timers.pop_due(now) {
             match timer {
@@ -233,7 +232,7 @@ impl Core {
         }
     }
 
-    /// Goes on to the next phase when this one is over.
+    /// Moves to the next phase if the current one is over.
     fn turn(&mut self, now: i64) {
         if self.router.early.any() && !self.winding_up {
             self.wind_up();
@@ -252,7 +251,7 @@ impl Core {
         }
     }
 
-    /// No new faults, no new cycles; whatever the phase.
+    /// Stops new faults and cycles, in any phase.
     fn wind_up(&mut self) {
         self.winding_up = true;
         match self.router.phases.now() {
@@ -294,7 +293,7 @@ impl Core {
         }
     }
 
-    /// How long nothing will be due.
+    /// How long the loop can sleep before something is due.
     fn until_next(&self, now: i64) -> Duration {
         let router = &self.router;
         let fault = router

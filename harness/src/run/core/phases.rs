@@ -10,7 +10,7 @@ use super::api::Settings;
 pub(crate) enum Phase {
     Setup,
     Load,
-    /// No fault begins any more; those that hold are healed.
+    /// No new fault starts, and the active ones are healed.
     Healing,
     /// The load goes on without faults.
     Calm,
@@ -19,55 +19,55 @@ pub(crate) enum Phase {
     Done,
 }
 
-/// Longest time that a load goes on for a fault to come to its own end.
+/// How long the load may be extended so that a fault can reach its planned end.
 const OVERTIME: i64 = 30_000_000_000;
-/// The same for one that an event begins.
+/// How long the load may be extended for a fault that still awaits its trigger.
 const LATE: i64 = 10_000_000_000;
-/// Longest time for all heals together.
+/// The time limit for healing all faults.
 const HEALING: i64 = 90_000_000_000;
-/// The same where servers are changed one after another, each within a time of its own.
+/// That limit if a fault changes servers one after another, each with its own timeout.
 const ROLLING: i64 = 10 * HEALING;
-/// Longest time for the last operations of a run that ends early, and for workers to exit.
+/// The time limit for the last operations of a run that ends early. `CLOSING` is the limit for
+/// workers to exit.
 const HURRIED: i64 = 5_000_000_000;
 const CLOSING: i64 = 3_000_000_000;
 /// Time for one more ping after the last operation has become overdue, to show where it hangs.
 const PING_ROUND: i64 = 900_000_000;
 
-/// How a run stands, as far as a phase may end by it. Asked only where it matters.
+/// The conditions of a run that decide when a phase ends. Each is evaluated only if needed.
 pub(crate) trait Standing {
     /// Every worker has answered `init`.
     fn ready(&self) -> bool;
-    /// It is to end as soon as that can be done in order.
+    /// The run must end as soon as it can do so cleanly.
     fn hurried(&self) -> bool;
-    /// An install or a heal is under way.
+    /// A fault is being injected or healed.
     fn acting(&self) -> bool;
-    /// Some fault that changes one server after another has begun, and others may have waited for
-    /// it.
+    /// A fault that changes one server after another has begun, and may have delayed other faults.
     fn rolling(&self) -> bool;
-    /// Some fault that began has yet to come to its own end.
+    /// An active fault has not reached its planned end.
     fn awaits_end(&self) -> bool;
-    /// Some fault has not had the event that begins it.
+    /// A fault is still waiting for its trigger.
     fn awaits_event(&self) -> bool;
     /// Acquires fail, and none was ever granted.
     fn never_granted(&self) -> bool;
-    /// Some worker has asked in vain since every fault was healed.
+    /// A worker's acquires have not been served since all faults were healed.
     fn unserved(&self) -> bool;
-    /// No client has anything under way.
+    /// No client has an operation in progress.
     fn at_rest(&self) -> bool;
     /// Every worker is gone.
     fn alone(&self) -> bool;
-    /// Nothing can be recorded any more, and so nothing be asked.
+    /// The history cannot be written, so no request may be sent.
     fn mute(&self) -> bool;
 }
 
-/// What a phase ends with.
+/// How a phase ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// To the next phase.
+    /// The run moves to this phase.
     To(Phase),
-    /// Faults would show nothing: the run ends.
+    /// Every acquire has failed, so faults would prove nothing and the run ends.
     Useless,
-    /// Some heal did not come to its end.
+    /// A heal did not finish in time.
     Unhealed,
 }
 
@@ -100,7 +100,7 @@ impl Phases {
         self.now
     }
 
-    /// Whether cycles begin: the load goes on until operations are drained.
+    /// Whether new cycles may begin, which they do from the load until the drain.
     pub(crate) fn under_load(&self) -> bool {
         (Phase::Load..Phase::Drain).contains(&self.now)
     }
@@ -112,18 +112,18 @@ impl Phases {
         }
     }
 
-    /// Time since the load began; `None` before.
+    /// The time since the load began, or `None` if it has not.
     pub(crate) fn since_load(&self, now: i64) -> Option<Duration> {
         let began = self.load_began?;
         Some(Duration::from_nanos((now - began).max(0).unsigned_abs()))
     }
 
-    /// The time, since the run began, that is so long after the load began.
+    /// Converts a time since the load began into nanoseconds since the run began.
     pub(crate) fn in_load(&self, after: Duration) -> Option<i64> {
         Some(self.load_began? + after.as_nanos() as i64)
     }
 
-    /// Whether the phase is over, and what comes then.
+    /// Returns what comes next, if the current phase is over.
     pub(crate) fn turn(&self, now: i64, run: &impl Standing) -> Option<Turn> {
         let so_far = now - self.since;
         let (over, turn) = match self.now {
@@ -156,22 +156,21 @@ impl Phases {
         over.then_some(turn)
     }
 
-    /// The load lasts as long as the scenario says, and a little longer where a fault still waits
-    /// for the event that begins it, or has not come to its own end: a slow machine must not
-    /// decide what a scenario shows.
+    /// Whether the load has lasted for the scenario's duration. It is extended while a fault awaits
+    /// its trigger or its planned end, so that a slow machine does not change the result.
     fn load_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let over = so_far - self.duration;
         over >= 0 && (over > OVERTIME || !run.awaits_end()) && (over > LATE || !run.awaits_event())
     }
 
-    /// The calm part is longer where a worker that asks is not served: until that has taken longer
-    /// than it may, so that a short one hides no outage.
+    /// Whether the fault-free period is over. While a worker is not served, it is extended beyond
+    /// the allowed recovery time, so that a short period cannot hide an outage.
     fn calm_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let enough = self.recovery.saturating_add(self.patience);
         so_far >= self.calm && (!run.unserved() || so_far > enough)
     }
 
-    /// When time alone may end the phase.
+    /// The time at which the phase is planned to end, if it has one.
     pub(crate) fn due(&self, now: i64) -> Option<i64> {
         match self.now {
             Phase::Load => Some(self.since + self.duration).filter(|end| *end > now),

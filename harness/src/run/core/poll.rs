@@ -13,7 +13,7 @@ use nix::sys::time::TimeSpec;
 
 use crate::worker::Session;
 
-/// Ends the core's wait from another thread.
+/// Wakes the core from another thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Waker {
     raised: Arc<AtomicBool>,
@@ -23,20 +23,22 @@ pub(crate) struct Waker {
 impl Waker {
     pub(crate) fn wake(&self) {
         if !self.raised.swap(true, Ordering::AcqRel) {
-            // A full pipe wakes as well.
+            // If the pipe is full, the core wakes anyway.
             let _ = (&*self.pipe).write(&[1]);
         }
     }
 }
 
-/// The end that the core waits on.
+/// The receiving end of a [`Waker`], on which the core waits.
 pub(crate) struct Wakes {
     raised: Arc<AtomicBool>,
     pipe: UnixStream,
 }
 
+/// Creates both ends of a waker.
+///
 /// # Errors
-/// When no socket pair can be made.
+/// If the socket pair cannot be created.
 pub(crate) fn waker() -> io::Result<(Waker, Wakes)> {
     let (theirs, ours) = UnixStream::pair()?;
     theirs.set_nonblocking(true)?;
@@ -57,8 +59,8 @@ impl Wakes {
         self.raised.store(false, Ordering::Release);
     }
 
-    /// Waits until a worker has said something, has room for what is staged, or a waker was used,
-    /// and at most `limit`. Returns the places in `sessions` of those with something to read.
+    /// Waits for at most `limit` until a worker has output, a blocked input has room, or the waker
+    /// is used. Returns the indexes of the sessions that have something to read.
     pub(crate) fn wait(&mut self, sessions: &[Option<Session>], limit: Duration) -> Vec<usize> {
         let mut places = Vec::with_capacity(sessions.len());
         let mut fds = vec![PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)];

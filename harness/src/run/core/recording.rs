@@ -9,9 +9,9 @@ use crate::record::{RecordError, Recorder, Stamp};
 
 pub(crate) struct Recording {
     recorder: Recorder,
-    /// Is shown every event as it is recorded, until it has seen enough.
+    /// Receives every recorded event, until its receiver is dropped.
     observer: Option<Sender<Event>>,
-    /// Nothing can be written any more.
+    /// The history can no longer be written.
     mute: bool,
 }
 
@@ -43,7 +43,7 @@ impl Recording {
         self.recorder.now()
     }
 
-    /// The last event, and now.
+    /// The index of the last event, with the current time.
     pub(crate) fn stamp(&self) -> Stamp {
         Stamp {
             index: self.recorder.latest().index,
@@ -51,15 +51,15 @@ impl Recording {
         }
     }
 
-    /// Whether nothing may be sent any more, since it could not be recorded.
+    /// Whether the history can no longer be written, in which case no request may be sent.
     pub(crate) fn is_mute(&self) -> bool {
         self.mute
     }
 
-    /// Hands what was recorded to the OS.
+    /// Writes the recorded events to the file.
     ///
     /// # Errors
-    /// The first time that it fails. The reserve is free then, and the second try usually succeeds.
+    /// If the write fails. That frees the reserve, so the immediate retry usually succeeds.
     pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
         if self.mute {
             return Ok(());

@@ -25,7 +25,7 @@ use super::workers::{Silent, Workers};
 use crate::record::events;
 use crate::worker::{Heard, WorkerError};
 
-/// Acquires that fail before it counts that none was served.
+/// The number of failed acquires after which a run without any served acquire is useless.
 const ENOUGH: u64 = 5;
 
 pub(crate) struct Router {
@@ -39,7 +39,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Does what is due by time.
+    /// Runs everything whose time has come: timers, pings, faults and new cycles.
     pub(crate) fn tick(&mut self, now: i64) {
         while let Some((slot, op)) = self.load.wake(now, self.phases.under_load()) {
             self.ask(slot, op);
@@ -54,7 +54,7 @@ impl Router {
         }
     }
 
-    /// Records and stages an operation of a client.
+    /// Records a client's operation, and queues it for sending.
     fn ask(&mut self, slot: usize, mut op: Op) {
         let s = &self.load.clients[slot];
         let (worker, name) = (s.worker, op.name());
@@ -73,7 +73,7 @@ impl Router {
         }
     }
 
-    /// Records a completion and lets the client go on.
+    /// Records a completion, and advances the client.
     fn answered(&mut self, slot: usize, op: OpName, answer: &Answer, after: Option<Stamp>) {
         let Some(f) = events::operation(op) else {
             return;
@@ -89,7 +89,7 @@ impl Router {
         }
     }
 
-    /// Reads what a worker has said and takes it in.
+    /// Reads and handles a worker's output.
     pub(crate) fn hear(&mut self, worker: usize) {
         let (heard, wrong) = self.workers.read(worker, self.recording.now());
         for h in heard {
@@ -106,7 +106,7 @@ impl Router {
                 } => match (asked.slot, answer) {
                     (Some(slot), answer) => self.answered(slot, asked.op, &answer, after),
                     (None, Answer::Fail(_) | Answer::Info(_)) => {}
-                    // The answer to `close`: the worker exits at the end of its input.
+                    // This is the response to `close`. The worker exits when its input ends.
                     (None, _) => self.workers.hang_up(worker),
                 },
                 Heard::Late => {}
@@ -145,7 +145,7 @@ impl Router {
         self.load.revive(worker, hello.clients, begun, now);
     }
 
-    /// Looks for requests that a running worker has left unanswered for too long.
+    /// Handles requests that a running worker has left unanswered for too long.
     pub(crate) fn watch(&mut self, now: i64) {
         for worker in 0..self.workers.len() {
             while let Some((slot, op, why)) = self.workers.abandon_hung_call(worker) {
@@ -167,7 +167,7 @@ impl Router {
         }
     }
 
-    /// A worker's process has ended.
+    /// Handles the exit of a worker's process.
     pub(crate) fn exited(&mut self, worker: usize, how: &str) {
         if !self.workers.is_there(worker) {
             return;
@@ -186,7 +186,7 @@ impl Router {
         self.cue(Some(Cue::new(CueKind::Exit, worker as u32, None)));
     }
 
-    /// Forgets a worker: what it was asked stays unknown.
+    /// Forgets a worker. Its open operations get an unknown outcome.
     fn gone(&mut self, worker: usize, why: &str) {
         self.abandon(worker, why);
         self.workers.forget(worker);
@@ -201,8 +201,7 @@ impl Router {
         }
     }
 
-    /// Gives up everything that is still unanswered, and asks every worker to free what it holds
-    /// and to exit.
+    /// Gives up on all open operations, and asks every worker to release its locks and exit.
     pub(crate) fn close_workers(&mut self, why: &str) {
         for worker in 0..self.workers.len() {
             self.abandon(worker, why);
@@ -216,7 +215,7 @@ impl Router {
         }
     }
 
-    /// Tells the schedule what happened, once the load has begun.
+    /// Passes a cue to the fault schedule, if the load has begun.
     fn cue(&mut self, cue: Option<Cue>) {
         if let Some(cue) = cue
             && let Some(now) = self.phases.since_load(self.recording.now())
@@ -226,7 +225,7 @@ impl Router {
         }
     }
 
-    /// Does what the schedule says.
+    /// Carries out the fault schedule's actions.
     pub(crate) fn act(&mut self, actions: Vec<Action>) {
         let installs = actions.iter().any(|a| matches!(a, Action::Install { .. }));
         if installs && self.never_granted() {
@@ -244,7 +243,7 @@ impl Router {
         }
     }
 
-    /// Records what the nemesis reports, and lets the schedule go on.
+    /// Records a report of the nemesis, and advances the fault schedule.
     pub(crate) fn reported(
         &mut self,
         report: &Report,
@@ -254,7 +253,7 @@ impl Router {
         self.recording.record(events::fault(report));
         self.flush();
         if let Some(recorded) = recorded {
-            // Whoever does not wait any more need not be told.
+            // The receiver may have stopped waiting, which is harmless.
             let _ = recorded.send(());
         }
         let state = match report.status {
@@ -273,7 +272,7 @@ impl Router {
         }
     }
 
-    /// Events first, then the requests that they announce.
+    /// Writes the recorded events, and only then sends their requests.
     pub(crate) fn flush(&mut self) {
         if let Err(e) = self.recording.flush() {
             self.early.fail(e.to_string());
@@ -287,7 +286,7 @@ impl Router {
             .set(&self.load.figures, phase, self.since_load());
     }
 
-    /// Ends the run over what a worker did.
+    /// Fails the run because of a worker's error.
     pub(crate) fn worker_failed(&mut self, worker: usize, error: &WorkerError) {
         self.early
             .fail(format!("{error}; {}", self.workers.last_words(worker)));
@@ -329,14 +328,14 @@ impl Standing for Router {
         self.schedule.awaits_event()
     }
 
-    /// So many acquires have failed, and none was granted or found the lock busy, that faults would
-    /// show nothing.
+    /// Whether faults would prove nothing, because several acquires have failed and none was
+    /// granted or found the lock busy.
     fn never_granted(&self) -> bool {
         let (served, failed) = self.load.figures.acquires();
         !self.schedule.begun() && served == 0 && failed >= ENOUGH
     }
 
-    /// A lock that is busy is an answer, as long as somebody has one.
+    /// `busy` counts as being served only while some client holds a lock.
     fn unserved(&self) -> bool {
         let holder = self.load.holders.holder(None);
         let held = holder.is_some_and(|w| self.workers.is_there(w as usize));

@@ -12,12 +12,12 @@ use tokio::sync::mpsc::UnboundedSender;
 
 pub(crate) struct Schedule {
     scheduler: Scheduler,
-    /// `schedule.jsonl`, written as it comes about.
+    /// `schedule.jsonl`, which is written during the run.
     file: Box<dyn Write + Send>,
     nemesis: UnboundedSender<Action>,
-    /// Installs and heals that are under way.
+    /// The number of injections and heals in progress.
     acting: usize,
-    /// A fault was begun.
+    /// Whether any fault has begun.
     begun: bool,
 }
 
@@ -40,7 +40,7 @@ impl Schedule {
         self.acting > 0
     }
 
-    /// What is under way will not come to its end.
+    /// Stops waiting for the injections and heals in progress.
     pub(crate) fn give_up(&mut self) {
         self.acting = 0;
     }
@@ -61,7 +61,7 @@ impl Schedule {
         self.begun
     }
 
-    /// A worker is there that has these points.
+    /// Records which named points a worker supports.
     pub(crate) fn worker_has(&mut self, worker: u32, points: &[std::sync::Arc<str>]) {
         let lacking = self.scheduler.points().filter(|p| !points.contains(p));
         for point in lacking.cloned().collect::<Vec<_>>() {
@@ -69,8 +69,8 @@ impl Schedule {
         }
     }
 
-    /// Asks for a stop at a point where one is wanted. `now` is the time since the load began, here
-    /// and below.
+    /// Makes the operation stop at a named point if a fault plan needs that. Here and below, `now`
+    /// is the time since the load began.
     pub(crate) fn stop_at_point(&self, worker: u32, lock: &str, op: &mut Op, now: Duration) {
         let stop_at = match op {
             Op::Write(w) => &mut w.stop_at,
@@ -87,12 +87,12 @@ impl Schedule {
         self.scheduler.on_cue(cue, now)
     }
 
-    /// When something is due next, if nothing happens before.
+    /// When the next action is due, unless a cue comes first.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.scheduler.next_tick()
     }
 
-    /// What is due.
+    /// The actions that are due.
     pub(crate) fn tick(&mut self, now: Duration) -> Vec<Action> {
         match self.next() {
             Some(at) if at <= now => self.scheduler.tick(now),
@@ -100,18 +100,18 @@ impl Schedule {
         }
     }
 
-    /// Hands an install or a heal to the nemesis.
+    /// Sends an injection or a heal to the nemesis.
     pub(crate) fn order(&mut self, mut action: Action) {
         if let Action::Install { order } = &mut action {
             order.not_before = Some(Instant::now() + order.ahead);
             self.begun = true;
         }
         self.acting += 1;
-        // A nemesis that is gone has healed everything; the run is over then.
+        // If the nemesis has ended, it has healed everything and the run is over.
         let _ = self.nemesis.send(action);
     }
 
-    /// An install or a heal came to its end.
+    /// Handles the end of an injection or a heal.
     pub(crate) fn ended(&mut self, report: &Report, holds: bool, now: Duration) -> Vec<Action> {
         self.acting = self.acting.saturating_sub(1);
         if !report.installs() {
@@ -129,15 +129,15 @@ impl Schedule {
         self.scheduler.healed(id, now);
     }
 
-    /// The time of faults is over: what holds is healed.
+    /// Ends the fault period, and returns the actions that heal the active faults.
     pub(crate) fn end(&mut self, now: Duration) -> Vec<Action> {
         self.scheduler.end(now)
     }
 
-    /// Appends what is new to its file.
+    /// Appends the new lines to `schedule.jsonl`.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// If the file cannot be written.
     pub(crate) fn save(&mut self) -> io::Result<()> {
         let mut text = Vec::new();
         for line in self.scheduler.take_lines() {

@@ -7,12 +7,12 @@ use fencepost_workloads::protocol::{Acquire, Add, Answer, Hold, Item, Mode, Op, 
 
 use crate::scenario::Workload;
 
-/// Whose cycles a slot runs.
+/// The kind of cycles that a client runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Cycles as the schedule of arrivals brings them.
+    /// Runs the cycles of the background load, as they arrive.
     Load,
-    /// Cycles on the story's lock, one after another.
+    /// Runs one cycle after another on the `[story]` lock.
     Story,
     /// Holds one lock for as long as it can, so that renewals continue through every fault.
     Keeper,
@@ -27,36 +27,36 @@ impl Role {
     }
 }
 
-/// Where a slot is.
+/// The client's position in its cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Idle,
     Acquiring,
     Reading,
-    /// Has read and works until a timer rings.
+    /// It has read, and works until its timer expires.
     Working,
     Writing,
     Releasing,
-    /// Releases what it has released already.
+    /// It is repeating an earlier release.
     ReleasingAgain,
     /// Its worker is gone.
     Parked,
 }
 
-/// What a cycle does under its grant.
+/// What a cycle does while it holds the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
     Update,
     /// An update, unless there is a value already.
     Once,
     Add,
-    /// Reads and works: who shares a lock changes nothing.
+    /// Reads and works, but does not write, because the lock is shared.
     Look,
     Nothing,
 }
 
 impl Job {
-    /// The job of a cycle; `coin` decides where the workload is mixed.
+    /// The job of a cycle. `coin` chooses between two if the workload is mixed.
     pub(crate) fn of(workload: Workload, mode: Mode, coin: bool) -> Job {
         match workload {
             Workload::Lock => Job::Nothing,
@@ -79,7 +79,7 @@ pub(crate) enum Term {
     Over,
 }
 
-/// How a cycle asks for its locks.
+/// The arguments of a cycle's acquires.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ask {
     pub mode: Mode,
@@ -93,30 +93,30 @@ pub(crate) struct Slot {
     pub worker: usize,
     pub client: u32,
     pub role: Role,
-    /// Process id in the history; a new one after every unknown outcome.
+    /// Its process id in the history. It changes after every unknown outcome.
     pub process: u64,
     pub step: Step,
-    /// The lock that its operation is about.
+    /// The lock of its current operation.
     pub key: Arc<str>,
     pub ask: Ask,
-    /// Locks that this cycle takes after that, the next one last.
+    /// The further locks that this cycle acquires, with the next one last.
     pub more: Vec<Arc<str>>,
     pub job: Job,
     /// How long this cycle works between its read and its write, in nanoseconds.
     pub work: i64,
     /// When the cycle was meant to start.
     pub cycle_start: i64,
-    /// From when the latency of its pending operation counts.
+    /// The time from which the pending operation's latency counts.
     pub op_start: i64,
-    /// What it holds, in the order in which it took it.
+    /// Its grants, in the order in which it acquired them.
     pub held: Vec<Hold>,
-    /// What it released last.
+    /// The grant that it released last.
     pub released: Option<Hold>,
-    /// It is released once more before the next cycle of the load.
+    /// Whether that release is repeated before the next cycle of the load.
     pub again: bool,
-    /// The value as it knows it: what it read, or wrote last.
+    /// The value that it last read or wrote.
     pub read: Option<Item>,
-    /// How often it works and writes once more under this grant.
+    /// How many more times it works and writes under this grant.
     pub more_writes: u32,
     /// `None` unless it is a keeper, or a candidate in an election.
     pub term: Option<Term>,
@@ -130,18 +130,18 @@ pub(crate) struct Slot {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Next {
     Ask(Op),
-    /// Work, then [`Slot::worked`].
+    /// Work, and then call [`Slot::worked`].
     Work,
-    /// The cycle is over: ran through, or ended early.
+    /// The cycle is over. `whole` is false if it ended early.
     Over {
         whole: bool,
     },
-    /// What came between two cycles is over.
+    /// The repeated release between two cycles is over.
     Rest,
 }
 
 impl Slot {
-    /// A client whose worker is not there yet.
+    /// A client whose worker has not started yet.
     pub(crate) fn parked(worker: usize, client: u32, role: Role, key: Arc<str>) -> Self {
         Slot {
             worker,
@@ -167,7 +167,7 @@ impl Slot {
         }
     }
 
-    /// When an operation was meant to be asked, where the load has a time for it.
+    /// When the load scheduled this operation. Only its acquires have such a time.
     pub(crate) fn due(&self, op: &Op) -> Option<i64> {
         (self.role == Role::Load && matches!(op, Op::Acquire(_))).then_some(self.cycle_start)
     }
@@ -193,7 +193,8 @@ impl Slot {
         })
     }
 
-    /// Takes the answer to its pending operation in. `fresh` is a value that no one else writes.
+    /// Handles the response to the pending operation. `fresh` is a value that no other client
+    /// writes.
     pub(crate) fn answered(&mut self, answer: &Answer, fresh: i64) -> Next {
         match (self.step, answer) {
             (Step::Acquiring, Answer::Granted(g)) => {
@@ -280,8 +281,8 @@ impl Slot {
                 self.step = Step::Reading;
                 Next::Ask(Op::Read(hold))
             }
-            // Who reads together may come in any order: a store that compares their fences would
-            // refuse some.
+            // Readers may arrive in any order, so a store that compared their tokens would refuse
+            // some.
             Job::Look => {
                 self.step = Step::Reading;
                 Next::Ask(Op::Read(Hold {
@@ -299,7 +300,7 @@ impl Slot {
                     stop_at: None,
                 }))
             }
-            // A job of nothing still holds the lock for as long as it works.
+            // A cycle without a store operation still holds the lock for its work time.
             Job::Nothing if self.work > 0 => {
                 self.step = Step::Working;
                 Next::Work
@@ -308,7 +309,7 @@ impl Slot {
         }
     }
 
-    /// The work is done: write what was read plus one's own.
+    /// Ends the work period. An update then writes `fresh` over the value that it read.
     pub(crate) fn worked(&mut self, fresh: i64) -> Next {
         match (self.term, self.job) {
             (Some(Term::Over), _) | (None, Job::Nothing | Job::Look) => return self.release(),
@@ -331,7 +332,7 @@ impl Slot {
         }))
     }
 
-    /// Gives back what was taken last; the cycle is over when nothing is left.
+    /// Releases the lock that was acquired last. The cycle is over once none is left.
     fn release(&mut self) -> Next {
         let Some(hold) = self.held.last().cloned() else {
             return self.over();
@@ -341,7 +342,7 @@ impl Slot {
         Next::Ask(Op::Release(hold))
     }
 
-    /// Releases once more what was released, if its answer was read.
+    /// Repeats the last release, if that one got a response.
     pub(crate) fn again(&mut self) -> Option<Op> {
         let old = self.released.take()?;
         self.step = Step::ReleasingAgain;
@@ -349,7 +350,7 @@ impl Slot {
         Some(Op::Release(old))
     }
 
-    /// It holds nothing that anybody knows of, and does nothing.
+    /// Forgets all its grants and planned acquires.
     pub(crate) fn drop_all(&mut self) {
         self.held.clear();
         self.released = None;
@@ -363,7 +364,7 @@ impl Slot {
         Next::Over { whole: self.whole }
     }
 
-    /// As whom it holds what it took last.
+    /// The owner of the grant that it acquired last.
     pub(crate) fn owner(&self) -> Option<Arc<str>> {
         self.held.last().map(|h| h.owner.clone())
     }

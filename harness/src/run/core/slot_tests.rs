@@ -135,7 +135,7 @@ fn several_locks_are_taken_one_by_one_and_given_back_from_the_last() {
             "Over { whole: true }"
         ]
     );
-    // What was taken is not kept for the sake of what was refused.
+    // If one lock is refused, the others are released.
     let busy = Answer::Fail("busy".into());
     assert_eq!(
         run(&[&yes, &yes, &busy, &released, &released]),

@@ -18,7 +18,7 @@ use crate::scenario::{Scenario, Workload};
 use crate::system::Facts;
 use crate::worker::Link;
 
-/// Plays a worker: `odd` may take a request over and write whatever it likes.
+/// Acts as a worker. If `odd` returns a text for a request, that text replaces the response.
 fn play(
     requests: std::io::PipeReader,
     mut out: std::io::PipeWriter,
@@ -178,7 +178,7 @@ fn start(cfg: Settings, plans: Vec<Plan>, dir: &Path) -> Wiring {
     .unwrap()
 }
 
-/// Runs with worker threads; `odd` sees (worker, id, op).
+/// Runs the core with worker threads. `odd` gets the worker, the request's id and the operation.
 fn run(
     cfg: Settings,
     plans: Vec<Plan>,
@@ -414,7 +414,7 @@ fn a_story_may_release_everything_once_more() {
         };
         let (acquired, released) = (invoked("acquire"), invoked("release"));
         assert!(acquired >= 4, "a cycle takes some 10 of 300 ms: {acquired}");
-        // The last of each of the two may still be to come.
+        // The last cycle of each of the two clients may be unfinished.
         let more = if again { acquired } else { 0 };
         let expected = acquired + more;
         assert!(

@@ -17,36 +17,36 @@ use crate::host::log::last_words;
 use crate::record::{Stamp, events};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
-/// A worker that closed its output and has not exited after so long counts as ended.
+/// A worker counts as exited if it is still running this long after closing its output.
 const CLOSED: i64 = 2_000_000_000;
 
 /// What the core knows of one worker.
 #[derive(Debug, Default)]
 struct Known {
     name: String,
-    /// `w0`: its name in the history.
+    /// Its name in the history, such as `w0`.
     process: Arc<str>,
-    /// Faults that keep it from running now.
+    /// The ids of the faults that are pausing it.
     pauses: Vec<String>,
-    /// When it last began to run again.
+    /// When it last started or resumed.
     resumed: i64,
     expect_exit: bool,
-    /// Said hello and has not ended.
+    /// It has responded to `init`, and has not exited.
     ready: bool,
-    /// Its output closed; its exit is not known yet.
+    /// When its output closed, if its exit has not been seen yet.
     closed: Option<i64>,
-    /// Since every fault was healed: some acquire was asked of it, some was answered by the
-    /// service, and some granted.
+    /// Whether, since all faults were healed, it was sent an acquire, got a response from the
+    /// service, and was granted a lock.
     asked: bool,
     served: bool,
     granted: bool,
 }
 
-/// A worker that should have said something by now.
+/// Why a worker counts as unresponsive.
 pub(crate) enum Silent {
     /// It closed its output and did not exit.
     Closed,
-    /// It runs, and a request was left unanswered.
+    /// It is running, but has left a request unanswered.
     Hangs(WorkerError),
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Workers {
     cfg: Arc<Settings>,
     sessions: Vec<Option<Session>>,
     known: Vec<Known>,
-    /// Whom to ask for its claims.
+    /// When to ping each worker for its claims.
     pings: Timers<usize>,
 }
 
@@ -86,7 +86,7 @@ impl Workers {
         &self.known[worker].process
     }
 
-    /// What each called itself.
+    /// The name that each worker reported for itself.
     pub(crate) fn names(&self) -> Vec<String> {
         self.known.iter().map(|k| k.name.clone()).collect()
     }
@@ -107,21 +107,21 @@ impl Workers {
         self.known.iter().all(|k| k.ready)
     }
 
-    /// One that has not answered `init`, when the time for that is over.
+    /// A worker that has not responded to `init`. Call it once the start timeout has passed.
     pub(crate) fn slow(&self) -> Option<(usize, WorkerError)> {
         let worker = self.known.iter().position(|k| !k.ready)?;
         let ms = self.cfg.start_timeout.unsigned_abs() / 1_000_000;
         Some((worker, WorkerError::Slow { worker, ms }))
     }
 
-    /// Every fault is healed: who asks from now on has to be served.
+    /// Starts the fault-free period, in which every worker's acquires must be served.
     pub(crate) fn begin_calm(&mut self) {
         for known in &mut self.known {
             (known.asked, known.served, known.granted) = (false, false, false);
         }
     }
 
-    /// An operation of one of its clients was answered. A lock that is busy is one that is there.
+    /// Records the response to a client's operation. `busy` counts as being served.
     pub(crate) fn answered(&mut self, worker: usize, op: OpName, answer: &Answer) {
         let known = &mut self.known[worker];
         match (op, answer) {
@@ -131,12 +131,12 @@ impl Workers {
         }
     }
 
-    /// Whether locks were asked for, and none was granted to anybody.
+    /// Whether locks were requested, but none was granted to any worker.
     pub(crate) fn none_granted(&self) -> bool {
         self.known.iter().any(|k| k.asked) && !self.known.iter().any(|k| k.granted)
     }
 
-    /// Whether some worker that is there has asked in vain.
+    /// Whether a running worker has requested a lock without being served.
     pub(crate) fn unserved(&self) -> bool {
         let mut all = self.known.iter().zip(&self.sessions);
         all.any(|(known, session)| known.asked && !known.served && session.is_some())
@@ -148,7 +148,7 @@ impl Workers {
         }
     }
 
-    /// A worker was started, maybe again: its first request is `init`.
+    /// Attaches a worker that was started or restarted, and sends it `init`.
     pub(crate) fn attach(&mut self, worker: usize, link: Link, init: Box<Init>, stamp: Stamp) {
         let known = &mut self.known[worker];
         known.expect_exit = false;
@@ -157,8 +157,8 @@ impl Workers {
         self.request(worker, None, Op::Init(init), stamp);
     }
 
-    /// Stages a client's operation; it leaves at the next [`send`](Self::send). False when the
-    /// worker is gone.
+    /// Queues a client's operation for the next [`send`](Self::send). Returns false if the worker
+    /// is gone.
     pub(crate) fn ask(&mut self, worker: usize, slot: usize, op: Op, stamp: Stamp) -> bool {
         self.known[worker].asked |= matches!(op, Op::Acquire(_));
         self.request(worker, Some(slot), op, stamp)
@@ -175,8 +175,8 @@ impl Workers {
         session.map(|s| s.ask(op, asked)).is_some()
     }
 
-    /// Asks for claims each twentieth of a TTL, and at least twice a second, until the run is
-    /// `closing`.
+    /// Pings workers for their claims 20 times per lease, and at least twice a second, unless the
+    /// run is `closing`.
     pub(crate) fn ping(&mut self, now: Stamp, closing: bool) {
         while let Some(worker) = self.pings.pop_due(now.time) {
             if closing || !self.known[worker].ready {
@@ -194,8 +194,7 @@ impl Workers {
         self.pings.next()
     }
 
-    /// Asks it to free what it holds and to exit; what it was asked before does not matter any
-    /// more.
+    /// Abandons a worker's open requests, and asks it to release its locks and exit.
     pub(crate) fn close(&mut self, worker: usize, stamp: Stamp) {
         if let Some(session) = &mut self.sessions[worker] {
             session.abandon();
@@ -203,14 +202,14 @@ impl Workers {
         }
     }
 
-    /// Closes its input: it exits at the end of that.
+    /// Closes a worker's input, which makes it exit.
     pub(crate) fn hang_up(&mut self, worker: usize) {
         if let Some(session) = &mut self.sessions[worker] {
             session.hang_up();
         }
     }
 
-    /// Sends what is staged; or, when nothing may be sent any more, hangs up.
+    /// Sends the queued requests. If `mute` is set, closes the workers' inputs instead.
     pub(crate) fn send(&mut self, mute: bool) {
         for session in self.sessions.iter_mut().flatten() {
             if mute {
@@ -238,7 +237,7 @@ impl Workers {
         self.sessions[worker].as_ref()?.output_empty()
     }
 
-    /// Everything that it has said, and the first thing that was wrong.
+    /// Reads a worker's output. Returns its messages, and the first protocol error.
     pub(crate) fn read(&mut self, worker: usize, now: i64) -> (Vec<Heard>, Option<WorkerError>) {
         let mut heard = Vec::new();
         let Some(session) = &mut self.sessions[worker] else {
@@ -256,10 +255,10 @@ impl Workers {
         }
     }
 
-    /// It has answered `init`.
+    /// Handles a worker's response to `init`.
     ///
     /// # Errors
-    /// If the scenario does not fit its promises.
+    /// If the scenario does not fit the worker's promises.
     pub(crate) fn greeted(
         &mut self,
         worker: usize,
@@ -276,7 +275,7 @@ impl Workers {
         Ok(())
     }
 
-    /// Lets an operation go on that stands at a point; the client whose it is.
+    /// Continues an operation that has stopped at a named point, and returns its client's slot.
     pub(crate) fn go(&mut self, worker: usize, id: u64) -> Option<usize> {
         let session = self.sessions.get_mut(worker)?.as_mut()?;
         let slot = session.asked(id)?.slot?;
@@ -284,7 +283,7 @@ impl Workers {
         Some(slot)
     }
 
-    /// Whether it should have said something by now. One that is stopped need not.
+    /// Detects an unresponsive worker. A paused worker is not expected to respond.
     pub(crate) fn silent(&self, worker: usize, now: i64) -> Option<Silent> {
         let known = &self.known[worker];
         if known.closed.is_some_and(|at| now - at > CLOSED) {
@@ -319,14 +318,14 @@ impl Workers {
         Some((asked.slot?, asked.op, error))
     }
 
-    /// Whether its last words may still be in the pipe.
+    /// Whether its pipe may still have unread output.
     pub(crate) fn may_speak(&self, worker: usize) -> bool {
         self.sessions[worker]
             .as_ref()
             .is_some_and(|s| !s.is_closed())
     }
 
-    /// What is wrong with its exit, unless that is a fault's doing.
+    /// The error for a worker's exit, or `None` if a fault caused it.
     pub(crate) fn died(&self, worker: usize, how: &str) -> Option<WorkerError> {
         let line = self.sessions[worker].as_ref().map_or(0, Session::lines);
         let how = how.to_owned();
@@ -339,7 +338,8 @@ impl Workers {
             .unwrap_or_else(|| "its standard error is empty".into())
     }
 
-    /// Gives up what it was asked by clients: their slots and operations, oldest first.
+    /// Abandons the open operations of a worker's clients, and returns their slots and names,
+    /// oldest first.
     pub(crate) fn abandon(&mut self, worker: usize) -> Vec<(usize, OpName)> {
         let left = self.sessions[worker].as_mut().map(Session::abandon);
         let of_client = |(_, asked): (u64, Asked)| Some((asked.slot?, asked.op));
@@ -358,7 +358,7 @@ impl Workers {
         known.closed = None;
     }
 
-    /// Keeps track of which workers cannot run: they are not hung.
+    /// Tracks which workers are paused, so that they do not count as hung.
     pub(crate) fn note_pauses(&mut self, report: &Report, now: i64) {
         if !report.kind.is_some_and(fencepost_history::FaultKind::stops) {
             return;

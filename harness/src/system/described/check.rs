@@ -11,10 +11,10 @@ use crate::refusal::{self, Refusal, nearest};
 /// A batch allows each run only ten minutes more than its scenario plans.
 const MAX_RECOVERY_S: u64 = 60;
 
-/// Reads a file of its own.
+/// Parses and validates a system file.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place.
+/// The first problem found, with its location.
 pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
     let mut made: Definition = refusal::read(path, text)?;
     made.placed(path);
@@ -22,24 +22,24 @@ pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
     Ok(made)
 }
 
-/// Refuses what types do not hold.
+/// Checks the rules that the types do not enforce.
 ///
 /// # Errors
-/// The first thing that is wrong, with its place in `text`.
+/// The first problem found, with its location in `text`.
 pub(crate) fn check(d: &Definition, path: &str, text: &str) -> Result<(), Refusal> {
     wrong(d).map_or(Ok(()), |(near, what)| {
         Err(Refusal::near(path, text, &near, what))
     })
 }
 
-/// What is said of a wrong table, and the word near which it stands.
+/// A problem in a definition: a word that locates it in the file, and the message.
 type Wrong = Option<(String, String)>;
 
 fn said(near: &str, what: impl Into<String>) -> Wrong {
     Some((near.to_owned(), what.into()))
 }
 
-/// What is wrong, and a word near which it stands.
+/// Finds the first problem in a definition.
 fn wrong(d: &Definition) -> Wrong {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
     if !d.name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !d.name.chars().all(plain) {
@@ -244,7 +244,8 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
     None
 }
 
-/// Every text that is filled in: of servers and workers, and of hooks.
+/// All texts that may contain placeholders: first those of servers and workers, then those of
+/// hooks.
 fn texts(d: &Definition) -> (Vec<&str>, Vec<&str>) {
     let mut all: Vec<&str> = vec![&d.worker, &d.program];
     all.extend(d.args.iter().map(String::as_str));

@@ -12,10 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::host::{Host, Ran};
 use crate::system::http;
 
-/// Longest time that a command may take where its table says nothing.
+/// The default timeout of a command.
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// A command line, word by word; `["a", "b"]` is short for `{ run = ["a", "b"] }`.
+/// A command, as a list of words. `["a", "b"]` is short for `{ run = ["a", "b"] }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Command {
     pub run: Vec<String>,
@@ -29,10 +29,10 @@ pub struct Command {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Place {
-    /// Beside the server that it is about, with its network, files and programs.
+    /// Next to the server, with its network, files and programs.
     #[default]
     Node,
-    /// This machine, from where every server is reached.
+    /// On the controller's machine, which can reach every server.
     Controller,
     /// An HTTP request from this machine. Its words are the method, the URL, the body and the
     /// bearer token, of which the last two may be empty.
@@ -132,21 +132,21 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// When a node serves: everything that is said must be so; its port accepts connections where
-/// nothing is.
+/// The conditions under which a node is ready. All that are set must hold. If none is set, its port
+/// only has to accept a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ready {
-    /// A path that is answered with 200 at the node's port.
+    /// A path that must return 200 on the node's port.
     pub http: Option<String>,
     /// The bearer token of that request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// A command that ends well and, with `says`, prints that.
+    /// A command that must succeed, and print `says` if that is set.
     pub run: Vec<String>,
     pub on: Place,
     pub says: Option<String>,
-    /// A text in the node's log.
+    /// A text that the node's log must contain.
     pub log: Option<String>,
     /// How long the service may take to serve again after a fault, such as an election.
     #[serde(deserialize_with = "fencepost_history::units::optional_duration")]
@@ -160,10 +160,10 @@ pub struct Ready {
 pub(crate) struct Runner(pub Arc<dyn Host>);
 
 impl Runner {
-    /// Runs a command whose placeholders are filled in, and answers its output.
+    /// Runs a command whose placeholders are filled in, and returns its output.
     ///
     /// # Errors
-    /// In words: it did not start, did not end well or in time, or did not say what it should.
+    /// If it did not start, failed, timed out, or did not print the expected text.
     pub(crate) async fn run(
         &self,
         command: &Command,
@@ -196,7 +196,7 @@ impl Runner {
         }
     }
 
-    /// That it cannot be kept is no reason not to go on.
+    /// Appends the command's output to the log. A failure to do so is only a warning.
     fn keep(&self, node: usize, line: &str, ran: &Ran) {
         let path = self.0.logs().join("commands.log");
         let file = std::fs::File::options()

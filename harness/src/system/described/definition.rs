@@ -16,51 +16,52 @@ use super::command::{Command, Place, Ready};
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
-/// Everything has a default but `program` and `promises.lease`.
+/// The definition of a lock service. Every key has a default, except `program` and
+/// `promises.lease`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Definition {
-    /// The file's name where none is given.
+    /// The system's name, which defaults to that of the file.
     pub name: String,
     pub about: String,
-    /// A system of ours: its servers, client, promises and what it can do for faults, but for what
-    /// is said here.
+    /// A built-in system to inherit from: its servers, client, promises and support for faults.
+    /// The other keys override it.
     pub like: String,
-    /// The lock client of `fencepost worker` that speaks to it.
+    /// The built-in lock client of `fencepost worker` to use.
     pub client: String,
-    /// Or the command line of a worker (docs/reference/worker-protocol.md).
+    /// The command line of a worker, instead of `client` (docs/reference/worker-protocol.md).
     pub worker: String,
-    /// What `--param` may set, each with its default: a placeholder of that name.
+    /// The parameters that `--param` may set, with their defaults. Each is also a placeholder.
     pub params: Params,
     pub nodes: Nodes,
-    /// Containers that run already, by name or id.
+    /// Existing containers to use as the servers, by name or id.
     pub containers: Vec<String>,
-    /// Or a compose project, and those of its services that are the servers.
+    /// A Compose project, instead of `containers`. `services` names its servers.
     pub compose: String,
     pub services: Vec<String>,
-    /// The network in which workers meet them; the first that all are in.
+    /// The Docker network that workers join. The default is the first that all containers share.
     pub network: String,
-    /// Or servers that cannot be touched: `host:port` of each.
+    /// The `host:port` of each remote server, instead of containers.
     pub endpoints: Vec<String>,
-    /// Where clients connect.
+    /// The port to which clients connect.
     pub port: u16,
-    /// An image by name and tag, pulled where it is not there.
+    /// An image's name and tag. It is pulled if it is missing.
     pub image: String,
-    /// Or the Debian packages of one that is built.
+    /// The Debian packages of an image to build, instead of `image`.
     pub packages: Vec<String>,
-    /// The Debian release of these; trixie where none is named.
+    /// The Debian release for `packages`. The default is trixie.
     pub debian: String,
     pub program: String,
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// Path below the data directory to contents.
+    /// Files to create, from their path in the data directory to their contents.
     pub files: BTreeMap<String, String>,
     pub user: User,
     pub first: Option<First>,
-    /// A text for each node, joined by commas: a placeholder of that name.
+    /// Placeholders that each expand a text for every node, and join the results with commas.
     pub lists: BTreeMap<String, String>,
     pub ready: Ready,
-    /// Prints the version at `node:0`: the first number with a dot counts.
+    /// A command that prints the version of `node:0`. The first number with a dot is used.
     pub version: Option<Command>,
     pub promises: Promises,
     pub hooks: Hooks,
@@ -69,7 +70,7 @@ pub struct Definition {
     pub here: PathBuf,
 }
 
-/// How many there are, or what is special about each.
+/// The number of identical nodes, or a table for each node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Nodes {
@@ -112,12 +113,12 @@ impl<'de> Deserialize<'de> for Nodes {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// Part of its name, and what reports call it.
+    /// The node's role, which is part of its name and appears in reports.
     pub role: String,
-    /// Instead of the common ones.
+    /// This and `port` replace the system's keys of the same name.
     pub program: String,
     pub port: u16,
-    /// After the common ones.
+    /// Arguments that follow the system's own.
     pub args: Vec<String>,
     /// These three replace the system's keys of the same name.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -151,16 +152,16 @@ pub enum User {
     Nobody,
 }
 
-/// A command before the first start.
+/// A command that runs before a node's first start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct First {
     pub run: Vec<String>,
-    /// Below the data directory: where this exists it was run already.
+    /// A path in the data directory. If it exists, the command is skipped.
     pub unless: String,
 }
 
-/// What faults need of a service.
+/// The commands through which a run sets up, queries and disturbs a service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hooks {
@@ -174,7 +175,7 @@ pub struct Hooks {
     pub transfer: Option<Command>,
     pub promote: Option<Command>,
     pub clock: Option<Command>,
-    /// Of servers that run elsewhere.
+    /// This and the following hooks control remote servers.
     pub pause: Option<Command>,
     pub resume: Option<Command>,
     pub kill: Option<Command>,
@@ -182,7 +183,7 @@ pub struct Hooks {
 }
 
 impl Hooks {
-    /// Each that is given, with what it is for.
+    /// The hooks that are set, each with a description of its purpose.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Command)> {
         let all = [
             ("set up", &self.setup),
@@ -228,7 +229,7 @@ fn default_name(path: &Path) -> String {
 }
 
 impl Definition {
-    /// Notes the file that it stands in.
+    /// Derives the default name and `here` from the path of the definition's file.
     pub(crate) fn placed(&mut self, path: &str) {
         let path = Path::new(path);
         if self.name.is_empty() {
@@ -236,7 +237,7 @@ impl Definition {
         }
         let folder = Path::new(".").join(path.parent().unwrap_or(Path::new("")));
         let here: PathBuf = folder.join(&self.here).components().collect();
-        // Programs are started elsewhere.
+        // The path must be absolute, because programs start in other directories.
         self.here = std::path::absolute(here).unwrap_or_default();
     }
 
@@ -268,7 +269,7 @@ impl Definition {
         self.like.is_empty() && self.client.is_empty() && self.worker.is_empty()
     }
 
-    /// What is special about a node.
+    /// A node's own settings.
     #[must_use]
     pub fn node(&self, index: usize) -> Node {
         self.node_tables().get(index).cloned().unwrap_or_default()
@@ -303,7 +304,8 @@ impl Definition {
         Some(if own == 0 { self.port } else { own }).filter(|p| *p > 0 && index < self.size())
     }
 
-    /// `NAME-ROLE-1`, or `NAME-1` where all are the same.
+    /// `NAME-ROLE-1`, or `NAME-1` if the node has no role. An existing container keeps its own
+    /// name.
     #[must_use]
     pub(crate) fn node_name(&self, index: usize) -> String {
         if let Some(name) = self.containers.get(index).or(self.services.get(index)) {
@@ -318,13 +320,14 @@ impl Definition {
         format!("{}-{role}{index}", self.name)
     }
 
-    /// Whether a hook does this to a server.
+    /// Whether there is a hook for this action.
     #[must_use]
     pub(crate) fn can(&self, deed: Deed) -> bool {
         self.hooks.of(deed).is_some()
     }
 
-    /// Every command that may be run: for what, where, and its words as they are written.
+    /// Every command that may run: its purpose, where it runs, and its words before placeholders
+    /// are filled in.
     #[must_use]
     pub fn commands(&self) -> Vec<(&'static str, Place, &[String])> {
         let version = self.version.iter().map(|c| ("version", c));
@@ -336,7 +339,7 @@ impl Definition {
         ready.chain(named).collect()
     }
 
-    /// Servers that nobody has to start.
+    /// The external servers, if the run does not start its own.
     #[must_use]
     pub fn running(&self) -> Option<Running> {
         if !self.endpoints.is_empty() {
@@ -353,7 +356,7 @@ impl Definition {
         })
     }
 
-    /// Without what has its default, for `run.json`.
+    /// The definition as JSON, without the keys that have their default.
     #[must_use]
     pub fn said(&self) -> Value {
         let default = serde_json::to_value(Self::default()).unwrap_or_default();

@@ -10,13 +10,13 @@ use crate::certificates::authority;
 use crate::host::Site;
 use crate::system::{Params, ServerInfo, System};
 
-/// Known in every text.
+/// The placeholders that every text may use.
 pub(crate) const PLACEHOLDERS: &[&str] = &[
     "node", "number", "name", "ip", "port", "addr", "ips", "addrs", "data", "here",
 ];
-/// Known in every text, unless a list or parameter has the same name.
+/// Placeholders that every text may use, unless a list or parameter has the same name.
 pub(crate) const CERTIFICATES: &[&str] = &["tls_ca", "tls_ca_base64", "tls_cert", "tls_key"];
-/// The node that a hook is about, known in hooks besides.
+/// The placeholders for a hook's target node, which only hooks may use.
 pub(crate) const TARGET: &[&str] = &["to", "to_name", "to_ip", "to_addr"];
 
 /// `ROLE_ip` for each node. It stands for the address of the first node with that role.
@@ -29,9 +29,9 @@ pub(super) fn role_placeholders(definition: &Definition) -> impl Iterator<Item =
 #[derive(Clone)]
 pub(crate) struct Known {
     pub definition: Arc<Definition>,
-    /// What is declared, as it is for this run.
+    /// The declared parameters, with their values for this run.
     pub params: Params,
-    /// Whom it is like.
+    /// The system that it inherits from.
     pub like: Option<Arc<dyn System>>,
     pub size: usize,
 }
@@ -65,18 +65,18 @@ impl Known {
     }
 }
 
-/// What placeholders stand for at one node.
+/// Fills in placeholders with the values of one node.
 #[derive(Clone, Copy)]
 pub(crate) struct Filler<'a> {
     pub system: &'a Known,
     pub site: &'a Site,
     pub node: usize,
-    /// The node that a hook is about.
+    /// The target node of a hook.
     pub to: Option<usize>,
 }
 
 impl Filler<'_> {
-    /// The text with everything filled in; what is no placeholder stays as it is.
+    /// Fills in the placeholders of a text, and leaves the rest unchanged.
     pub(crate) fn fill(&self, text: &str) -> String {
         fill(text, &|name| self.value(name))
     }
@@ -110,7 +110,7 @@ impl Filler<'_> {
             "to_ip" => to(&ip),
             "to_addr" => to(&addr),
             own => match (d.lists.get(own), system.params.get(own)) {
-                // A list that names a list would not end: it is empty there.
+                // A list inside a list could recurse forever, so it expands to nothing.
                 (Some(one), _) => each(&|node| {
                     let of = Filler { node, ..*self };
                     fill(one, &|name| {
@@ -145,13 +145,14 @@ impl Filler<'_> {
     }
 }
 
-/// A piece of a text.
+/// A literal part of a text, or a placeholder.
 enum Piece<'a> {
     Plain(&'a str),
     Name(&'a str),
 }
 
-/// `{word}` is a placeholder, `{{word}}` stands for `{word}`; every other brace for itself.
+/// Splits a text at its placeholders, such as `{word}`. `{{word}}` is a literal `{word}`, and any
+/// other brace is literal too.
 fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut all = Vec::new();
     let (mut from, mut at) = (0, 0);

@@ -17,7 +17,8 @@ use super::ready;
 use crate::host::{Host, Running, Undo};
 use crate::system::Service;
 
-/// Adds what the table's hooks can do; they take the place of what whom it is like can do.
+/// Adds the definition's hooks to a service. They replace the capabilities inherited through
+/// `like`.
 pub(super) fn add(system: &Known, host: &Arc<dyn Host>, service: &mut Service) {
     let all = Arc::new(Hooks {
         system: system.clone(),
@@ -92,7 +93,7 @@ impl Hooks {
         Runner(self.host.clone()).run(command, &words, node).await
     }
 
-    /// The words of a command about a node that do the same from another directory.
+    /// The words of a command for a node, wrapped so that it works from any directory.
     fn as_seen_outside(&self, command: &Command, node: usize) -> Vec<String> {
         let here = std::env::current_dir().unwrap_or_default();
         let words = self.system.filler(self.host.site(), node).all(&command.run);
@@ -100,7 +101,8 @@ impl Hooks {
         before.into_iter().chain(words).collect()
     }
 
-    /// With `says`, the first node at which it is said; else the node that the first output names.
+    /// Finds the leader. With `says`, it is the first node at which the hook prints that text.
+    /// Otherwise it is the node that the first output names.
     async fn leading(&self) -> Option<usize> {
         let command = self.system.definition.hooks.leader.as_ref()?;
         let nodes = 0..self.system.size;
@@ -112,7 +114,7 @@ impl Hooks {
         answers.iter().flatten().find_map(|said| self.named(said))
     }
 
-    /// A node by its number, name or address in a text.
+    /// Finds the node whose number, name or address appears in a text.
     fn named(&self, said: &str) -> Option<usize> {
         let (d, site) = (&self.system.definition, self.host.site());
         let word = said.trim().trim_start_matches("node:");
@@ -127,7 +129,8 @@ impl Hooks {
         })
     }
 
-    /// The node that shall lead: the one that is named, else one that does not lead.
+    /// Chooses the next leader: `to` if it is given, and otherwise the first node that does not
+    /// lead.
     async fn taker(&self, to: Option<ProcId>, leads: Option<usize>) -> Result<usize, String> {
         let size = self.system.size;
         match to {
@@ -159,7 +162,7 @@ impl LeaderHint for Hooks {
 
 #[async_trait]
 impl TransferLeader for Hooks {
-    /// Run at the node that leads.
+    /// Runs the hook on the current leader.
     async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
         let command = self
             .system
@@ -177,7 +180,7 @@ impl TransferLeader for Hooks {
 
 #[async_trait]
 impl Promote for Hooks {
-    /// Run at the node that shall lead.
+    /// Runs the hook on the node that is to become the leader.
     async fn promote(&self, to: Option<ProcId>) -> Result<(), String> {
         let command = self
             .system
@@ -246,7 +249,8 @@ impl Elsewhere for Hooks {
     }
 }
 
-/// Seconds since 1970, with a fraction or followed by microseconds. Warnings may stand before them.
+/// Parses seconds since 1970, with a fraction or followed by microseconds. Lines of warnings may
+/// precede them.
 pub(super) fn time(said: &str) -> Option<Duration> {
     let number = |line: &&str| {
         let first = line.split_whitespace().next();

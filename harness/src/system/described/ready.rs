@@ -15,12 +15,13 @@ use super::fill::Known;
 use crate::host::{Host, Running};
 use crate::system::http;
 
-/// One attempt may take so long.
+/// The timeout of one attempt.
 pub(super) const ASK: Duration = Duration::from_secs(2);
 
 const AT_ONCE: Duration = Duration::from_millis(200);
 
-/// Whoever carries a connection to servers elsewhere ends it where nobody is at the other end.
+/// Whether the connection closes immediately. The relay to a remote server accepts every
+/// connection, and closes it if the server is not listening.
 async fn ends_at_once(mut stream: TcpStream) -> bool {
     match timeout(AT_ONCE, stream.read(&mut [0])).await {
         Ok(read) => read.map_or(true, |bytes| bytes == 0),
@@ -28,7 +29,7 @@ async fn ends_at_once(mut stream: TcpStream) -> bool {
     }
 }
 
-/// All that the table asks for.
+/// Runs all readiness tests of a node.
 pub(super) async fn serves(
     system: &Known,
     host: &Arc<dyn Host>,

@@ -26,13 +26,13 @@ pub(crate) struct Described {
     is_set_up: AtomicBool,
 }
 
-/// How systems are found by name.
+/// A function that opens a system by name.
 type Open = fn(&str, Params) -> Result<Box<dyn System>, SystemError>;
 
-/// The system that a table describes, with what `--param` says.
+/// Opens the system that a definition describes, with the parameters from `--param`.
 ///
 /// # Errors
-/// A parameter that neither the table nor its client knows.
+/// If neither the definition nor its client knows a parameter.
 pub(crate) fn open(
     definition: &Arc<Definition>,
     mut given: Params,
@@ -56,7 +56,7 @@ pub(crate) fn open(
         client: Params::new(),
     };
     if !d.worker.is_empty() || d.lacks_client() {
-        // A worker of somebody's own knows what it knows.
+        // A user's worker gets all parameters, because only it knows which it accepts.
         made.client = made
             .known
             .params
@@ -107,7 +107,7 @@ impl Described {
         }
     }
 
-    /// Opens whom it is like, with as many servers.
+    /// Opens the system that `like` names, with the number of servers that this one needs.
     fn take_after(&mut self, mut given: Params, by_name: Open) -> Result<(), SystemError> {
         let d = self.known.definition.clone();
         let count = |s: &dyn System| s.nodes(&Site::planned(HostKind::Local)).len();
@@ -138,7 +138,8 @@ impl Described {
         Ok(())
     }
 
-    /// A server that is to be started: as whom it is like, and then as the table says.
+    /// The specification of a server to start: that of `like`, with the definition's own keys
+    /// applied.
     fn spec(&self, site: &Site, index: usize, like: Option<NodeSpec>) -> NodeSpec {
         let (d, own) = (&self.known.definition, self.known.definition.node(index));
         let filler = self.known.filler(site, index);
@@ -350,7 +351,8 @@ impl System for Described {
         if !version.is_empty() {
             service.version = version;
         }
-        // A new member is set up by arguments and files, and a file may give its servers others.
+        // Membership changes are disabled. They set up new members with the built-in arguments and
+        // files, which a system file may have changed.
         service.membership = None;
         service.admin = None;
         hooks::add(&self.known, host, &mut service);

@@ -95,7 +95,7 @@ fn what_nobody_knows_is_refused() {
     );
     let own = CLUSTER.replace("client = \"etcd\"", "worker = \"python3 {here}/box.py\"");
     let system = made(&own, r#"{"mine": 1}"#).unwrap();
-    // A worker of somebody's own is told everything.
+    // A user's worker gets all parameters.
     let params = system.client(&Site::planned(HostKind::Local)).params;
     assert_eq!((params.len(), params["mine"].as_i64()), (2, Some(1)));
     let worker = system.worker("unused".as_ref()).unwrap().unwrap();
