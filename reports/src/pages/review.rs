@@ -209,7 +209,11 @@ fn settings(candidate: &Candidate) -> [String; 5] {
     let planned = &candidate.settings;
     let (holders, servers) = (&candidate.holders.results, &candidate.servers.results);
     let facts = holders.iter().chain(servers).map(|test| &test.lock).next();
-    let version = facts.map_or("", |facts| &facts.version);
+    let of_load = candidate
+        .load
+        .as_ref()
+        .and_then(|row| row.promises.as_ref());
+    let version = facts.or(of_load).map_or("", |facts| &facts.version);
     let nodes = servers.as_ref().and_then(|test| test.servers);
     let mut place = Vec::from_iter(nodes.map(|servers| of(servers.nodes, "server")));
     place.extend(planned.host.iter().chain(&planned.image).cloned());
@@ -234,7 +238,8 @@ fn settings(candidate: &Candidate) -> [String; 5] {
 
 fn entry(id: String, candidate: &Candidate, cell: Cell) -> Entry {
     let test = candidate.test_of(cell.event);
-    let mut lines: Vec<String> = cell.answers.iter().map(|text| clip(text, 90)).collect();
+    let short = |text: &String| clip(&text.replace('`', ""), 90);
+    let mut lines: Vec<String> = cell.answers.iter().map(short).collect();
     lines.extend((cell.unavailable.iter()).map(|time| format!("Unavailable {time}")));
     lines.extend(cell.caveat.map(|caveat| format!("({caveat})")));
     let (class, story) = match cell.grade {

@@ -200,7 +200,7 @@ fn store_evidence(late: LateWrites) -> Option<String> {
     let total = late.accepted + late.stopped;
     (total > 0).then(|| {
         format!(
-            "{} reached the store after a later holder's write. An unfenced store accepts every such write. Checking tokens stopped {} of {total}.",
+            "The store received {} after a later holder's write. An unfenced store accepts every such write. Checking tokens stopped {} of {total}.",
             of(total, "write"),
             late.stopped
         )

@@ -27,7 +27,7 @@ pub(crate) fn headline(columns: &[(&str, &[Cell])]) -> String {
             needs_tokens |= cells.iter().any(|cell| cell.grade == Grade::NeedsTokens);
         }
     }
-    let events = format!("each of the {}", of(tested.len(), "tested event"));
+    let events = format!("all {}", of(tested.len(), "tested event"));
     match (names.is_empty(), needs_tokens) {
         (true, _) => format!("No candidate was shown to keep the data safe in {events}"),
         (false, false) => format!("{} kept the data safe in {events}", list(&names)),
