@@ -46,6 +46,16 @@ fn may_be_repeated(cx: &Cx<'_>, op: &Op) -> bool {
     cx.fold.faults.touch(op.worker, from, now)
 }
 
+/// Whether the worker's own renewal may have been under way during this release. A lock that
+/// compares versions then refuses one of them, for which a server case must not blame the service.
+fn may_race_with_renewal(cx: &Cx<'_>, op: &Op, g: &Grant) -> bool {
+    let left = g.earliest_expiry().map(|expiry| expiry - op.invoke.time);
+    let is_due = left
+        .zip(g.ttl)
+        .is_some_and(|(left, ttl)| left < ttl / 4 * 3);
+    is_due && cx.run.is_server_case()
+}
+
 impl RevokedEarly {
     /// Exempts `g` if a renewal that was sent at `sent` may have shortened its lease.
     fn renews(&mut self, cx: &Cx<'_>, g: &Grant, sent: Stamp, ttl_ms: Option<f64>) {
@@ -73,7 +83,8 @@ impl RevokedEarly {
             F::Release if op.held == Some(false) => {
                 let is_first = g.end.is_none_or(|end| end == (End::Released, op.invoke));
                 // A library that renews by itself may have resigned without telling its worker.
-                if is_first && g.lost.is_none() && !g.self_renewing && !may_be_repeated(cx, op) {
+                let is_doubtful = may_be_repeated(cx, op) || may_race_with_renewal(cx, op, g);
+                if is_first && g.lost.is_none() && !g.self_renewing && !is_doubtful {
                     self.refused(cx, g, culprit(Role::RefusedRelease));
                 }
                 self.exempt.insert(g.id);

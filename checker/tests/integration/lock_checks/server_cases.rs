@@ -59,6 +59,21 @@ fn a_session_lock_that_is_granted_while_its_server_is_being_killed_ends_with_it(
 }
 
 #[test]
+fn a_release_that_may_race_with_a_renewal_does_not_blame_the_service() {
+    let run = r#"{"system":{"lease":true},"lease":{"ttl_ms":1000},"command":["fencepost","test","--servers"]}"#;
+    let refused_at = |ms| {
+        with(run)
+            .grant(0, "a", 1)
+            .t(ms)
+            .rel(0, "a", 1)
+            .held(0, false)
+            .judge()
+    };
+    assert_eq!(refused_at(100)["revoked-early"].count, 1);
+    assert_eq!(refused_at(400)["revoked-early"].count, 0);
+}
+
+#[test]
 fn a_server_that_is_overdue_has_its_own_symptom() {
     let exit = r#"{"node":"node:1","reason":"overdue: granted no lock","log":["stuck"]}"#;
     let results = with(r#"{"nodes":3}"#).named("n1", "exit", exit).judge();

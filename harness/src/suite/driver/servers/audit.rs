@@ -143,7 +143,7 @@ impl Stage {
             return 0;
         }
         // The rivals are also refused if the service has the lock under another owner.
-        if renews_on_request(&self.lock) {
+        if renews_on_request(&self.lock) && self.remote.is_far_from_renewal(&held).await {
             let ttl = self.cast.ttl(held.actor.worker(), Lease::Long);
             let _ = timeout(3 * self.lock.timeout(), self.remote.renew(&held, ttl)).await;
         }

@@ -172,6 +172,17 @@ impl Remote {
         self.under(held, write).await;
     }
 
+    /// Whether a renewal on request cannot collide with one that the worker starts by itself.
+    pub(super) async fn is_far_from_renewal(&self, held: &Held) -> bool {
+        let Held { actor, key } = held.clone();
+        self.with(move |driver| {
+            let grant = driver.state.grant(actor, &key);
+            let due = grant.and_then(|g| g.left(now()).checked_sub(g.ttl? * 2 / 3));
+            due.is_some_and(|due| due > driver.lock.timeout())
+        })
+        .await
+    }
+
     /// Whether the client believes that it holds the lock, and its lease cannot have ended.
     pub(super) async fn is_held(&self, held: &Held) -> bool {
         let Held { actor, key } = held.clone();

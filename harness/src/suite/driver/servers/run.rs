@@ -16,7 +16,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::cast::{Cast, Lease};
+use super::cast::{Cast, KEEPER, Lease};
 use super::faults::Effect;
 use super::remote::{self, Held, Inbox};
 use super::stage::Stage;
@@ -185,6 +185,21 @@ impl ServerCase {
             Ok((routing, stage.measure_failover().await?))
         })
         .await
+    }
+
+    /// Whether the lock grants its usual lease even to a worker that is set up for a long one.
+    pub(in crate::suite) async fn ignores_lease(&mut self) -> bool {
+        let stage = self.stage.clone();
+        let take = async { Ok(stage.take(KEEPER, "held", Lease::Long).await.held()) };
+        let Ok(Some(held)) = self.serve(take).await else {
+            return false;
+        };
+        let granted = self
+            .driver
+            .state
+            .grant(held.actor, &held.key)
+            .and_then(|grant| grant.ttl);
+        granted.is_some_and(|ttl| ttl <= self.stage.lock.lease)
     }
 
     /// Heals every fault, has the clients release what they hold, and ends the history. A server

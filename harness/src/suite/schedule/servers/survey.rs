@@ -60,7 +60,7 @@ async fn examine(
         probe = discover::discover(cluster, options, &rivals, dir) => probe.map_err(RunError::Setup)?,
         _ = site.stop.wait() => return Err(RunError::Interrupted),
     };
-    let lock = probe.driver.lock.clone();
+    let mut lock = probe.driver.lock.clone();
     drop((probe, rivals));
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
@@ -71,7 +71,10 @@ async fn examine(
         let case = ServerCase::start(cluster, (&lock, &servers), &[], dir).await;
         let mut case = case.map_err(RunError::Setup)?;
         let measured = tokio::select! {
-            measured = case.calibrate() => Some(measured),
+            measured = async {
+                lock.has_fixed_lease |= case.ignores_lease().await;
+                case.calibrate().await
+            } => Some(measured),
             _ = site.stop.wait() => None,
         };
         case.close().await;
