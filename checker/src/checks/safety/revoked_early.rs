@@ -74,12 +74,10 @@ impl RevokedEarly {
     fn completed(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType, g: &Grant) {
         let culprit = |role| Culprit::new(role, op, Some(cx.seen.now));
         match op.f {
-            F::Renew if kind == EventType::Fail => {
-                if cx.event.says(Refusal::NotHeld) && g.end.is_none() {
-                    self.refused(cx, g, culprit(Role::RefusedRenewal));
-                }
+            F::Renew if kind != EventType::Fail => self.renews(cx, g, op.invoke, op.ttl_ms),
+            F::Renew if cx.event.says(Refusal::NotHeld) && g.end.is_none() => {
+                self.refused(cx, g, culprit(Role::RefusedRenewal));
             }
-            F::Renew => self.renews(cx, g, op.invoke, op.ttl_ms),
             F::Release if op.held == Some(false) => {
                 let is_first = g.end.is_none_or(|end| end == (End::Released, op.invoke));
                 // A library that renews by itself may have resigned without telling its worker.

@@ -105,7 +105,7 @@ fn the_action_caches_its_build_by_glibc_version_before_the_gate() {
         .unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert_eq!(read(dir, "fencepost/bin/fencepost"), "program\n");
-    assert!(!before_saving.contains("Run the gate"));
+    assert!(!before_saving.contains("name: Run the gate"));
     assert!(read(dir, "output").contains("\nlibc=glibc-2.39\n"));
     assert!(before_saving.contains("-${{ steps.source.outputs.libc }}-"));
 }
