@@ -179,3 +179,22 @@ fn a_server_that_never_serves_again_is_a_finding_with_its_log() {
         assert!(unwrapped(&out).contains(expected), "{}", told(&out));
     }
 }
+
+#[test]
+#[ignore = "needs redis-server, and waits for half a minute"]
+fn a_server_that_stalls_only_beside_other_cases_is_not_a_finding() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let script = "if [ -e {data}/started ] && mkdir {here}/stalled; then exec sleep 300; fi; touch {data}/started; exec redis-server --bind {ip} --protected-mode no --dir {data} --appendonly yes --appendfsync always";
+    let system = format!(
+        "client = 'redis'\nport = 6379\nprogram = 'sh'\nargs = ['-c', '{script}']\n[promises]\nlease = true\n"
+    );
+    std::fs::write(dir.path().join("slow.toml"), system).unwrap();
+    let out = fencepost(
+        dir.path(),
+        "test --servers --system slow.toml --jobs 2 --case restart.all --case pause.all+heal",
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let note = "did not recover beside other cases";
+    assert!(unwrapped(&out).contains(note), "{}", told(&out));
+}

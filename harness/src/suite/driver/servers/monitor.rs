@@ -35,9 +35,12 @@ impl Stage {
                 sleep(INTERVAL).await;
             }
         });
+        if !self.servers.has_leader {
+            return;
+        }
         let stage = self.clone();
         self.spawn(async move {
-            while stage.servers.has_leader {
+            loop {
                 let asked = now();
                 stage.find_leader().await;
                 sleep(LEADER_INTERVAL.max(asked.elapsed())).await;

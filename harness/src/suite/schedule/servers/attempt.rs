@@ -1,11 +1,13 @@
 //! Runs a server case on a new cluster, and saves and checks its folder. A case gets one further
-//! attempt if an action lacked its evidence or the cluster did not start. A finding is never tried
-//! again, because it rests on the history alone.
+//! attempt if an action lacked its evidence or the cluster did not start. A server that did not
+//! recover may only have been starved by the other clusters, so that case runs again alone. No
+//! other finding is tried again, because it rests on the history alone.
 
 use std::path::{Path, PathBuf};
 
-use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats, SERVICE};
-use tokio::sync::Semaphore;
+use fencepost_checker::verdict::Symptom;
+use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Repeats, SERVICE};
+use tokio::sync::{RwLock, Semaphore};
 
 use super::deployment::{Deployment, Site};
 use super::survey::Survey;
@@ -22,6 +24,11 @@ pub(super) struct Context {
     pub dir: PathBuf,
     /// Starting a cluster keeps the processors busy, and would delay the running cases.
     pub starting: Semaphore,
+    /// How many cases run at once.
+    pub jobs: usize,
+    /// Whether a server has failed to recover while its case ran alone. Every attempt holds this
+    /// lock, so the attempt that holds it for writing runs alone.
+    pub stalls_alone: RwLock<bool>,
 }
 
 /// The result of a case that has not run.
@@ -37,6 +44,7 @@ pub(super) fn planned(cx: &Context, list: &ServerList) -> CaseResult {
 pub(super) async fn run(cx: &Context, list: &ServerList) -> Option<CaseResult> {
     let (mut kept, mut repeats, mut attempts) = (None::<CaseResult>, Repeats::default(), 1..);
     while repeats.runs < cx.site.options.repeat.unwrap_or(1) {
+        let stalls_alone = cx.stalls_alone.read().await;
         let mut result = attempt(cx, list, attempts.next()?).await;
         let is_open = |result: &CaseResult| {
             matches!(result.status, CaseStatus::NotReached | CaseStatus::Error)
@@ -48,6 +56,11 @@ pub(super) async fn run(cx: &Context, list: &ServerList) -> Option<CaseResult> {
                 .iter_mut()
                 .for_each(|result| result.notes.push(note.clone()));
         }
+        let is_in_doubt = cx.jobs > 1 && !*stalls_alone;
+        drop(stalls_alone);
+        if let Some(first) = result.take_if(|result| is_in_doubt && is_new_stall(result)) {
+            result = confirm_stall(cx, list, first, attempts.next()?).await;
+        }
         let Some(result) = result else {
             break;
         };
@@ -57,6 +70,35 @@ pub(super) async fn run(cx: &Context, list: &ServerList) -> Option<CaseResult> {
     }
     let mut result = kept?;
     result.repeats = cx.site.options.repeat.map(|_| repeats);
+    Some(result)
+}
+
+fn is_new_stall(result: &CaseResult) -> bool {
+    let symptom = result.failure.as_ref().map(Failure::symptom_name);
+    symptom == Some(Symptom::NoRecovery.name()) && result.known.is_none()
+}
+
+/// Runs the case of `first` again with no other case beside it, unless another case has already
+/// shown that the servers stall alone.
+async fn confirm_stall(
+    cx: &Context,
+    list: &ServerList,
+    first: CaseResult,
+    number: u32,
+) -> Option<CaseResult> {
+    let mut stalls_alone = cx.stalls_alone.write().await;
+    if *stalls_alone {
+        return Some(first);
+    }
+    let mut result = attempt(cx, list, number).await?;
+    *stalls_alone = is_new_stall(&result);
+    if !*stalls_alone {
+        let folder = first.folder.unwrap_or_default();
+        result.notes.push(format!(
+            "A server did not recover beside other cases, and this did not recur when its case ran \
+             alone. A busy machine or a rare race can cause it, so read {folder}."
+        ));
+    }
     Some(result)
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Results, ServerSummary};
 use indicatif::ProgressBar;
-use tokio::sync::{Semaphore, SetOnce};
+use tokio::sync::{RwLock, Semaphore, SetOnce};
 use tokio::task::JoinSet;
 
 use super::attempt::{self, Context};
@@ -54,11 +54,17 @@ pub(in crate::suite) async fn test(
     let failover_ms = survey.servers.failover.map(|time| time.as_millis() as u64);
     results.servers = Some(ServerSummary::new(survey.servers.nodes, failover_ms));
     results.interrupted = site.stop.initialized();
+    let jobs = match site.options.repeat {
+        Some(_) => 1,
+        None => survey.jobs.min(lists.len()),
+    };
     let cx = Arc::new(Context {
         site,
         survey,
         dir: dir.into(),
         starting: Semaphore::new(1),
+        jobs,
+        stalls_alone: RwLock::new(false),
     });
     run_all(&cx, &lists, &mut results, interrupts).await;
     // A finding begins with its shortest case.
@@ -112,14 +118,9 @@ async fn run_all(
         }
         results.cases.push(result);
     }
-    let jobs = if options.repeat.is_some() {
-        1
-    } else {
-        cx.survey.jobs
-    };
     let (mut tasks, mut progress) = (JoinSet::new(), Progress::new(&cx.site.bar));
     loop {
-        while let Some(list) = waiting.pop_if(|_| tasks.len() < jobs && !stop.initialized()) {
+        while let Some(list) = waiting.pop_if(|_| tasks.len() < cx.jobs && !stop.initialized()) {
             let cx = cx.clone();
             tasks.spawn(async move { attempt::run(&cx, &list).await });
         }
