@@ -7,6 +7,8 @@
 //! An excused violation is still detected and counted. A history has no excuses unless its
 //! `run.json` lists them in `scenario.allow.excuses`.
 
+use std::collections::BTreeSet;
+
 use fencepost_history::{Expected, FaultKind, RunFile, Stamp, words};
 
 use super::faults::{Fault, Faults};
@@ -44,6 +46,8 @@ impl Excuse {
 pub(crate) enum Harm {
     /// A grant ended before its earliest possible expiry.
     EndedEarly,
+    /// The same, and the request that was sent at `asked` was granted the lock.
+    Regranted { asked: Stamp },
     /// The service forgot a token or a release.
     Forgotten,
     /// The store lost an update that was made with a fencing token, or without one.
@@ -67,6 +71,8 @@ pub(super) struct Excuses {
     allowed: Vec<Excuse>,
     /// The scenario relies on a fencing token, but the user's lock need not have one.
     token_is_optional: bool,
+    /// The number of servers, if it is known.
+    nodes: Option<u64>,
 }
 
 /// Whether the scenario requires a fenced store to protect a user's lock that declares no token.
@@ -88,7 +94,21 @@ impl Excuses {
         Excuses {
             allowed: allowed.iter().copied().filter(fits).collect(),
             token_is_optional: token_is_optional(run),
+            nodes: run.nodes,
         }
+    }
+
+    /// Whether every server was dead from `from` to `to`. What a client was granted in that time
+    /// did not come from the service, so no loss of the service's data explains it.
+    fn all_were_dead(&self, faults: &Faults, from: Stamp, to: Stamp) -> bool {
+        let spans_it = |fault: &&Fault| {
+            fault.is(FaultKind::ends)
+                && fault.sure.is_some_and(|sure| sure.index < from.index)
+                && fault.heal.is_none_or(|heal| to.index < heal.index)
+        };
+        let targets = faults.all.iter().filter(spans_it).flat_map(|f| &f.targets);
+        let dead: BTreeSet<_> = targets.filter(|t| t.starts_with("node:")).collect();
+        !dead.is_empty() && self.nodes == Some(dead.len() as u64)
     }
 
     /// The faults that may have caused a violation, the latest first. `since` is when the client
@@ -121,7 +141,9 @@ impl Excuses {
                 {
                     Some(Excuse::Crash)
                 }
-                Harm::EndedEarly if fault.kind == Some(FaultKind::Clock) => {
+                Harm::EndedEarly | Harm::Regranted { .. }
+                    if fault.kind == Some(FaultKind::Clock) =>
+                {
                     (allows(Excuse::Clock) && not_before(fault.end)).then_some(Excuse::Clock)
                 }
                 _ => {
@@ -132,6 +154,9 @@ impl Excuses {
             }
         };
         if self.allowed.is_empty() && !self.token_is_optional {
+            return Vec::new();
+        }
+        if matches!(harm, Harm::Regranted { asked } if self.all_were_dead(faults, asked, at)) {
             return Vec::new();
         }
         let all = faults.all.iter().enumerate().rev();

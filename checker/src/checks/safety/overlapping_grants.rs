@@ -168,12 +168,13 @@ impl OverlappingGrants {
         let confirmed = others.iter().chain([&b]).map(|g| g.last_confirmed());
         let since = confirmed.min_by_key(|sent| sent.index).unwrap_or(at);
         let holders: Vec<GrantId> = others.iter().map(|g| g.id).chain([b.id]).collect();
+        let harm = Harm::Regranted { asked: b.asked };
         self.pending.push(Pending {
             unsure: holders.clone(),
             holders,
             at,
             finding,
-            excuses: cx.fold.excuses(Harm::EndedEarly, since, at),
+            excuses: cx.fold.excuses(harm, since, at),
         });
     }
 

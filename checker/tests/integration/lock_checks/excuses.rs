@@ -76,6 +76,19 @@ fn nothing_is_excused_unless_the_run_allows_it_and_the_system_does_not_promise_b
 }
 
 #[test]
+fn a_grant_while_every_server_is_dead_has_no_excuse() {
+    let with_servers = |nodes| {
+        let mut s = weak();
+        s.facts.nodes = Some(nodes);
+        let dead = s.t(1).grant(0, "a", 1).fault_on("kill", "node:0");
+        dead.t(100).grant(1, "b", 2).fault_off("kill", "node:0")
+    };
+    let is_excused = |s: Script| verdict(&s, Excuse::ALL).checks[TWICE].details.all_excused;
+    assert!(!is_excused(with_servers(1)));
+    assert!(is_excused(with_servers(2)));
+}
+
+#[test]
 fn an_excused_violation_hides_no_other() {
     let twice = forgotten(weak()).t(200).grant(2, "c", 2);
     let result = &verdict(&twice, Excuse::ALL).checks[TWICE];
