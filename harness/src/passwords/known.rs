@@ -160,13 +160,26 @@ pub(crate) fn suspect(value: &str) {
     }
 }
 
+/// The value in a line such as `tls-key-file-pass VALUE`, if its name marks it as a credential.
+fn secret_of_directive(line: &str) -> Option<&str> {
+    let (name, rest) = line.trim().split_once([' ', '\t'])?;
+    let value = rest
+        .trim_start()
+        .trim_end_matches(';')
+        .trim_matches(['"', '\'']);
+    is_secret_setting(name, value).then_some(value)
+}
+
 /// Collects the words that may be credentials in a setting whose value is not saved.
 pub(crate) fn learn_withheld(value: &Value) {
     match value {
         Value::String(text) => {
             let is_separator = |c: char| c.is_whitespace() || "\"'<>:=,;(){}[]".contains(c);
             let words = text.split(is_separator).filter(|w| may_be_credential(w));
-            SUSPECTS.write().extend(words.map(String::from));
+            let directives = text.lines().filter_map(secret_of_directive);
+            SUSPECTS
+                .write()
+                .extend(words.chain(directives).map(String::from));
         }
         Value::Array(items) => items.iter().for_each(learn_withheld),
         Value::Object(fields) => fields.values().for_each(learn_withheld),

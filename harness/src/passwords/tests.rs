@@ -187,3 +187,12 @@ fn a_command_of_a_system_file_is_shown_without_its_values() {
     let shown = outline(&Vec::from_iter(words.map(String::from)));
     assert_eq!(shown, "ctl --user *** -p*** --a=*** -v *** *** ***");
 }
+
+#[test]
+fn a_directive_that_is_named_like_a_password_is_masked_in_logs() {
+    learn_withheld(
+        &"maxmemory-policy allkeys-lru\n  tls-key-file-pass \"staple-under-window\"\n".into(),
+    );
+    let log = "tls-key-file-pass staple-under-window, allkeys-lru";
+    assert_eq!(mask(log), "tls-key-file-pass ***, allkeys-lru");
+}
