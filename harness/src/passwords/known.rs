@@ -26,6 +26,8 @@ const USER_NAMED: [&str; 4] = ["--env", "--param", "env", "params"];
 struct Secret {
     variable: String,
     value: String,
+    /// The value's [`spelling::forms`]. The proxy looks for them in every request.
+    forms: Vec<String>,
 }
 
 static SECRETS: RwLock<Vec<Secret>> = RwLock::new(Vec::new());
@@ -67,6 +69,7 @@ fn add(variable: Option<&str>, value: &str) {
         secrets.extend(variable.map(|variable| Secret {
             variable,
             value: value.into(),
+            forms: spelling::forms(value),
         }));
     }
 }
@@ -191,11 +194,11 @@ pub(crate) fn learn_withheld(value: &Value) {
 /// one of the `recognised` credentials.
 pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
-    for Secret { value, .. } in SECRETS.read().iter() {
+    for Secret { value, forms, .. } in SECRETS.read().iter() {
         let is_anywhere = is_masked_anywhere(value);
         if is_anywhere || !recognised.is_empty() {
             let is_recognised = |at: &Range<usize>| recognised.iter().any(|r| r.start == at.start);
-            let ranges = spelling::find(text, value).into_iter();
+            let ranges = spelling::find(text, forms).into_iter();
             found.extend(ranges.filter(|range| is_anywhere || is_recognised(range)));
         }
     }
@@ -206,7 +209,9 @@ pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>
 pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
     let suspects = SUSPECTS.read();
     let masked = suspects.iter().filter(|word| is_masked_anywhere(word));
-    masked.flat_map(|word| spelling::find(text, word)).collect()
+    masked
+        .flat_map(|word| spelling::find(text, &spelling::forms(word)))
+        .collect()
 }
 
 /// The reference that stands for a secret. An encoded secret gets a variable of its own, because

@@ -17,8 +17,8 @@ pub(super) fn quoted_forms(value: &str) -> [String; 3] {
     [value.into(), escaped(value), value.replace('\'', r"'\''")]
 }
 
-/// Finds `value` in `text`, in any of its spellings.
-pub(super) fn find(text: &[u8], value: &str) -> Vec<Range<usize>> {
+/// The quoted forms of a value, and of its URL-decoded forms.
+pub(super) fn forms(value: &str) -> Vec<String> {
     let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
     let values = [
         value.into(),
@@ -28,6 +28,11 @@ pub(super) fn find(text: &[u8], value: &str) -> Vec<Range<usize>> {
     let mut forms: Vec<String> = values.iter().flat_map(|v| quoted_forms(v)).collect();
     forms.sort_unstable();
     forms.dedup();
+    forms
+}
+
+/// Finds the [`forms`] of a value in `text`, whether they are URL-encoded or not.
+pub(super) fn find(text: &[u8], forms: &[String]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for form in forms.iter().map(String::as_bytes) {
         let Some(first) = form.first() else { continue };
