@@ -168,7 +168,9 @@ impl Vacancies {
         }
         .0;
         // A server case leaves its released locks alone, to see whether a fault brings them back.
-        let may_have_leftovers = lock.has_failed_in_fault || !self.is_server_case;
+        // A new leader may start an abandoned grant's lease again.
+        let is_abandoned = lock.orphan.is_some() || lock.uncertain.is_some();
+        let may_have_leftovers = is_abandoned || lock.has_failed_in_fault || !self.is_server_case;
         let disturbed =
             Some(disturbed).filter(|at| may_have_leftovers && at.index > lock.last_exclusive.index);
         let leftovers = [

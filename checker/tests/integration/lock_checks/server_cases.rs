@@ -29,6 +29,19 @@ fn a_released_lock_that_comes_back_after_a_fault_is_a_leak() {
 }
 
 #[test]
+fn a_dead_holders_lease_may_start_again_after_the_last_fault() {
+    let run = r#"{"system":{"lease":true},"lease":{"ttl_ms":1000},"command":["fencepost","test","--servers"]}"#;
+    let refused_at = |ms| {
+        let s = with(run).grant(0, "a", 1).fault_on("kill", "worker:0");
+        let s = s.t(100).fault_on("partition", "node:0");
+        let s = s.t(5000).fault_off("partition", "node:0");
+        s.tries(1, 5100, "busy").tries(1, ms, "busy")
+    };
+    refused_at(7000).clean();
+    refused_at(9000).violates("freed-in-time.orphan");
+}
+
+#[test]
 fn a_session_lock_that_is_granted_while_its_server_is_being_killed_ends_with_it() {
     let take = |s: Script, p: u64| {
         let asked = s.invoke(
