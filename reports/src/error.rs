@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-/// Why a report could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
     #[error("{} is not a run folder: give the folder that holds history.jsonl", .0.display())]

@@ -29,21 +29,18 @@ pub use self::read::Pass;
 pub use self::read::batch::{limits, row};
 pub use self::read::scan::outage::{Outage, Outages};
 
-/// Writes `report.html`, `summary.md` and `junit.xml` into the run folder
-/// `folder`, from its `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json`
-/// and `latency.json`.
+/// Writes `report.html`, `summary.md` and `junit.xml` into the run folder `folder`, from its
+/// `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json` and `latency.json`.
 ///
-/// A file that is missing or torn is said so in the report and is no error. Returns what all three
-/// say first.
+/// A missing or truncated file is noted in the report, and is not an error. Returns the headline.
 ///
 /// # Errors
-/// Only when `folder` cannot be read at all, or a report cannot be written.
+/// If `folder` cannot be read at all, or a report cannot be written.
 pub fn render(folder: &Path) -> Result<Lines, ReportError> {
     render_after(folder, Pass::default())
 }
 
-/// [`render`] after [`Pass::judge`], once its verdict is written: what that has read is not read
-/// again.
+/// Like [`render`], but reuses what [`Pass::judge`] has read. The verdict must be written first.
 ///
 /// # Errors
 /// As [`render`].
@@ -51,19 +48,19 @@ pub fn render_after(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
     Ok(terminal::Digest::render(folder, pass)?.headline)
 }
 
-/// What the reports of a run folder say first; nothing is written.
+/// Returns the headline of a run folder's reports, without writing anything.
 ///
 /// # Errors
-/// Only when `folder` cannot be read at all.
+/// If `folder` cannot be read at all.
 pub fn headline(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
     Ok(Lines::of(&read::Run::load(folder, pass)?))
 }
 
-/// Writes `matrix.html` beside the `matrix.json` of `folder`: services × faults,
-/// each cell linked to its run's report.
+/// Writes `matrix.html` beside the `matrix.json` in `folder`. It is a table of services and faults,
+/// in which each cell links to its run's report.
 ///
 /// # Errors
-/// When `matrix.json` is missing or malformed, or the page cannot be written.
+/// If `matrix.json` is missing or malformed, or the page cannot be written.
 pub fn render_matrix(folder: &Path) -> Result<(), ReportError> {
     let path = folder.join("matrix.json");
     let text = std::fs::read_to_string(&path).map_err(|source| ReportError::Read {

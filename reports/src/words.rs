@@ -5,7 +5,7 @@ use fencepost_checker::checks::plural;
 pub use fencepost_checker::checks::seconds;
 use fencepost_checker::verdict::Outcome;
 
-/// A length of time with a unit that fits it: `40 ms`, `2.35 s`.
+/// Formats a duration in a suitable unit: `40 ms`, `2.35 s`.
 pub fn span(ns: i64) -> String {
     match ns {
         ..1_000_000 => format!("{} µs", ns / 1_000),
@@ -14,7 +14,7 @@ pub fn span(ns: i64) -> String {
     }
 }
 
-/// A length of time for a sentence: `2.5 s`, `40 ms`.
+/// Formats a rounded duration for a sentence: `2.5 s`, `40 ms`.
 pub fn about(ns: i64) -> String {
     match ns {
         120_000_000_000.. => format!("{:.0} min", ns as f64 / 60e9),
@@ -42,7 +42,7 @@ pub fn rate(value: f64) -> String {
     }
 }
 
-/// With thousands apart: `12,345`.
+/// Formats a number with thousands separators: `12,345`.
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::new();
@@ -55,7 +55,7 @@ pub fn count(n: u64) -> String {
     out
 }
 
-/// `text`, cut after `most` characters with a mark that says so.
+/// Truncates `text` to `most` characters, and marks the cut with an ellipsis.
 pub fn clip(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((end, _)) => format!("{} …", &text[..end]),
@@ -68,17 +68,17 @@ pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", clip(name, 40))
 }
 
-/// Targets as a reader says them: `worker 0, node 2`.
+/// Formats a fault's targets for a sentence: `worker 0, node 2`.
 pub fn targets(names: &[String]) -> String {
     plainly(&names.join(", "))
 }
 
-/// `worker 0` for `worker:0`.
+/// Replaces `worker:0` with `worker 0`, and likewise for nodes.
 pub(crate) fn plainly(text: &str) -> String {
     text.replace("worker:", "worker ").replace("node:", "node ")
 }
 
-/// `1 check`, `2 checks`.
+/// A count with its noun: `1 check`, `2 checks`.
 pub fn of(n: usize, thing: &str) -> String {
     plural(n as u64, thing)
 }
@@ -89,7 +89,6 @@ pub enum Tone {
     Good,
     Bad,
     Unsure,
-    /// Neither good nor bad.
     Plain,
 }
 
@@ -113,7 +112,7 @@ impl Tone {
     }
 }
 
-/// An outcome in a few words, and how good it is; `None`: there is no verdict.
+/// An outcome in a few words, and its tone. `None` means that the run has not been checked.
 pub(crate) fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
     match outcome {
         Some(Outcome::AsExpected) => ("As expected", Tone::Good),
@@ -128,7 +127,7 @@ pub(crate) fn outcome_of(outcome: Option<Outcome>) -> (&'static str, Tone) {
     }
 }
 
-/// `a`, `a and b`, `a, b and c`.
+/// Joins items as `a`, `a and b` or `a, b and c`.
 pub fn list(items: &[&str]) -> String {
     match items {
         [] => String::new(),

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::{folder, test};
 
-/// A run that was told to end, and has not after so long, is killed.
+/// A run is killed if it has not exited this long after its interrupt.
 const ENDING: Duration = Duration::from_secs(120);
 
 /// Runs `fencepost` with the arguments `command`, and returns the run's row. The run is interrupted
@@ -53,8 +53,8 @@ pub(crate) async fn run(
     row
 }
 
-/// Completes after the first period of `limit` in which `progress` has not changed. A test's length
-/// depends on its lock, so it may take many periods. A scenario shows no progress, and has one.
+/// Completes after the first period of `limit` in which `progress` has not changed. A test may take
+/// many periods, depending on its lock. A scenario reports no progress, so it gets one period.
 async fn overdue<T: PartialEq>(limit: Duration, mut progress: impl FnMut() -> T) {
     let mut last = progress();
     loop {
@@ -76,7 +76,7 @@ async fn output(
         return Err(format!("{} already exists", dir.display()));
     }
     let mut args: Vec<OsString> = command.iter().map(Into::into).collect();
-    // These go first, because the command of a test ends with its worker's.
+    // These go first, because a test's command line ends with the worker's command.
     args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
     output_of(&args, Stdio::piped(), stopped).await
 }
@@ -95,10 +95,10 @@ pub(crate) async fn output_of(
     let mut command = std::process::Command::new(program);
     command.args(args).stdin(Stdio::null());
     command.envs(crate::passwords::variables());
-    // A group of its own: Ctrl-C reaches it once, from here.
+    // In its own process group, the child gets Ctrl-C only once, from this process.
     command.process_group(0);
     let parent = nix::unistd::getpid();
-    // Nobody writes into the folder of a batch whose process is gone.
+    // The child dies with the batch, so that it cannot keep writing into the batch's folder.
     // SAFETY: between fork and exec only system calls are made.
     unsafe {
         command.pre_exec(move || {
@@ -124,7 +124,7 @@ pub(crate) async fn output_of(
         output = &mut ended => return output.map_err(|e| e.to_string()),
         () = stop => {}
     }
-    // One that has ended meanwhile needs no signal.
+    // This fails only if the child has already exited.
     let _ = kill(pid, Signal::SIGINT);
     match tokio::time::timeout(ENDING, ended).await {
         Ok(output) => output.map_err(|e| e.to_string()),
@@ -135,7 +135,7 @@ pub(crate) async fn output_of(
     }
 }
 
-/// What the run has printed as `--json`, beside what is in its folder.
+/// The part of a run's `--json` output that its folder does not contain.
 #[derive(serde::Deserialize)]
 #[serde(untagged)]
 enum Told {
@@ -177,15 +177,15 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
     Row::new(planned, came, why)
 }
 
-/// The row of a run whose controller was killed, if a violation can be seen in what it left: seen
-/// once is seen.
+/// The row of a run whose controller was killed, if its partial history shows a violation.
+/// Repeating the run could hide that violation.
 pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     if planned.test.is_some() {
         return test::left_behind(planned, dir);
     }
     let (verdict, pass) = Pass::judge(dir).ok()?;
     (verdict.outcome == Outcome::Violated).then(|| {
-        // The folder is evidence now: its report is written as after any run.
+        // The folder is kept as evidence, so it gets the same reports as a finished run.
         let text = verdict.to_json();
         let written = std::fs::write(dir.join("verdict.json"), text).map_err(|e| e.to_string());
         let written = written.and_then(|()| render_after(dir, pass).map_err(|e| e.to_string()));

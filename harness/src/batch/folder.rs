@@ -20,12 +20,12 @@ use serde_json::Value;
 use super::{gaps, plan};
 use crate::scenario::{Scenario, Workload};
 
-/// What is needed of `run.json`.
+/// The fields of `run.json` that a batch needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ran {
     pub seed: u64,
     pub scenario: Scenario,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     pub command: Vec<String>,
     system: Facts,
     #[serde(default)]
@@ -37,10 +37,10 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
     serde_json::from_slice(&text).map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// What a run was.
+/// Reads a run's `run.json`.
 ///
 /// # Errors
-/// When it is no run folder.
+/// If `dir` is not a run folder.
 pub fn ran(dir: &Path) -> Result<Ran, String> {
     let path = dir.join("run.json");
     let mut json: Value = read(&path)?;
@@ -53,10 +53,10 @@ pub fn ran(dir: &Path) -> Result<Ran, String> {
     serde_json::from_value(json).map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// What a run answered.
+/// Reads a run's `verdict.json`.
 ///
 /// # Errors
-/// When nobody has judged it.
+/// If the run has not been checked.
 pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
     read(&dir.join("verdict.json"))
 }
@@ -80,10 +80,10 @@ fn never_started(schedule: &str) -> Vec<String> {
     missed.map(clause).collect()
 }
 
-/// What came of a run that was planned so.
+/// Builds the row of a planned run from its folder.
 ///
 /// # Errors
-/// When its folder lacks a file.
+/// If the folder lacks a file.
 pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let (ran, verdict) = (ran(dir)?, verdict(dir)?);
     let mut row = Row::judged(planned, &verdict);
@@ -98,7 +98,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     row.says = first_of(&summary).unwrap_or_default();
     (row.promises, row.servers) = (Some(ran.system), ran.nodes);
-    // Of a set, every element that is missing is one lost update.
+    // In the set workload, each missing element is one lost update.
     if ran.scenario.load.workload == Workload::Set {
         let lost = verdict.checks.get(checks::LOST_UPDATE);
         row.figures.updates = lost.map(|check| Updates {
@@ -114,7 +114,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     Ok(row)
 }
 
-/// The row of a run that nobody had planned with others.
+/// Builds the row of a run that is not part of a batch.
 ///
 /// # Errors
 /// As [`row`].
@@ -128,7 +128,7 @@ pub fn alone(dir: &Path) -> Result<Row, String> {
     row(&planned, dir)
 }
 
-/// From `latency.json`, and from the history for what faults did.
+/// Takes the figures from `latency.json`, and the outage and recovery times from the history.
 fn figures(latency: &Value, dir: &Path) -> Figures {
     let mut latency_ms = BTreeMap::new();
     for (op, figures) in latency["ops"].as_object().into_iter().flatten() {

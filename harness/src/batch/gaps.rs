@@ -8,24 +8,24 @@ use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Reader, RunFile};
 use fencepost_reports::Outages;
 
-/// Both in milliseconds; `None` where no fault was made, or nothing was granted afterwards.
+/// Each time is `None` if no fault was injected, or if no lock was granted afterwards.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Gaps {
-    /// The longest of the faults' [`Outages`]. A service that serves on throughout has the pace of
-    /// its load here.
+    /// The longest of the faults' [`Outages`]. If the service never stopped granting locks, this
+    /// is the load's ordinary interval between grants.
     pub outage_ms: Option<f64>,
-    /// From the moment at which every fault was healed to the next grant.
+    /// The time from the healing of the last fault to the next grant.
     pub recovery_ms: Option<f64>,
 }
 
-/// Reads them from a run folder; a history that ends early tells what it can.
+/// Measures the gaps of the run in `dir`. A truncated history is used as far as it goes.
 pub(crate) fn read(dir: &Path) -> Gaps {
     let (mut fold, mut outages) = (Fold::new(&RunFile::default()), Outages::default());
     let mut recovery = Recovery::default();
     let records = Reader::open(&history_of(dir)).into_iter().flatten();
     for event in records.map_while(Result::ok).map(|record| record.event) {
         match Body::decode(&event) {
-            // Only its faults are asked of the fold.
+            // The fold is only needed to track the faults.
             Body::Fault(_) => drop(fold.step(&event)),
             Body::Phase {
                 phase: Some(Phase::Healed),
@@ -60,7 +60,7 @@ mod tests {
         read(dir.path())
     }
 
-    /// Events at these milliseconds; a grant takes no time.
+    /// Measures a history with events at these milliseconds. A grant takes no time.
     fn run(events: &[(i64, &str)]) -> Gaps {
         let mut lines: Vec<Json> = Vec::new();
         for (n, (ms, what)) in events.iter().enumerate() {
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!((g.outage_ms, g.recovery_ms), (Some(250.0), Some(150.0)));
     }
 
-    /// A server that is replaced serves again before its fault is proven.
+    /// A replaced server can serve again before the fault's receipt is recorded.
     #[test]
     fn an_outage_may_be_over_before_the_receipt() {
         let g = run(&[

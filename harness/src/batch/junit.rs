@@ -15,7 +15,7 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use super::noise::Compared;
 
 /// # Errors
-/// When the report cannot be rendered.
+/// If the report cannot be rendered.
 pub(crate) fn summed(
     title: &str,
     dir: &Path,
@@ -56,7 +56,7 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
         suite
     });
     suite.name = run.as_str().into();
-    // Readers tell cases apart by class and name: seeds of one scenario share both.
+    // CI systems identify a case by class and name, which the seeds of a scenario would share.
     for case in &mut suite.test_cases {
         case.set_classname(class(run));
     }

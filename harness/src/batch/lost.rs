@@ -10,7 +10,7 @@ use fencepost_reports::row::Row;
 /// Lost and acknowledged updates of one run.
 type Run = (u64, u64);
 
-/// One line for each kind of runs and version of a service whose runs count their updates.
+/// Returns one line for each kind of run and service version, for the runs that count updates.
 pub(crate) fn pooled(rows: &[Row]) -> Vec<String> {
     let mut groups: BTreeMap<String, Vec<Run>> = BTreeMap::new();
     for row in rows.iter().filter(|r| r.is_measured()) {
@@ -66,9 +66,9 @@ fn sums(runs: &[Run]) -> Run {
         .fold((0, 0), |(k, n), run| (k + run.0, n + run.1))
 }
 
-/// Wilson's interval at 95 % of a share that was seen in clusters: losses come in bursts, so that
-/// updates of one run tell less than as many of different runs. They count for as much as the
-/// spread between runs says (Korn and Graubard, Survey Methodology 24, 1998).
+/// The 95% Wilson interval of the share of lost updates. Losses come in bursts, so the updates of
+/// one run are not independent. The sample size is therefore reduced according to the variance
+/// between runs (Korn and Graubard, Survey Methodology 24, 1998).
 fn interval(runs: &[Run]) -> Option<(f64, f64)> {
     let m = runs.len() as f64;
     let (lost, all) = sums(runs);
@@ -90,7 +90,7 @@ fn interval(runs: &[Run]) -> Option<(f64, f64)> {
     Some(wilson(p, n / design, student(runs.len() - 1)))
 }
 
-/// The 97.5 % quantile of Student's distribution, to a hundredth.
+/// The 97.5% quantile of Student's t-distribution, accurate to 0.01.
 fn student(degrees: usize) -> f64 {
     const FEW: [f64; 10] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23];
     let few = FEW.get(degrees.wrapping_sub(1)).copied();
@@ -113,7 +113,7 @@ mod tests {
         }
     }
 
-    /// The same share: the interval is wide where one run lost all, narrow where each lost as much.
+    /// For the same share, the interval is wider if the losses are concentrated in one run.
     #[test]
     fn losses_that_come_in_bursts_say_less() {
         let width = |runs: &[Run]| {

@@ -18,16 +18,16 @@ use fencepost_reports::limits::Metric;
 use fencepost_reports::row::{Planned, Row};
 use serde::{Deserialize, Serialize};
 
-/// Worse by less than this is no matter.
+/// A figure must be worse by more than this factor to count.
 const TOLERATED: f64 = 1.1;
-/// How often a comparison of everything may be wrong where nothing has changed.
+/// The highest acceptable false-positive rate, over all metrics of a comparison together.
 const WRONG: f64 = 0.01 + 1e-9;
-/// Runs of one kind that are looked at on each side (docs/guides/ci.md).
+/// The most runs of one kind that are used from each side (docs/guides/ci.md).
 const MOST: usize = 40;
-/// Below this a figure is nothing, and no quotient is made of it.
+/// Smaller figures are raised to this value, to avoid a division by zero.
 const NOTHING: f64 = 1e-6;
 
-/// What a run paid: more is worse; `None` where it cannot say.
+/// Extracts a figure for which higher is worse, or `None` if the run did not measure it.
 type Cost = fn(&Row) -> Option<f64>;
 
 const METRICS: [(&str, Cost); 6] = [
@@ -43,31 +43,31 @@ const METRICS: [(&str, Cost); 6] = [
         (!run.checks.is_empty()).then_some(f64::from(u8::from(broke)))
     }),
 ];
-/// A run shows it or not.
+/// The only yes-or-no metric: whether a run violated any check.
 const VIOLATED: &str = "violated";
-/// What a gate always has: latency and throughput, and recovery where there are faults.
+/// The usual number of metrics in a gate: two latencies, throughput, and recovery from faults.
 const USUAL: usize = 4;
 
-/// What a comparison came to.
+/// The result of comparing one metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Found {
     Worse,
     Better,
-    /// No more than noise, or than is tolerated.
+    /// The difference is within the noise or the tolerance.
     Same,
-    /// Whatever they had measured, nothing could have been told.
+    /// There are too few runs for any result to be significant.
     TooFew,
 }
 
-/// One figure beside its earlier values.
+/// One metric, compared with its earlier values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Compared {
     pub metric: String,
     pub found: Found,
-    /// How many times worse than before, in the middle; below 1 it is better.
+    /// The median ratio of new to old cost. Below 1, the new runs are better.
     pub times_worse: f64,
-    /// How often chance alone shows as much.
+    /// The p-value: the probability that noise alone causes at least this difference.
     pub chance: f64,
 }
 
@@ -108,11 +108,11 @@ impl Compared {
     }
 }
 
-/// Old and new values of one kind of runs.
+/// The old and the new values of one kind of run.
 type Stratum = (Vec<f64>, Vec<f64>);
 
-/// By how many parts of their kind runs are paired: what differs between all of them (a worker's
-/// path, a parameter, the service itself) is what is compared.
+/// How many leading parts of [`Planned::kind`] must match to pair runs. A part in which the sides
+/// always differ, such as the worker or the service, is the subject of the comparison.
 fn parts<'a>(
     before: impl Iterator<Item = &'a Planned>,
     now: impl Iterator<Item = &'a Planned>,
@@ -142,8 +142,8 @@ fn strata(cost: Cost, parts: usize, before: &[Row], now: &[Row]) -> Vec<Stratum>
     all.into_values().filter(both).collect()
 }
 
-/// Everything that both sides have measured. Whether it is better, and how often something was
-/// violated, is asked only where `either` way is wanted: of a gate the runs' own answers decide.
+/// Compares every metric that both sides have measured. Only with `either` does it also test for
+/// improvements and compare the rate of violations, since a gate checks violations run by run.
 pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
     let parts = parts(
         before.iter().map(|r| &r.planned),
@@ -186,7 +186,7 @@ pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
     measured.into_iter().map(one).collect()
 }
 
-/// Beside several earlier sessions: worse is only what is worse than in each of them.
+/// Compares with several earlier batches. A metric is worse only if it is worse than in each.
 pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
     let mut mildest: Vec<Compared> = Vec::new();
     for c in sessions
@@ -204,10 +204,10 @@ pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
     mildest
 }
 
-/// Refuses a comparison that could never show anything: too few runs of one kind on both sides.
+/// Rejects a comparison that has too few runs of the same kind to ever be significant.
 ///
 /// # Errors
-/// How many there have to be.
+/// The message states how many runs are needed.
 pub(crate) fn can_tell(before: &[Row], now: &[Planned]) -> Result<(), String> {
     let old = || {
         before
@@ -232,7 +232,7 @@ pub(crate) fn can_tell(before: &[Row], now: &[Planned]) -> Result<(), String> {
     }
 }
 
-/// The smallest chance that so many old and new runs can have.
+/// The smallest p-value that is possible with these numbers of old and new runs.
 fn least(sizes: impl Iterator<Item = (usize, usize)>) -> f64 {
     sizes
         .map(|(old, new)| 1.0 / choose(old + new, new))
@@ -247,8 +247,8 @@ fn turned(strata: &[Stratum]) -> Vec<Stratum> {
         .collect()
 }
 
-/// How often chance alone puts the new values so far above the old. Ties, and what is tolerated,
-/// count for nothing: the true chance is smaller.
+/// The p-value of the rank test that the new values are higher. Ties and tolerated differences do
+/// not count as higher, so the result is conservative.
 fn by_rank(strata: &[Stratum]) -> f64 {
     let above = |(old, new): &Stratum| {
         let pairs = new
@@ -259,7 +259,7 @@ fn by_rank(strata: &[Stratum]) -> f64 {
     tail(strata, above, |(old, new)| ranks(new.len(), old.len()))
 }
 
-/// How often chance alone gives the new runs so many of those that show it.
+/// The p-value of Fisher's exact test that the value 1 is more frequent in the new runs.
 pub fn by_count(strata: &[Stratum]) -> f64 {
     let shown = |side: &[f64]| side.iter().filter(|x| **x == 1.0).count();
     tail(
@@ -269,7 +269,7 @@ pub fn by_count(strata: &[Stratum]) -> f64 {
     )
 }
 
-/// How likely the sum of all kinds is to be what was seen, or more.
+/// The probability that the statistic, summed over the strata, is at least the observed sum.
 fn tail(
     strata: &[Stratum],
     seen: impl Fn(&Stratum) -> usize,
@@ -282,7 +282,7 @@ fn tail(
     all[seen..].iter().sum()
 }
 
-/// The middle of new / old over all pairs of one kind.
+/// The median of new / old, over all pairs within each stratum.
 fn times_worse(strata: &[Stratum]) -> f64 {
     let pairs = strata
         .iter()
@@ -292,16 +292,16 @@ fn times_worse(strata: &[Stratum]) -> f64 {
     all[all.len() / 2]
 }
 
-/// How likely each number of pairs (new above old) is where nothing has changed: the highest value
-/// is a new one or not.
+/// The distribution of the Mann-Whitney U (the number of pairs with new above old) if nothing has
+/// changed. The recurrence distinguishes whether the highest value is new or old.
 fn ranks(new: usize, old: usize) -> Vec<f64> {
-    // One line of the table: so many new values against 0, 1, … old ones.
+    // One row of the table: the distributions for `m` new values and 0, 1, … old ones.
     let mut line: Vec<Vec<f64>> = vec![vec![1.0]; old + 1];
     for m in 1..=new {
         let mut next = vec![vec![1.0]];
         for n in 1..=old {
             let (share, mut sum) = (m as f64 / (m + n) as f64, vec![0.0; m * n + 1]);
-            // The highest of all is a new one: above all old ones.
+            // If the highest value is new, it is above all `n` old ones.
             for (u, p) in line[n].iter().enumerate() {
                 sum[u + n] += p * share;
             }
@@ -315,7 +315,7 @@ fn ranks(new: usize, old: usize) -> Vec<f64> {
     line.pop().unwrap_or_default()
 }
 
-/// How likely `new` of `all` runs have 0, 1, … of those that show it.
+/// The hypergeometric distribution: how many of `shown` marked runs are among `new` of `all`.
 fn drawn(shown: usize, all: usize, new: usize) -> Vec<f64> {
     let one = |k: usize| match new.checked_sub(k) {
         Some(others) => choose(shown, k) * choose(all - shown, others) / choose(all, new),
@@ -331,7 +331,7 @@ fn choose(n: usize, k: usize) -> f64 {
     }
 }
 
-/// The distribution of a sum.
+/// The distribution of the sum of two independent variables.
 fn together(a: &[f64], b: &[f64]) -> Vec<f64> {
     let mut sum = vec![0.0; a.len() + b.len() - 1];
     for (i, x) in a.iter().enumerate() {

@@ -18,7 +18,7 @@ fn the_distributions_are_those_of_the_tables() {
         assert!(near(ranks(m, n).iter().sum(), 1.0));
         assert!(near(ranks(m, n)[m * n], least([(n, m)].into_iter())));
     }
-    // R: dhyper(3, 4, 6, 5), and fisher.test on 5 of 6 beside 0 of 6, one-sided.
+    // R: dhyper(3, 4, 6, 5), and a one-sided fisher.test of 5 of 6 against 0 of 6.
     assert!(near(drawn(4, 10, 5)[3], 60.0 / 252.0));
     let (none, most) = (vec![0.0; 6], vec![1.0, 1.0, 1.0, 1.0, 1.0, 0.0]);
     assert!(near(by_count(&[(none, most)]), 7.0 / 924.0));
@@ -53,7 +53,7 @@ fn only_what_differs_by_more_than_noise_is_told() {
     assert!((1.7..2.2).contains(&all[0].times_worse));
     assert_eq!(found(&slower, &before), Found::Better);
     assert_eq!(compare(&slower, &before, false)[0].found, Found::Same);
-    // One slow run of six is noise, and five per cent are tolerated.
+    // One slow run of six is noise, and a slowdown of 5% is tolerated.
     for fine in [
         [10.0, 11.0, 12.0, 9.0, 10.5, 90.0],
         [10.5, 11.5, 12.6, 9.5, 11.0, 12.1],
@@ -76,7 +76,7 @@ fn what_differs_between_the_sides_is_what_is_compared() {
         row.planned.worker = Some("./new".into());
     }
     assert_eq!(found(&before, &now), Found::Worse);
-    // Where some are of the same kind, the others are not mixed with them.
+    // If some runs match exactly, only those are compared.
     now.push(before[0].clone());
     assert_eq!(found(&before, &now), Found::TooFew);
 }

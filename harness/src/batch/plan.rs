@@ -12,11 +12,11 @@ use crate::outputs::file_name;
 use crate::passwords;
 use crate::scenario::{Scenario, Workload, longest};
 
-/// One run of a scenario that was found by this word, on its own service with its own load.
+/// Plans one run of a scenario with its own service and load. `found_by` is how the user named it.
 pub fn planned(s: &Scenario, found_by: &str, seed: u64) -> Planned {
     let ttl = s.ttl();
     let load = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);
-    // What it says of itself changes nothing that it does.
+    // The description and the source do not affect the run, so the fingerprint omits them.
     let bare = Scenario {
         about: String::new(),
         source: String::new(),
@@ -34,10 +34,10 @@ pub fn planned(s: &Scenario, found_by: &str, seed: u64) -> Planned {
     }
 }
 
-/// Refuses a threshold on a metric that the scenario never measures.
+/// Rejects a threshold on a metric that the scenario never measures.
 ///
 /// # Errors
-/// What the scenario lacks.
+/// The message states what the scenario lacks.
 pub(crate) fn fits(limit: &Limit, s: &Scenario) -> Result<(), String> {
     let lacks = match &limit.metric {
         Metric::Latency { operation, .. } if !does(s, operation) => "never performs that operation",
@@ -54,7 +54,7 @@ pub(crate) fn fits(limit: &Limit, s: &Scenario) -> Result<(), String> {
     ))
 }
 
-/// Whether a scenario has this operation: its load's, or its story's.
+/// Whether the scenario's load or its `[story]` performs this operation.
 fn does(s: &Scenario, operation: &str) -> bool {
     let load = s.load.workload;
     match operation {
@@ -67,8 +67,8 @@ fn does(s: &Scenario, operation: &str) -> bool {
     }
 }
 
-/// Gives each run a name of its own: system, column or scenario, worker where there are several,
-/// seed. The secrets in its command become references.
+/// Gives each run a unique name from its system, matrix column or scenario, worker (if there are
+/// several) and seed. Also replaces the secrets in its command with references.
 pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
     let workers: BTreeSet<Option<String>> = runs.iter().map(|r| r.worker.clone()).collect();
     let workers: Vec<_> = workers.into_iter().collect();

@@ -12,26 +12,26 @@ use super::execute;
 use super::results::{Results, put_aside};
 use crate::testbed::signals::interrupted;
 
-/// A run that takes so much longer than its load hangs.
+/// A run is considered hung if it takes this much longer than its load.
 const SLACK: Duration = Duration::from_secs(600);
 
-/// How runs are carried out.
+/// The settings for executing a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Pool {
-    /// So many at once.
+    /// The most runs at a time.
     pub jobs: usize,
-    /// None begins after this.
+    /// No run starts after this time.
     pub until: Option<Instant>,
-    /// How often a run that the harness failed is tried again.
+    /// How often a run is retried after a harness failure.
     pub retries: u32,
 }
 
-/// Carries out what is left, and keeps every row as it comes. Ctrl-C ends the runs that go on; the
-/// others are not begun, and true is returned. Forks on the calling thread only: a run dies with
-/// the thread that started it.
+/// Executes the remaining runs, and saves each row as its run ends. On Ctrl-C, it stops the active
+/// runs, starts no others, and returns true. It forks only on the calling thread, because a run
+/// dies with the thread that started it.
 ///
 /// # Errors
-/// When the results cannot be kept.
+/// If the results cannot be saved.
 pub async fn carry_out(
     results: &mut Results,
     pool: Pool,
@@ -63,7 +63,7 @@ pub async fn carry_out(
                 }
                 None => break,
             },
-            // Polled no more once it is ready.
+            // The guard keeps the future from being polled after it has completed.
             () = &mut interrupted, if !*stopped.borrow() => drop(stop.send(true)),
         }
     }
@@ -71,7 +71,7 @@ pub async fn carry_out(
     Ok(interrupted)
 }
 
-/// One run; again where the harness failed, which the row says.
+/// Executes one run, and retries it after a harness failure. The row lists those failures.
 async fn tried(
     command: Vec<String>,
     planned: Planned,

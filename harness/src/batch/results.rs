@@ -19,19 +19,19 @@ use crate::outputs::{self, Claim};
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct File {
     format: u32,
-    /// Every run that is wanted, in their order.
+    /// All planned runs, in order.
     #[serde(default)]
     planned: Vec<Planned>,
     rows: Vec<Row>,
-    /// With an earlier file.
+    /// The comparison with the baseline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     compared: Vec<Compared>,
-    /// Runs that are made again after the harness had failed them, and why it had.
+    /// The earlier harness failures of each run that is being repeated.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     again: BTreeMap<String, Vec<String>>,
 }
 
-/// Has a page of its own.
+/// The results file of a matrix, which also gets `matrix.html`.
 const MATRIX: &str = "matrix.json";
 
 pub struct Results {
@@ -41,14 +41,14 @@ pub struct Results {
     file: File,
     /// Further options of every `fencepost test` among the runs.
     pub(crate) test_options: Vec<String>,
-    /// Of the folder: two programs in it would take each other's runs for leftovers.
+    /// Locks the folder, because two batches in it would treat each other's runs as leftovers.
     _lock: Claim,
 }
 
-/// Moves the results of earlier times out of a folder that nobody has named, beside it.
+/// If the default output folder holds earlier results, renames it to `DIR.1`, `DIR.2` and so on.
 ///
 /// # Errors
-/// When they are of runs that go on, or cannot be moved.
+/// If another batch is using the folder, or it cannot be renamed.
 pub fn clear(dir: &Path, name: &str) -> Result<(), String> {
     if !dir.join(name).exists() {
         return Ok(());
@@ -90,7 +90,7 @@ fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
 }
 
 impl Results {
-    /// The arguments of `fencepost` that make or repeat one of its runs.
+    /// The arguments of `fencepost` that execute or repeat one of the runs.
     pub(crate) fn command(&self, planned: &Planned) -> Vec<String> {
         let mut words = planned.command();
         let options = self.test_options.iter().filter(|_| planned.test.is_some());
@@ -98,10 +98,10 @@ impl Results {
         words
     }
 
-    /// A folder for results in a file of this name.
+    /// Starts a batch in `dir`, whose results file is called `name`.
     ///
     /// # Errors
-    /// When it holds some already, or cannot be made.
+    /// If the folder already holds results, or cannot be created.
     pub fn create(
         dir: &Path,
         name: &'static str,
@@ -120,17 +120,16 @@ impl Results {
         };
         let results = Self::of(dir, name, title, file, _lock)?;
         results.check_run_folders()?;
-        // Whoever is killed during the first run can go on as well.
+        // Write at once, so that a batch that is killed during its first run can be resumed.
         results.write()?;
         Ok(results)
     }
 
-    /// Goes on where the runs of a folder were interrupted; begins where there were none. What did
-    /// not come to its end, or failed by the harness, is done again, but for violations that
-    /// can be seen in what is left.
+    /// Resumes the interrupted batch in `dir`, or starts one if there is none. Unfinished runs and
+    /// harness failures are repeated, unless their partial history shows a violation.
     ///
     /// # Errors
-    /// When the folder holds results of other runs.
+    /// If the folder holds the results of different runs.
     pub fn resume(
         dir: &Path,
         name: &'static str,
@@ -173,7 +172,7 @@ impl Results {
         })
     }
 
-    /// Makes room for the runs that have to be made, or made again.
+    /// Clears away the folders of the runs that must be repeated.
     fn take_up(&mut self) -> Result<(), String> {
         let (done, again): (Vec<Row>, Vec<Row>) = std::mem::take(&mut self.file.rows)
             .into_iter()
@@ -209,7 +208,7 @@ impl Results {
         self.write()
     }
 
-    /// Checks that nothing is where the runs that are left will create their folders.
+    /// Checks that the folders of the remaining runs do not exist yet.
     pub(super) fn check_run_folders(&self) -> Result<(), String> {
         let check = |run: &Planned| outputs::check_absent(&self.dir.join(&run.run));
         self.left()
@@ -237,14 +236,14 @@ impl Results {
             .collect()
     }
 
-    /// Plans runs that were not planned from the start, in place of those that are left.
+    /// Replaces the remaining runs of the plan with `more`.
     pub(crate) fn plan_more(&mut self, more: Vec<Planned>) {
         let left = self.left();
         self.file.planned.retain(|p| !left.contains(p));
         self.file.planned.extend(more);
     }
 
-    /// Runs that are left are not made: the user has stopped them all, or there is no time.
+    /// Records the remaining runs as not started, because of an interrupt or a spent budget.
     pub(crate) fn leave_out(&mut self, interrupted: bool) {
         let (came, why) = match interrupted {
             true => (
@@ -259,7 +258,7 @@ impl Results {
         self.sort();
     }
 
-    /// Compares with earlier sessions.
+    /// Compares the results with those of earlier batches.
     pub fn compare(&mut self, before: &[Vec<Row>]) {
         self.file.compared = noise::against(before, &self.file.rows);
     }
@@ -268,16 +267,16 @@ impl Results {
         &self.file.compared
     }
 
-    /// The exit code of everything.
+    /// The exit code of the whole batch, including the comparison.
     pub(crate) fn exit_code(&self) -> u8 {
         let worse = self.file.compared.iter().map(Compared::code);
         first([exit_code(&self.file.rows)].into_iter().chain(worse))
     }
 
-    /// Keeps a row, in the order of the plan, and writes everything anew.
+    /// Adds a row in the order of the plan, and rewrites all files.
     ///
     /// # Errors
-    /// What could not be written.
+    /// If a file cannot be written.
     pub fn keep(&mut self, mut row: Row) -> Result<(), String> {
         let mut failed = self.file.again.remove(&row.planned.run).unwrap_or_default();
         failed.append(&mut row.failed_before);
@@ -300,7 +299,7 @@ impl Results {
     /// Writes the JSON file, `junit.xml` and `summary.md`.
     ///
     /// # Errors
-    /// What could not be written.
+    /// If a file cannot be written.
     pub fn write(&self) -> Result<(), String> {
         self.replace(self.name, &(self.json() + "\n"))?;
         // A review expects violations, so it has no summary that would count them as failures.
@@ -322,10 +321,10 @@ impl Results {
         }
     }
 
-    /// The rows of such a file.
+    /// Reads the rows of a results file.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the file cannot be read.
     pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
         Ok(folder::read::<File>(path)?.rows)
     }
@@ -335,7 +334,7 @@ impl Results {
             .expect("invariant: rows have string keys and finite numbers only")
     }
 
-    /// A reader finds the old file or the new one, whatever happens to us.
+    /// Replaces a file atomically, so that it is complete even if this process is killed.
     fn replace(&self, name: &str, text: &str) -> Result<(), String> {
         let (path, new) = (self.dir.join(name), self.dir.join(format!(".{name}")));
         let written = fs::write(&new, text).and_then(|()| fs::rename(&new, &path));
@@ -343,11 +342,11 @@ impl Results {
     }
 }
 
-/// Keeps the folder of a run that the harness failed for whoever wants to know why: the next try
-/// needs its name.
+/// Renames the folder of a harness failure, so that the retry can use its name and the user can
+/// still investigate.
 ///
 /// # Errors
-/// When it cannot be renamed.
+/// If it cannot be renamed.
 pub(super) fn put_aside(run: &Path) -> Result<(), String> {
     if !run.exists() {
         return Ok(());

@@ -17,9 +17,9 @@ use super::noise::Compared;
 use super::table::{HEADER, groups};
 pub use crate::quoting::shell;
 
-/// Bytes of each part; there are five.
+/// The most bytes in each of the summary's five parts.
 const PART: usize = 200_000;
-/// Longest reason in a list.
+/// The most characters of a reason in a list.
 const REASON: usize = 1000;
 
 pub fn summary(title: &str, dir: &Path, rows: &[Row], compared: &[Compared]) -> String {
@@ -49,7 +49,7 @@ pub(super) fn with_commands(
     parts.into_iter().map(bounded).collect()
 }
 
-/// Whole lines, as many as there is room for.
+/// Truncates a part to [`PART`] bytes, at the end of a line.
 fn bounded(text: String) -> String {
     if text.len() <= PART {
         return text;
@@ -72,7 +72,7 @@ fn table(rows: &[Row]) -> String {
     head + &kinds.collect::<String>()
 }
 
-/// What an earlier file has to say.
+/// The table that compares the batch with its baseline.
 fn beside(compared: &[Compared]) -> String {
     if compared.is_empty() {
         return String::new();
@@ -104,7 +104,7 @@ fn notes(rows: &[Row]) -> String {
     lines.collect()
 }
 
-/// Those that did not come out well.
+/// The runs that failed.
 fn bad(rows: &[Row]) -> impl Iterator<Item = &Row> {
     rows.iter()
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
@@ -117,7 +117,7 @@ fn own_summary(dir: &Path, run: &str) -> String {
     format!("\n{}", own.lines().map(demoted).collect::<String>())
 }
 
-/// What is told at length is the first finding that decides the exit code.
+/// Describes in full the first run that determines the exit code.
 fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
         // A gate that passes still shows its known findings.
@@ -135,7 +135,7 @@ fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
         row.word(),
         md(&clip(&row.said(), REASON))
     );
-    // The run's own summary knows nothing of thresholds.
+    // The run's own summary does not mention thresholds.
     if !row.fails_by_threshold() {
         text += own_summary(dir, run).trim_start();
     }
@@ -193,7 +193,7 @@ fn retried(rows: &[Row]) -> String {
     )
 }
 
-/// A worker's command line after these `NAME=VALUE` words.
+/// Prefixes a worker's command line with `NAME=VALUE` assignments.
 pub(crate) fn with_variables(assignments: &[String], line: &str) -> String {
     match assignments {
         [] => line.into(),

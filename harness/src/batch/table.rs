@@ -28,13 +28,13 @@ const PASSED: &str = "passed";
 /// The width of a table if the output is not a terminal.
 const REDIRECTED_WIDTH: u16 = 100;
 
-/// Seeds that a cell names.
+/// The most seeds that a cell lists.
 const NAMED: usize = 10;
 
 /// Runs that differ by their seed alone.
 pub struct Group<'a>(pub Vec<&'a Row>);
 
-/// In the order of their first runs.
+/// Groups the rows, in the order of each group's first run.
 pub fn groups(rows: &[Row]) -> Vec<Group<'_>> {
     let mut all: Vec<Group<'_>> = Vec::new();
     let mut known = BTreeMap::new();
@@ -48,13 +48,12 @@ pub fn groups(rows: &[Row]) -> Vec<Group<'_>> {
     all
 }
 
-/// All runs, a line for each kind.
+/// A table of all runs, with one line for each group.
 pub fn of(rows: &[Row]) -> Table {
     plain(HEADER, groups(rows).iter().map(|g| Vec::from(g.cells())))
 }
 
-/// Several lists of runs: lines of one scenario beside each other, each with the number of its
-/// list.
+/// A table of several numbered batches, in which the lines of one scenario are adjacent.
 pub fn beside(sides: &[Vec<Row>]) -> Table {
     let mut lines: Vec<(String, usize, Vec<String>)> = Vec::new();
     for (n, rows) in sides.iter().enumerate() {
@@ -117,7 +116,7 @@ pub(crate) fn fitted(table: &Table) -> String {
 }
 
 impl Group<'_> {
-    /// Of figures the worst of all seeds.
+    /// The group's cells. Each figure is the worst of all seeds.
     pub(crate) fn cells(&self) -> [String; 8] {
         let [scenario, system, settings] = self.0[0].planned.kind();
         let worst = |of: fn(&Figures) -> Option<f64>| {
@@ -179,7 +178,7 @@ impl Group<'_> {
     }
 }
 
-/// The outcome of a run for people. A pass that lost data or needed an excuse says so.
+/// The outcome of a run in words. It shows if a passed run lost data or had a violation excused.
 fn label(row: &Row) -> String {
     if row.code() != Some(exit::OK) {
         row.word()
@@ -208,7 +207,7 @@ pub fn line(row: &Row) -> String {
     }
 }
 
-/// Rows under a header, as wide as the terminal allows.
+/// Builds a table that is at most as wide as the terminal.
 pub fn plain<'a>(
     header: impl IntoIterator<Item = &'a str>,
     rows: impl IntoIterator<Item = Vec<String>>,

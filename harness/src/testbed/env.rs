@@ -22,12 +22,12 @@ use crate::images;
 use crate::record::events::Ended;
 use crate::system::Service;
 
-/// The label of the copy to which a restart from a snapshot goes back.
+/// The label of the snapshot that a restart fault restores.
 const SNAPSHOT: &str = "fault";
-/// How long the host may take to learn how a server has ended.
+/// How long to wait for the host to report a server's exit status.
 const EXIT_STATUS: Duration = Duration::from_secs(2);
 
-/// The workers of a driver that lets faults act on them.
+/// Gives faults access to the workers of a run.
 #[async_trait]
 pub(crate) trait Workers: Send + Sync {
     fn procs(&self) -> Vec<Proc>;
@@ -74,7 +74,7 @@ impl FaultEnv {
         self.ended(node, how.unwrap_or_else(|| "cause unknown".into()))
     }
 
-    /// The record of a node that has stopped serving in this way.
+    /// Builds the record of a node that has stopped serving. `how` is the cause.
     pub(crate) fn ended(&self, node: usize, how: String) -> Ended {
         Ended {
             node: ProcId::Node(node as u32).to_string(),
@@ -218,7 +218,7 @@ impl Releases for FaultEnv {
         let ProcId::Node(n) = id else {
             return Err(format!("{id} is not a server"));
         };
-        // A release that no image has was refused before the load.
+        // A release without an image was already rejected before the load began.
         let change = |spec: &mut NodeSpec| {
             if let Some(other) = node_in(spec, release) {
                 *spec = other;

@@ -7,7 +7,7 @@ use crate::host::HostError;
 use crate::record::{FolderError, RecordError};
 use crate::system::SystemError;
 
-/// Why a run did not begin, or could not be judged.
+/// Why a run could not start or could not be checked.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunError {
     #[error(transparent)]
@@ -23,7 +23,7 @@ pub(crate) enum RunError {
     /// The scenario asks for something that this system or store does not have.
     #[error("{0}")]
     Unfit(String),
-    /// The scenario, or the command line, asks for something that nothing has.
+    /// The scenario or the command line is invalid for every system.
     #[error("{0}")]
     Wrong(String),
     #[error("{what}: {cause}")]
@@ -50,7 +50,7 @@ impl RunError {
         }
     }
 
-    /// Whether another service may well have what was asked for.
+    /// Whether the error is specific to this service, so that the scenario may work on another.
     pub(crate) fn is_unfit(&self) -> bool {
         matches!(
             self,
@@ -58,7 +58,7 @@ impl RunError {
         )
     }
 
-    /// Whether the command line or the scenario is to blame.
+    /// Whether the command line or the scenario caused the error.
     fn is_usage(&self) -> bool {
         self.is_unfit()
             || matches!(

@@ -20,7 +20,7 @@ use crate::system::{Service, System, requirements};
 /// How long a service may take to become ready.
 const READY: Duration = Duration::from_secs(60);
 
-/// Its owner ends it with [`Host::stop`].
+/// A host and its servers. The caller must shut it down with [`Host::stop`].
 pub(crate) struct Testbed {
     pub host: Arc<dyn Host>,
     pub nodes: Vec<Arc<Unit>>,
@@ -34,7 +34,7 @@ pub(crate) fn new_run_id() -> String {
 impl Testbed {
     /// Cleans up after runs whose controller was killed, and opens a host without servers.
     pub(crate) async fn open(kind: HostKind, options: HostOptions) -> Result<Testbed, RunError> {
-        // A failed clean-up is no reason not to run.
+        // A failed clean-up does not prevent the run.
         match crate::heal::heal().await {
             Ok(healed) => {
                 for run in &healed.runs {
@@ -71,7 +71,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// The running servers as faults see them, without workers.
+    /// Gives faults access to the running servers, but not yet to any workers.
     pub(crate) fn env(&self, system: &dyn System, run_id: &str, ttl: Duration) -> FaultEnv {
         FaultEnv {
             run_id: run_id.into(),

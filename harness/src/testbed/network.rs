@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::heal;
 use crate::host::{self, HostKind, Running};
 
-/// Longest time for a server elsewhere to accept a connection.
+/// How long an external server may take to accept a connection.
 const REACHED: Duration = Duration::from_secs(5);
 
 /// Checks that external servers respond, starts the relay through which the run reaches them, and

@@ -7,7 +7,7 @@ use fencepost_workloads::protocol::SystemConf;
 use super::RunError;
 use crate::worker::launch;
 
-/// A subcommand of this program, such as the built-in worker.
+/// The command line of one of this program's subcommands, such as the built-in worker.
 pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
     let path = match std::env::var_os("FENCEPOST_PROGRAM") {
         Some(path) => path.into(),
@@ -16,7 +16,7 @@ pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
     Ok(vec![path.display().to_string(), subcommand.into()])
 }
 
-/// The words of a worker's command line, or those of the built-in worker.
+/// Splits a worker's command line into arguments. The default is the built-in worker.
 pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
     let Some(line) = line else {
         return own("worker");
@@ -29,7 +29,7 @@ pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
     .map_err(RunError::Wrong)
 }
 
-/// The words that start the worker `words` for `system`, in the run whose folder is `dir`.
+/// The full command line that starts the worker `words` for `system`, in the run folder `dir`.
 pub(crate) fn launched(
     words: &[String],
     system: &mut SystemConf,

@@ -6,11 +6,11 @@ use futures_util::stream::{self, Stream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// Every signal that interrupts a command, from now on.
+/// A stream of the interrupting signals that arrive from now on.
 fn interrupts() -> impl Stream<Item = ()> + Unpin + Send {
     let hangup = (!ignores_hangup()).then(SignalKind::hangup);
     let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
-    // Where a handler cannot be installed, the signal kills: `fencepost heal` cleans up.
+    // Without a handler, the signal kills the process, and `fencepost heal` must clean up.
     let signals = (kinds.into_iter().chain(hangup)).filter_map(|kind| signal(kind).ok());
     stream::select_all(signals.map(|mut one| stream::poll_fn(move |cx| one.poll_recv(cx))))
 }
@@ -25,7 +25,7 @@ fn ignores_hangup() -> bool {
     }
 }
 
-/// Every interruption from now on.
+/// Returns a channel that receives each later interruption.
 pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
     let (tx, rx) = mpsc::unbounded_channel();
     let mut signals = interrupts();

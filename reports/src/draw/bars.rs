@@ -22,7 +22,7 @@ struct Pen<'a> {
 }
 
 impl Pen<'_> {
-    /// Of a place on the axis, or beside it.
+    /// The x coordinate of a position on the axis. Positions outside it are clamped.
     fn x(&self, place: i64) -> f64 {
         let room = WIDTH - GUTTER - 24.0;
         let n = self.p.places.len().max(1) as f64;
@@ -30,7 +30,7 @@ impl Pen<'_> {
         GUTTER + 8.0 + at.clamp(0.0, 1.0) * room
     }
 
-    /// How many operations begin where, and which part is drawn below.
+    /// Draws a histogram of all invocations, and marks the part that is shown below it.
     fn strip(&mut self) {
         let most = self.p.bins.iter().copied().max().unwrap_or(1).max(1);
         let room = WIDTH - GUTTER - 16.0;
@@ -89,8 +89,8 @@ const STYLE: &str = "<style>.lin{width:100%;height:auto}.lin text{font:11px sans
 .lin .bin{fill:var(--c-blue);opacity:.5}.lin .shown{fill:none;stroke:var(--c-red)}\
 .lin .lane{stroke:var(--grid)}.lin .edge{stroke:var(--c-red);stroke-width:1.5;stroke-dasharray:4 3}</style>";
 
-/// The operations around a violation, and where they stop being linearizable; `named` gives
-/// clients' names.
+/// Draws the operations around a violation, and where they stop being linearizable. `named` returns
+/// the name of a process.
 pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<String>) -> String {
     let mut lanes: BTreeMap<u64, Vec<&Bar>> = BTreeMap::new();
     for bar in &p.bars {
@@ -141,7 +141,7 @@ pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<Strin
     )
 }
 
-/// What is drawn, and what is not.
+/// The caption, which explains the colours and counts the omitted operations.
 fn legend(p: &Picture, r: &Report) -> String {
     let mut words = format!(
         "Each row is a process, and each bar is an operation from its invocation to its completion. Amber: the evidence. \

@@ -14,16 +14,16 @@ use crate::read::events::plain;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::words::{clip, seconds};
 
-/// Why one thing must come before another.
+/// Why one write or grant must precede another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// It was over before the other began.
+    /// It ended before the other began.
     Over,
-    /// It has the lower fence, or the other's is no higher.
+    /// Its fencing token is lower or, for a grant, equal.
     Fence,
-    /// The store took it first.
+    /// The store accepted it first.
     Store,
-    /// It read what was there before the other wrote.
+    /// It read the value from before the other's write.
     Unseen,
     /// It was granted first, and a lock has one holder at a time.
     First,
@@ -32,7 +32,7 @@ pub(crate) enum Why {
 }
 
 impl Why {
-    /// Between "this" and "that".
+    /// The label of the arrow from one event to the next.
     fn words(self) -> &'static str {
         match self {
             Why::Over => "ended before this began:",
@@ -45,7 +45,7 @@ impl Why {
     }
 }
 
-/// One event on the circle, and why it comes before the next.
+/// One event of the cycle, and why it precedes the next.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Link {
     pub at: Stamp,
@@ -58,8 +58,7 @@ enum Thing<'a> {
     Hold(&'a Grant),
 }
 
-/// The shortest circle among the writes and grants that the story is about; empty where they have
-/// an order.
+/// The shortest cycle among the writes and grants of the trace, or nothing if they can be ordered.
 pub(crate) fn circle(run: &Run) -> Vec<Link> {
     let close = &run.scan.close;
     let told = |a: &&Act| {
@@ -69,7 +68,7 @@ pub(crate) fn circle(run: &Run) -> Vec<Link> {
     let held = |g: &&Grant| close.told(g.ok.index) || close.told(g.acquire.index);
     let writes = close.acts.iter().filter(told).map(Thing::Write);
     let holds = close.grants.iter().filter(held).map(Thing::Hold);
-    // A story has a few; more would only make longer circles.
+    // A trace has only a few, and more would only add longer cycles.
     let things: Vec<Thing<'_>> = writes.take(24).chain(holds.take(24)).collect();
     let mut before = Vec::new();
     for (i, a) in things.iter().enumerate() {
@@ -111,7 +110,7 @@ fn fence(fence: Option<u64>) -> String {
 fn written(run: &Run, a: &Act, b: &Act) -> Option<Why> {
     let late = run.store.late(&b.op).filter(|l| l.accepted);
     let newer = late.is_some_and(|l| a.op.fence == Some(l.highest));
-    // Of two that replace one value, neither had read the other.
+    // If two writes replace the same value, neither has seen the other.
     let replaced = a.op.f == F::Write && b.op.f == F::Write && a.op.prev == b.op.prev;
     match (a.op.fence, b.op.fence) {
         _ if newer => Some(Why::Store),
@@ -142,8 +141,8 @@ const WIDTH: u32 = 460;
 const BOX: u32 = 34;
 const STEP: u32 = 84;
 
-/// The circle as SVG: each event above the one that it must precede, and the way back at the side.
-/// `linked` says whether an event is shown on the page.
+/// Draws the cycle as SVG, with each event above the one that it must precede, and an arrow back to
+/// the top. `linked` returns whether an event is shown on the page.
 pub(crate) fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
     let last = circle.len().saturating_sub(1) as u32;
     let height = 8 + STEP * last + BOX + 44;
@@ -184,7 +183,7 @@ pub(crate) fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
     out
 }
 
-/// Names of processes as the story has them.
+/// The name that the trace uses for each process.
 pub(crate) fn names(run: &Run) -> BTreeMap<u64, String> {
     let acts = run.scan.close.acts.iter();
     acts.map(|a| (a.op.process, a.op.who.to_string())).collect()

@@ -22,38 +22,37 @@ const VARIABLES: [(&str, &str); 5] = [
     ("\"#000005\"", "\"var(--band)\""),
 ];
 const SIZE: (u32, u32) = (560, 220);
-/// Where the axis of time begins and ends.
+/// The x coordinates of both ends of the time axis.
 pub(crate) const AXIS: (u32, u32) = (58, SIZE.0 - 14);
 const MAX_BANDS: usize = 80;
 const MAX_NAMED: usize = 6;
-/// Points that are told where the pointer rests.
+/// The most points of a curve that get a tooltip.
 const MAX_TOLD: usize = 400;
 
-/// Points: seconds since the run began, and a value.
+/// Pairs of a time, in seconds since the run began, and a value.
 pub(crate) type Points = Vec<(f64, f64)>;
 
-/// What all plots of a run share.
+/// The time range and the faults, which all plots of a run share.
 pub(crate) struct Frame {
     /// Seconds since the run began.
     pub from: f64,
     pub to: f64,
-    /// Faults in force, from and to, and their names.
+    /// The start, the end and the name of each fault.
     pub bands: Vec<(f64, f64, String)>,
 }
 
-/// How values are shown.
+/// The scale of the y axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scale {
-    /// From 0 on.
+    /// Linear, starting at 0.
     Count,
-    /// Milliseconds, each power of ten as high as the next.
+    /// Logarithmic, in milliseconds.
     Latency,
-    /// Whatever the values are.
+    /// Linear, and fitted to the range of the values.
     Near,
 }
 
 impl Scale {
-    /// A value in words.
     fn say(self, y: f64) -> String {
         match self {
             Scale::Latency => ms(y),
@@ -63,16 +62,16 @@ impl Scale {
     }
 }
 
-/// One plot: a line, a dashed one, points that belong to none, and points that stand out.
+/// The data of one plot: a solid line, a dashed line, loose points and highlighted points.
 #[derive(Default)]
 pub(crate) struct Curves {
     pub line: Points,
     pub dashed: Points,
     pub dots: Points,
     pub marks: Points,
-    /// What each of the four is called where the pointer rests.
+    /// The name of each of the four series in tooltips.
     pub names: [&'static str; 4],
-    /// Whether a value stands until the next.
+    /// Whether to draw steps, in which each value lasts until the next.
     pub steps: bool,
 }
 
@@ -81,8 +80,7 @@ impl Curves {
         [&self.line, &self.dashed, &self.dots, &self.marks]
     }
 
-    /// Moments, and what there is at each, in the order of time: `1.5 p50 2.0 ms, p99 9.1 ms|2.5
-    /// …`.
+    /// The tooltips of the points, in order of time: `1.5 p50 2.0 ms, p99 9.1 ms|2.5 …`.
     fn told(&self, scale: Scale) -> String {
         let mut points: Vec<(f64, String)> = Vec::new();
         for (name, of) in self.names.iter().zip(self.all()) {
@@ -104,7 +102,7 @@ impl Curves {
     }
 }
 
-/// The curves as SVG; `None` without points.
+/// Draws the curves as SVG, or returns `None` if they have no points.
 pub(crate) fn plot(
     frame: &Frame,
     curves: &Curves,
@@ -131,7 +129,7 @@ pub(crate) fn plot(
         let name = |n: &f64| label(*n);
         match scale {
             Scale::Latency => {
-                // The lowest label lies within the range, not on its edge.
+                // Widen the range slightly, so that the lowest label is not on its edge.
                 let low = 10_f64.powf(low.max(1e-3).log10().floor()) * 0.999;
                 let high = (10_f64.powf(high.log10().ceil())).max(low * 10.0) * 1.001;
                 let chart = chart.build_cartesian_2d(x, (low..high).log_scale());
@@ -227,7 +225,7 @@ where
     names(&chart, frame)
 }
 
-/// The names of the faults above their bands, as far as there is room.
+/// Writes the names of the faults above their bands, skipping those that do not fit.
 fn names<Y: Ranged<ValueType = f64>>(
     chart: &Chart<'_, '_, Y>,
     frame: &Frame,
@@ -256,7 +254,7 @@ fn names<Y: Ranged<ValueType = f64>>(
     Ok(())
 }
 
-/// Each value until the next one comes.
+/// Adds the corner points that turn a line into steps.
 fn stairs(points: &Points) -> Points {
     let turns = points.windows(2).flat_map(|w| [w[0], (w[1].0, w[0].1)]);
     turns.chain(points.last().copied()).collect()

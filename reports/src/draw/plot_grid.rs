@@ -8,7 +8,7 @@ use crate::draw::svg::esc;
 use crate::read::Run;
 use crate::words::{clip, list, seconds};
 
-/// Height of a row of [`rows`], and room for its faults' names above and its times below.
+/// The height of a row, and of the margins for fault names above and for times below.
 const ROW: u32 = 26;
 const ABOVE: u32 = 20;
 const BELOW: u32 = 26;
@@ -35,7 +35,7 @@ struct Figure {
     svg: String,
 }
 
-/// Plots of one run.
+/// The plots of one run.
 pub(crate) struct Figures {
     pub frame: Frame,
     all: Vec<Figure>,
@@ -46,7 +46,7 @@ pub(crate) fn s(ns: i64) -> f64 {
     ns as f64 / 1e9
 }
 
-/// What something was, from when to when, on a row of [`Figures::rows`].
+/// A labelled interval in a row of [`Figures::rows`].
 pub(crate) struct Bar {
     pub from: i64,
     pub to: i64,
@@ -56,7 +56,6 @@ pub(crate) struct Bar {
 }
 
 impl Figures {
-    /// None yet.
     pub(crate) fn new(run: &Run) -> Figures {
         let scan = &run.scan;
         let span = |f: &crate::read::scan::receipts::Told| {
@@ -72,10 +71,10 @@ impl Figures {
         Figures { frame, all }
     }
 
-    /// One more, if it has points.
+    /// Adds a plot, unless it has no points.
     ///
     /// # Errors
-    /// When it cannot be laid out.
+    /// If it cannot be laid out.
     pub(crate) fn add(
         &mut self,
         title: &str,
@@ -92,7 +91,7 @@ impl Figures {
         Ok(())
     }
 
-    /// One more of rows with bars on the same axis.
+    /// Adds a figure that has rows of bars on the same time axis.
     pub(crate) fn rows(&mut self, title: &str, note: String, rows: &[(String, Vec<Bar>)]) {
         let svg = drawn(&self.frame, rows);
         self.all.push(Figure {
@@ -102,15 +101,15 @@ impl Figures {
         });
     }
 
-    /// All of them as HTML; `None` without any.
+    /// Renders all figures as HTML, or returns `None` if there are none.
     ///
     /// # Errors
-    /// When the template cannot be filled in.
+    /// If the template cannot be rendered.
     pub(crate) fn html(self) -> Result<Option<String>, ReportError> {
         if self.all.is_empty() {
             return Ok(None);
         }
-        // Where the pointer rests, the page's script names the faults in force.
+        // The page's script uses this list to name the active faults in a tooltip.
         let bands = self.frame.bands.iter().take(200);
         let faults = bands.map(|(a, b, name)| format!("{a:.3} {b:.3} {}", name.replace('|', "/")));
         let mut names: Vec<&str> = self.frame.bands.iter().map(|b| b.2.as_str()).collect();

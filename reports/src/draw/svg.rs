@@ -1,6 +1,6 @@
 //! Escapes text for SVG.
 
-/// `text` for element content and attribute values.
+/// Escapes `text` for element content and attribute values.
 pub(crate) fn esc(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

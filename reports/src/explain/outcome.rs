@@ -7,7 +7,7 @@ use crate::read::Run;
 use crate::read::verdict::{Answers, Check, excused};
 use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
-/// The outcome in a few words, and how good it is.
+/// The outcome in a few words, and the tone in which to show it.
 pub(crate) fn outcome(run: &Run) -> (String, Tone) {
     let (words, tone) = outcome_of(run.verdicts.as_ref().map(|v| v.outcome));
     let checks = || run.verdicts.iter().flat_map(|v| &v.checks);
@@ -15,9 +15,9 @@ pub(crate) fn outcome(run: &Run) -> (String, Tone) {
         c.result.verdict == Verdict::Violated && c.result.expected == expected
     };
     let any = |expected| checks().any(|c| broken(c, expected));
-    // What the store refused did no harm.
+    // A late write did no harm if the store rejected it.
     let harmless = headline::of(run).tone == Tone::Good;
-    // A green mark beside what broke would be read as "nothing did".
+    // A green mark beside an expected violation would suggest that nothing broke.
     match tone {
         Tone::Good if harmless => (words.into(), tone),
         Tone::Good if any(Expected::Violated) => ("Broken, as expected".into(), Tone::Plain),
@@ -26,21 +26,21 @@ pub(crate) fn outcome(run: &Run) -> (String, Tone) {
     }
 }
 
-/// What was found, in one or two sentences.
+/// Summarises the results of the checks in one or two sentences.
 pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
         return "No verdict.json was found: check this folder with `fencepost check`.".into();
     };
     let mut sentences = Vec::new();
     let failure = run.facts.failure.as_deref().unwrap_or_default();
-    // Without a violation to tell, the headline says what decided.
+    // If there is no violation to report, the headline already gives the deciding reason.
     let above = verdicts.told().is_none();
     if !(failure.is_empty() || above && verdicts.reason == failure) {
         let failure = clip(&plainly(failure), 600);
         sentences.push(format!("The run failed: {failure}."));
     }
     if verdicts.outcome != Outcome::AsExpected && !verdicts.reason.is_empty() && !above {
-        // The headline has told the rest.
+        // The rest of the reason is already in the headline.
         let (check, _) = verdicts
             .reason
             .split_once(':')

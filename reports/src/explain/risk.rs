@@ -1,16 +1,15 @@
 //! Computes the 95% confidence bounds that reports give for a failure rate. For example, if none of
 //! 300 trials failed, the rate is at most about 1%.
 
-/// Of the normal distribution, for 95 % on both sides.
+/// The standard normal quantile for a two-sided 95% interval.
 const Z: f64 = 1.959_963_984_540_054;
 
-/// Wilson's interval of a share, `hits` of `n` (more than none), with 95 %.
+/// The 95% Wilson interval for `hits` successes in `n` trials. `n` must not be 0.
 pub fn share(hits: u64, n: u64) -> (f64, f64) {
     wilson(hits as f64 / n as f64, n as f64, Z)
 }
 
-/// Wilson's interval of a share `p` that was seen on `n` occasions, `z` standard deviations to each
-/// side.
+/// The Wilson interval for a share `p` of `n` trials, with `z` standard deviations on each side.
 pub fn wilson(p: f64, n: f64, z: f64) -> (f64, f64) {
     let z2 = z * z / n;
     let middle = p + z2 / 2.0;
@@ -19,7 +18,7 @@ pub fn wilson(p: f64, n: f64, z: f64) -> (f64, f64) {
     (bound(middle - half), bound(middle + half))
 }
 
-/// How probable something may be, with 95 %, that was not seen on `n` occasions.
+/// The 95% upper bound on the probability of an event that occurred in none of `n` trials.
 pub fn at_most(n: u64) -> f64 {
     1.0 - 0.05_f64.powf(1.0 / n.max(1) as f64)
 }

@@ -12,7 +12,7 @@ use crate::pages::link;
 use crate::read::batch::row::{Came, Row};
 use crate::words::{ms, span};
 
-/// What a lock promises; a violation of any other check is a limit of leases, or of the store.
+/// The checks of a lock's own guarantees. Other violations show a limit of leases or of the store.
 pub(super) const PROMISED: [&str; 7] = [
     checks::DOUBLE_HOLDER_SERVICE,
     checks::REVOKED_EARLY,
@@ -95,23 +95,23 @@ pub(crate) fn overload_mark(row: &Row) -> &'static str {
     }
 }
 
-/// One service.
+/// The summary of one service.
 pub(crate) struct Choice {
     pub system: String,
-    /// p50 and p99 of a grant without faults.
+    /// The p50 and p99 latency of an acquire without faults.
     pub latency: String,
-    /// Faults through which it kept what it promises, and under which it did not: each with its
+    /// The faults under which it kept its guarantees, and those that broke them, each with its
     /// run.
     pub bears: Vec<(String, String)>,
     pub breaks: Vec<(String, String)>,
-    /// Of which its runs say nothing.
+    /// The faults whose runs were inconclusive.
     pub unsure: Vec<(String, String)>,
-    /// Longest time without a grant, and under which fault.
+    /// The longest time without a grant, and the fault that caused it.
     pub outage: String,
     pub needs: Vec<String>,
 }
 
-/// All services of these rows, in their order.
+/// Summarises each service in `rows`, in order of appearance.
 pub(crate) fn choices(rows: &[Row]) -> Vec<Choice> {
     let mut systems: Vec<&str> = Vec::new();
     for row in rows {
@@ -163,7 +163,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
             (true, false) => it.unsure.push(told),
         }
     }
-    // One seed that broke is enough, and one that held is no more than that.
+    // List each fault once. A seed that broke a guarantee outweighs any that did not.
     for list in [&mut it.breaks, &mut it.unsure, &mut it.bears] {
         let mut seen = Vec::new();
         list.retain(|(fault, _)| {
@@ -180,7 +180,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
     it
 }
 
-/// What has to be there beside the service for its lock to protect anything.
+/// What a deployment needs, besides the service, for the lock to protect its data.
 fn needs(facts: &Facts, servers: Option<u64>, tokenless: bool) -> Vec<String> {
     let fence = facts.fence && !tokenless;
     let mut all = Vec::new();
@@ -265,7 +265,7 @@ mod tests {
         assert!(with(&paused_holder, true) && !with(&paused_holder, false));
     }
 
-    /// What a scenario tolerates is broken all the same, and one bad seed outweighs a good one.
+    /// A violation counts even if the scenario allows it, and one bad seed outweighs a good one.
     #[test]
     fn a_service_is_told_by_what_it_promises() {
         let mut rows = vec![

@@ -8,9 +8,8 @@ use crate::read::Run;
 use crate::read::verdict::{Check, excused, expected_word};
 use crate::words::{clip, seconds};
 
-/// The report as XML. A check fails when its answer is not one that the
-/// scenario allows; `unknown` that is allowed is skipped, with its reason. A run
-/// that failed, or that nobody judged, is an error of its own.
+/// Renders the report as XML. A check fails if the scenario does not allow its verdict. An allowed
+/// `unknown` is skipped, with its reason. A failed or unchecked run adds a case with an error.
 pub fn junit(run: &Run) -> Result<String, ReportError> {
     let mut report = Report::new("fencepost");
     let mut suite = TestSuite::new(safe(run.name()));
@@ -46,11 +45,11 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
     xml(&report)
 }
 
-/// The file. Jenkins refuses one that its schema (junit-10.xsd) does not allow, and that knows no
-/// number of skipped cases of all suites together: it is the first attribute of that name.
+/// Serializes the report, without the total of skipped cases, which is the first attribute of that
+/// name. Jenkins would reject the file, because its schema (junit-10.xsd) lacks that attribute.
 ///
 /// # Errors
-/// When the report cannot be written as XML.
+/// If the report cannot be written as XML.
 pub fn xml(report: &Report) -> Result<String, ReportError> {
     let text = report.to_string().map_err(|e| ReportError::Layout {
         what: "junit.xml",
@@ -92,7 +91,7 @@ fn case(check: &Check, class: &str) -> TestCase {
     case
 }
 
-/// Reason, story and evidence as lines of text.
+/// The reason, trace and evidence of a check, as lines of text.
 fn told(check: &Check) -> String {
     const MAX: usize = 24;
     let r = &check.result;
@@ -117,7 +116,7 @@ fn told(check: &Check) -> String {
     lines.join("\n")
 }
 
-/// Characters that no XML file may hold, and those that turn text around, are escaped.
+/// Escapes the characters that XML forbids, and those that change the direction of text.
 pub(super) fn safe(text: &str) -> String {
     fencepost_history::printable(&clip(text, 4_000)).into_owned()
 }

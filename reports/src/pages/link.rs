@@ -12,13 +12,13 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b'/');
 
-/// A path in an address: its parts stay apart, and nothing in it is read as anything else.
+/// Percent-encodes a path for use in a URL, keeping its slashes.
 pub(crate) fn escaped(path: &str) -> String {
     utf8_percent_encode(path, ESCAPED).to_string()
 }
 
-/// Relative link to the report of a run below this folder; empty for paths that leave the folder,
-/// as for those that could be read as an address.
+/// The relative link to a run's report, or nothing if the path leaves this folder. The link starts
+/// with `./`, so that it cannot be read as an absolute URL.
 pub(crate) fn report(run: &str) -> String {
     let inside = run.split('/').all(|part| !part.is_empty() && part != "..");
     match run.is_empty() || !inside {

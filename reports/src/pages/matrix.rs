@@ -28,7 +28,7 @@ const FIGURES: [&str; 5] = [
     "Heal to grant",
 ];
 
-/// What `fencepost matrix` wrote.
+/// The contents of `matrix.json`.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Matrix {
     pub rows: Vec<Row>,
@@ -75,7 +75,7 @@ struct Detail {
     figures: [String; 5],
 }
 
-/// The page as HTML; everything from the file escaped.
+/// Renders the page as HTML, and escapes all text from the file.
 pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let mut faults: Vec<String> = Vec::new();
     let mut systems: Vec<&str> = Vec::new();
@@ -131,12 +131,12 @@ fn violated(row: &Row) -> Vec<&str> {
     all.map(|(name, _)| name.as_str()).collect()
 }
 
-/// The scenario, and the seed that tells it from its neighbours.
+/// The scenario, and the seed that distinguishes the run from others in its cell.
 fn label(row: &Row) -> String {
     format!("{}, seed {}", row.planned.scenario, row.planned.seed)
 }
 
-/// What a reader must know beside the mark: of a promise that was kept, nothing more.
+/// The explanation beside a cell's mark. It is empty if the service kept its guarantees.
 fn said(row: &Row, kept: bool) -> String {
     let violated = violated(row);
     if row.outcome == Came::UNFIT {
@@ -154,7 +154,7 @@ fn said(row: &Row, kept: bool) -> String {
     }
 }
 
-/// What is true of the service; where that is not known, how the run came out.
+/// Shows whether the service was safe or, if that is unknown, the run's outcome.
 fn cell(row: &Row) -> Cell {
     let kept = kept(row);
     let (tone, truth) = match (broken(row).as_slice(), kept) {

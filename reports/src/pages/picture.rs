@@ -15,15 +15,15 @@ use crate::explain::headline::sentence;
 use crate::pages::report::{CSS, Page, Section};
 use crate::words::{Tone, clip, count};
 
-/// What the page tells of.
+/// The checked history and its result.
 pub struct Subject<'a> {
-    /// The file.
+    /// The name of the history file.
     pub name: &'a str,
     pub report: &'a Report,
-    /// Clients that are named by text, by number.
+    /// The name of each process that the history identifies by a string.
     pub names: &'a [(u64, Arc<str>)],
     pub warnings: &'a [String],
-    /// Outcome in one word, and exit code.
+    /// The outcome in one word.
     pub word: &'a str,
     pub exit_code: u8,
 }
@@ -49,10 +49,10 @@ pub fn html(title: &str, report: &Report) -> Result<String, ReportError> {
     })
 }
 
-/// The page.
+/// Renders the page as HTML.
 ///
 /// # Errors
-/// When it cannot be rendered.
+/// If it cannot be rendered.
 pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
     let r = s.report;
     let tone = match &r.outcome {

@@ -10,7 +10,7 @@ use crate::pages::panels;
 use crate::read::Run;
 use crate::words::{Tone, clip, count, span};
 
-/// Sentences about the report itself; what they are about is listed again where it stands.
+/// The most notes about the report that are shown. Their details also appear in the panels.
 const MAX_NOTES: usize = 40;
 pub(crate) const CSS: &str = include_str!("../../assets/report.css");
 pub(crate) const COPY_AND_SAVE_JS: &str = include_str!("../../assets/report.js");
@@ -38,11 +38,11 @@ pub(crate) struct Page<'a> {
     pub sections: Vec<Section>,
 }
 
-/// What would have helped, or did.
+/// What prevented the damage, or would have.
 pub(crate) struct Advice {
     pub title: &'static str,
     pub text: &'static str,
-    /// The run that shows it, where one lies beside this one, and the command that makes one.
+    /// The link to a sibling run that demonstrates the remedy, if there is one.
     pub href: String,
     pub command: String,
 }
@@ -54,7 +54,6 @@ pub(crate) struct Section {
     pub body: String,
 }
 
-/// The report as HTML.
 pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
     let mut sections = Vec::new();
     for panel in panels::ALL {
@@ -94,8 +93,7 @@ pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
     Ok(shown(page.render()?))
 }
 
-/// Nothing in a page turns text around or hides it: what the run's files hold of that is spelled
-/// out.
+/// Escapes the characters that could reorder or hide text, since a run's files may contain them.
 pub(crate) fn shown(html: String) -> String {
     let hostile = |c: char| c != '\n' && fencepost_history::hostile(c);
     if !html.contains(hostile) {
@@ -128,7 +126,7 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
     }
 }
 
-/// `on redis 8.0.2, store that does not check fencing tokens, local host`.
+/// The subtitle, as in `on redis 8.0.2, store that does not check fencing tokens, local host`.
 pub(crate) fn subject(run: &Run) -> String {
     let mut parts = Vec::new();
     parts.extend(run.system().map(|s| format!("on {s}")));

@@ -28,13 +28,13 @@ use crate::words::{clip, ms, of, rate, seconds};
 /// The files that [`write`] writes.
 pub const PAGES: [&str; 2] = ["review.html", "review.md"];
 
-/// The grid in short, for a terminal.
+/// A short form of the review's grid, for a terminal.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Overview {
     pub headline: String,
     pub candidates: Vec<String>,
-    /// Each has an event, and then a grade for each candidate.
+    /// Each row has an event, and then a grade for each candidate.
     pub rows: Vec<Vec<String>>,
     /// Why runs have no results, each with the name of its candidate.
     pub errors: Vec<String>,
@@ -100,7 +100,7 @@ struct Entry {
     /// The text of the cell below its label.
     lines: Vec<String>,
     repeat: String,
-    /// For wide and for narrow screens. It is empty if there is nothing to draw.
+    /// The diagrams for wide and narrow screens, or nothing if there is nothing to draw.
     diagrams: String,
     trace: Vec<String>,
 }

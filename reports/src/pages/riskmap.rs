@@ -16,7 +16,7 @@ use crate::pages::link;
 use crate::pages::report::{CSS, shown};
 use crate::words::{clip, rate, span};
 
-/// What `fencepost risk` has measured.
+/// The measurements of `fencepost risk`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Map {
@@ -26,19 +26,19 @@ pub struct Map {
     pub cells: Vec<Cell>,
 }
 
-/// One lease, one pause, one rate.
+/// The results for one combination of lease, pause and rate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cell {
     pub ttl_ms: u64,
     pub pause_ms: u64,
-    /// How often each client asked for the lock, a second.
+    /// How many times per second each client requested the lock.
     pub rate: f64,
     /// Writes that were accepted after a newer holder's.
     pub stale: u64,
     /// Pauses of a holder just before its write.
     pub paused: u64,
-    /// Run folders, relative to the file's.
+    /// The run folders, relative to the folder of `risk.json`.
     pub runs: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -61,7 +61,7 @@ struct Table {
 
 #[derive(Default)]
 struct Shown {
-    /// How strong its colour is, in hundredths.
+    /// The intensity of the cell's colour, in percent.
     strength: u32,
     share: String,
     interval: String,
@@ -69,10 +69,10 @@ struct Shown {
     reason: String,
 }
 
-/// The page as HTML.
+/// Renders the page as HTML.
 ///
 /// # Errors
-/// When the template cannot be filled in.
+/// If the template cannot be rendered.
 pub fn page(map: &Map) -> Result<String, ReportError> {
     let of = |get: fn(&Cell) -> u64| {
         let mut all: Vec<u64> = map.cells.iter().map(get).collect();
@@ -109,7 +109,7 @@ pub fn page(map: &Map) -> Result<String, ReportError> {
     Ok(shown(page.render()?))
 }
 
-/// Where the danger begins.
+/// States the shortest pause, relative to the lease, that led to a stale write.
 fn headline(map: &Map) -> String {
     let measured = || map.cells.iter().filter(|c| c.paused > 0);
     let harmed = measured().filter(|c| c.stale > 0);

@@ -13,27 +13,27 @@ use crate::pages::link::escaped;
 use crate::pages::report::{CSS, shown};
 use crate::words::{Tone, clip, outcome_of};
 
-/// One run folder, as the list has it.
+/// One run folder in the list.
 #[derive(Clone, Debug, Default)]
 pub struct Listed {
-    /// Path below the shelf, parts joined by `/`.
+    /// The path below the served folder, with `/` as the separator.
     pub path: String,
     pub name: String,
     /// Service and version.
     pub system: String,
     pub seed: String,
-    /// RFC 3339.
+    /// The start time, in RFC 3339 format.
     pub started: String,
-    /// `None` where nobody has judged it.
+    /// `None` if the run has not been checked.
     pub outcome: Option<Outcome>,
-    /// What its report says first.
+    /// The headline of its report.
     pub says: String,
-    /// Whether there is a report to lead to.
+    /// Whether the folder has a report to link to.
     pub report: bool,
 }
 
 impl Listed {
-    /// Whether every word is somewhere in what the list shows of it.
+    /// Whether each of the search words occurs in the listed text of this run.
     pub fn fits(&self, words: &str) -> bool {
         let all = [
             self.outcome.map_or("", Outcome::name),
@@ -58,7 +58,7 @@ struct Shelf<'a> {
     asked: &'a str,
     rows: Vec<Row<'a>>,
     total: usize,
-    /// Folders of many runs that have a page of their own.
+    /// The batch folders that have their own page.
     pages: &'a [String],
     more: bool,
 }
@@ -71,10 +71,10 @@ struct Row<'a> {
     outcome: &'static str,
 }
 
-/// The list of runs that fit the words asked for; `more`: there are others that were not looked at.
+/// Renders the runs that match the search `asked`. `more` means that some folders were not read.
 ///
 /// # Errors
-/// When the template cannot be filled in.
+/// If the template cannot be rendered.
 pub fn list(
     all: &[Listed],
     asked: &str,
@@ -132,11 +132,11 @@ fn badge<'a>(run: &Listed, mut violated: impl Iterator<Item = &'a String>) -> (&
     }
 }
 
-/// Some runs beside each other: a column each.
+/// A side-by-side comparison, with one column for each run.
 #[derive(Clone, Debug, Default)]
 pub struct Beside {
     pub runs: Vec<Listed>,
-    /// Name of a row, and its cell of each run.
+    /// The name of each row, and its cell for each run.
     pub rows: Vec<(String, Vec<String>)>,
 }
 
@@ -161,10 +161,10 @@ struct Cells<'a> {
     all: &'a [String],
 }
 
-/// The runs beside each other as HTML.
+/// Renders the comparison as HTML.
 ///
 /// # Errors
-/// When the template cannot be filled in.
+/// If the template cannot be rendered.
 pub fn beside(it: &Beside) -> Result<String, ReportError> {
     let heads = it.runs.iter().enumerate().map(|(column, run)| {
         let violated = it.rows.iter().filter(|(_, cells)| {

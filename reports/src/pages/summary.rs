@@ -79,7 +79,7 @@ struct Summary {
     command: String,
 }
 
-/// The summary as Markdown; nothing from the run can become markup.
+/// Renders the summary as Markdown, with all text from the run escaped.
 pub fn summary(run: &Run) -> Result<String, ReportError> {
     let (outcome, tone) = outcome(run);
     let steps = run.story.iter().flat_map(|story| &story.steps);
@@ -232,7 +232,7 @@ pub fn md(text: &str) -> String {
     out
 }
 
-/// What the summary of a run says first, as plain text: the first line of such a file.
+/// Extracts the headline from the first line of a `summary.md`, as plain text.
 pub fn first_of(summary: &str) -> Option<String> {
     let line = summary.lines().next()?.strip_prefix("## ")?;
     let mut out = String::with_capacity(line.len());

@@ -23,7 +23,7 @@ const ROWS: usize = 22;
 const WARNINGS: usize = 3;
 const REASON: usize = 400;
 
-/// What the report of a run says first. The default is for a run whose report cannot be read.
+/// The opening of a run's report. The default value is for a run that cannot be read.
 #[derive(Clone, Debug, Default)]
 pub struct Digest {
     pub headline: Lines,

@@ -7,9 +7,9 @@ use askama::Template;
 use crate::ReportError;
 use crate::pages::report::{CSS, shown};
 
-/// A row, in words.
+/// The row of one self-test case, as text.
 pub struct Control {
-    /// `None`: this machine cannot run it.
+    /// Whether the bug was detected as required, or `None` if this machine cannot run the case.
     pub proven: Option<bool>,
     pub ids: String,
     pub mistake: String,
@@ -18,8 +18,8 @@ pub struct Control {
     pub by: String,
     pub flagged: String,
     pub after: String,
-    /// With the mistake and without it: how many came out right, and their folders, relative to
-    /// the page's.
+    /// For the buggy and the correct version: how many runs had the right result, and their
+    /// folders, relative to the page.
     pub runs: [(String, Vec<String>); 2],
 }
 
@@ -33,10 +33,10 @@ struct Page<'a> {
     controls: Vec<Control>,
 }
 
-/// The page as HTML, with what failed on top.
+/// Renders the page as HTML, with the failed cases first.
 ///
 /// # Errors
-/// When the template cannot be filled in.
+/// If the template cannot be rendered.
 pub fn page(
     headline: &str,
     command: &str,

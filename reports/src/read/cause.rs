@@ -101,7 +101,7 @@ impl Cause<'_> {
     }
 }
 
-/// What the story of such a lock begins with.
+/// The first steps in the trace of a stuck lock: the operation that caused it, and any crash.
 pub(crate) fn steps(run: &Run) -> Vec<Step> {
     let Some(Cause { act, killed, .. }) = Cause::of(run) else {
         return Vec::new();

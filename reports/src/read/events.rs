@@ -6,8 +6,8 @@ use std::path::Path;
 
 use fencepost_history::{Event, ReadError, Reader, Value, json};
 
-/// Calls `each` with every event until it returns `false`; then gives one
-/// sentence for each thing that was odd about the file.
+/// Calls `each` with every event until it returns `false`. Returns one sentence for each problem
+/// with the file.
 pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<String> {
     let mut odd = Vec::new();
     let mut reader = match Reader::open(path) {
@@ -47,7 +47,7 @@ fn file_name(path: &Path) -> String {
         .into_owned()
 }
 
-/// A value as JSON text, strings without quotes.
+/// Formats a value as JSON, except that a string gets no quotes.
 pub(crate) fn plain(value: &Value) -> String {
     if let Value::Str(s) = value {
         return s.to_string();

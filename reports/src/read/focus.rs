@@ -5,13 +5,12 @@
 use crate::read::{Focus, Run};
 use crate::words::list;
 
-/// Longest stretch that one picture opens with.
+/// The longest time range that the timeline initially shows, in nanoseconds.
 const MAX_SPAN: i64 = 120_000_000_000;
 const MIN_PAD: i64 = 5_000_000;
 
-/// The lock around the violation that is told; without one, a lock that the first fault
-/// hit, or else the busiest one, around that fault; without faults, at the
-/// beginning of the load.
+/// Focuses on the reported violation. Without one, it picks a lock that the first fault affected,
+/// or else the busiest lock, and the time around that fault or at the start of the load.
 pub(crate) fn choose(run: &Run) -> Option<Focus> {
     around(run).or_else(|| quiet(run))
 }

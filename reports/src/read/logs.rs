@@ -7,13 +7,13 @@ use std::path::Path;
 use crate::words::clip;
 
 const MAX_FILES: usize = 40;
-/// Lines that are kept of one log; more are counted.
+/// The most lines that are kept from one log. The rest are only counted.
 const MAX_LINES: usize = 8;
 const MAX_LINE: u64 = 64 << 10;
 const MAX_TEXT: usize = 400;
 const DAY: i64 = 86_400_000;
 
-/// What one log has of a stretch of time.
+/// The lines of one log within a time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
     pub name: String,
@@ -21,9 +21,8 @@ pub struct Log {
     pub more: u64,
 }
 
-/// The logs of `folder` between `from` and `to`, nanoseconds since the run began at `started` (RFC
-/// 3339, to the second, so that a line may belong to a second before or after). Lines without a
-/// time are left out.
+/// Reads the log lines between `from` and `to`, in nanoseconds since `started`. That RFC 3339 time
+/// has whole seconds, so a line may be up to a second off. Lines without a time are skipped.
 pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
     let Some(began) = time_of_day(started) else {
         return Vec::new();
@@ -62,7 +61,7 @@ pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<L
     logs
 }
 
-/// Milliseconds since midnight of the first `hh:mm:ss` in a line, with the fraction behind it.
+/// Parses the first `hh:mm:ss` of a line, with any fraction, as milliseconds since midnight.
 fn time_of_day(line: &str) -> Option<i64> {
     let bytes = line.as_bytes();
     let two = |at: usize| -> Option<i64> {

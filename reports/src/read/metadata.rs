@@ -6,10 +6,10 @@ use serde_json::Value;
 use super::run::Run;
 use crate::words::clip;
 
-/// Longest text of `run.json` that is shown.
+/// The longest string from `run.json` that is shown.
 const MAX_TEXT: usize = 4_000;
 
-/// Cuts what nobody would read, with a mark that says so.
+/// Truncates overlong strings, and marks where they were cut.
 fn bound(value: &mut Value) {
     match value {
         Value::String(text) if text.len() > MAX_TEXT => *text = clip(text, MAX_TEXT),
@@ -20,14 +20,14 @@ fn bound(value: &mut Value) {
 }
 
 impl Run {
-    /// Takes what can be read of `run.json`.
+    /// Stores the readable parts of `run.json`.
     pub(super) fn describe(&mut self, mut json: Value) {
         bound(&mut json);
         self.facts = RunFile::salvage(&json).0;
         self.scenario = json["scenario"].clone();
     }
 
-    /// Scenario's name, or a word that stands for it.
+    /// The scenario's name, or a placeholder.
     pub fn name(&self) -> &str {
         match self.facts.name.as_str() {
             "" => "unnamed run",
@@ -46,7 +46,7 @@ impl Run {
         (self.facts.format > 0).then(|| self.facts.seed.to_string())
     }
 
-    /// What tells this run from others, by its path in `run.json`; without what that lacks.
+    /// The values that identify this run, each with its path in `run.json`. Empty ones are omitted.
     pub fn properties(&self) -> impl Iterator<Item = (&'static str, String)> {
         let it = &self.facts;
         let all = [
@@ -61,7 +61,7 @@ impl Run {
         all.into_iter().filter(|(_, value)| !value.is_empty())
     }
 
-    /// What the command line that made the run gave for an option, such as `--system`.
+    /// The value of an option, such as `--system`, in the run's command line.
     pub(crate) fn option(&self, name: &str) -> Option<&str> {
         let mut words = self.facts.command.iter().map(String::as_str);
         words
@@ -96,7 +96,7 @@ pub(crate) fn worker_command(command: &[String]) -> Option<String> {
     Some(shell_line(&command[start..])).filter(|line| !line.is_empty())
 }
 
-/// `word` as one shell word.
+/// Quotes `word` for a POSIX shell.
 pub(crate) fn quote(word: &str) -> String {
     let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
     quoted

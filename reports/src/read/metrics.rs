@@ -10,21 +10,21 @@ use crate::read::scan::Scan;
 use crate::read::scan::latency::percentile_ms;
 use crate::words::rate;
 
-/// Rates are per second over the load phase.
+/// The performance figures of a run. Rates are per second of the load phase.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Figures {
     /// Length of the load phase in seconds.
     pub load_s: f64,
-    /// Lock cycles a second that the scenario asked for.
+    /// The lock cycles per second that the scenario requested.
     pub target_rate: Option<f64>,
-    /// Lock cycles a second that came to their end; from a history alone, acquires sent.
+    /// The completed lock cycles per second or, without `latency.json`, the acquires sent.
     pub achieved_rate: f64,
-    /// All answered operations a second.
+    /// The completed operations of all kinds per second.
     pub requests_per_s: f64,
     pub operations: BTreeMap<String, Operation>,
 }
 
-/// One operation; milliseconds of the calls that were timed, `None` without any.
+/// The counts and latencies of one kind of operation. A latency is `None` if no call was timed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operation {
     pub ok: u64,
@@ -38,7 +38,7 @@ pub struct Operation {
 }
 
 impl Figures {
-    /// A sentence when fewer than 99 % of the wanted cycles were reached.
+    /// A warning if the load reached less than 99% of its target rate.
     pub(crate) fn shortfall(&self) -> Option<String> {
         let target = self.target_rate.filter(|t| *t > 0.0)?;
         let share = self.achieved_rate / target;
@@ -52,8 +52,8 @@ impl Figures {
         })
     }
 
-    /// What the history shows; the load's own pace is the controller's to tell, in `latency.json`,
-    /// since a history does not say which cycles are those of a story.
+    /// Computes the figures from the history, but prefers the rates in `latency.json` (`file`),
+    /// because a history does not distinguish the load's cycles from those of a `[story]`.
     pub fn new(scan: &Scan, target_rate: Option<f64>, file: Option<&Value>) -> Figures {
         let (from, to) = scan.load_span();
         let load_s = (to - from) as f64 / 1e9;

@@ -39,15 +39,14 @@ use self::verdict::Answers;
 use crate::ReportError;
 use crate::words::clip;
 
-/// Evidence events shown per check, events shown in all, and events shown
-/// around the story.
+/// The most events that are shown for each check, in total, and as context of the trace.
 pub(crate) const MAX_EVIDENCE: usize = 24;
 pub(crate) const MAX_SHOWN: usize = 400;
 pub(crate) const MAX_CONTEXT: usize = 200;
 
 impl Run {
-    /// Reads what `pass` has not gathered of the folder, and the history again as far as a story
-    /// needs; holds no file whole.
+    /// Reads what `pass` has not collected from the folder, and rereads the history as far as the
+    /// trace requires. The history and the logs are streamed.
     pub fn load(folder: &Path, pass: Pass) -> Result<Run, ReportError> {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
@@ -162,7 +161,7 @@ impl Run {
         }
     }
 
-    /// Events of the focused lock, and of the nemesis, from the first of the story to its last.
+    /// Reads the events of the focused lock and of the nemesis, from the trace's start to its end.
     fn read_context(&self, history: &Path) -> BTreeMap<u64, Event> {
         let mut context = BTreeMap::new();
         let steps = self.story.iter().flat_map(|t| &t.steps).map(|s| s.index);
@@ -170,7 +169,7 @@ impl Run {
             return context;
         };
         let lock = self.focus.as_ref().map(|f| &*f.lock).unwrap_or_default();
-        // What is odd about the file was said already.
+        // Any problems with the file have already been reported.
         let _ = events::events(history, |event| {
             let named = event.key.as_deref();
             let about = match &event.process {
@@ -189,7 +188,8 @@ impl Run {
         context
     }
 
-    /// The lock whose answers contradict each other, up to the last event that the check points at.
+    /// If `linearizable` is violated, checks that lock's events up to the last evidence again, to
+    /// draw them.
     fn contradicted(&self, history: &Path) -> Option<Box<Report>> {
         let mut checks = self.verdicts.iter().flat_map(Answers::violated);
         let check = checks.find(|c| c.name == checks::LINEARIZABLE)?;
@@ -199,7 +199,7 @@ impl Run {
         );
         let key = self.scan.shown.get(first)?.key.clone();
         let mut mine = Vec::new();
-        // What is odd about the file was said already.
+        // Any problems with the file have already been reported.
         let _ = events::events(history, |event| {
             let go_on = event.index < *last;
             if is_modelled(&event) && event.key == key {
@@ -218,7 +218,7 @@ impl Run {
         }
     }
 
-    /// What the checks point at, bounded per check and in all.
+    /// The events that the checks cite, limited for each check and in total.
     fn asked(&self) -> Asked {
         let mut asked = Asked::default();
         let checks = self.verdicts.iter().flat_map(|v| &v.checks);
@@ -250,7 +250,7 @@ impl Run {
     fn json(&mut self, folder: &Path, name: &str) -> Option<(serde_json::Value, String)> {
         let text = match std::fs::read_to_string(folder.join(name)) {
             Ok(text) => text,
-            // Derived, and computed here when it is not there.
+            // This file is optional, because its figures can be computed from the history.
             Err(_) if name == "latency.json" => return None,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
                 self.notes

@@ -32,12 +32,12 @@ impl Observer for Gathered {
     }
 }
 
-/// What was gathered while a folder was judged; by default nothing.
+/// The data that was collected while a folder was checked. The default is empty.
 #[derive(Default)]
 pub struct Pass(Option<(Gathered, Fold)>);
 
 impl Pass {
-    /// Judges a run folder, and gathers on the way what its reports need. Writes nothing.
+    /// Checks a run folder, and collects the data for its reports in the same pass. Writes nothing.
     ///
     /// # Errors
     /// As [`fencepost_checker::judge::judge`].
@@ -51,15 +51,15 @@ impl Pass {
         Ok((verdict, Pass(pass)))
     }
 
-    /// Gives `run` its store and its scan, and reads what is missing for that. Returns what was odd
-    /// about the history.
+    /// Fills in the `store` and `scan` of `run`, reading whatever was not collected. Returns the
+    /// problems with the history.
     pub(super) fn complete(
         self,
         run: &mut Run,
         folder: &Path,
         asked: Asked,
     ) -> Result<Vec<String>, ReportError> {
-        // A long run was thinned before it was known which moments matter.
+        // A long run was thinned before the times of its violations were known, so read it again.
         let fits =
             |(g, _): &(Gathered, Fold)| g.scan.whole.dropped == 0 || asked.moments.is_empty();
         let (gathered, judged) = self.0.filter(fits).unzip();
@@ -74,7 +74,7 @@ impl Pass {
         let (first, evidence) = (judged.is_none(), !asked.shown.is_empty());
         run.scan.ask(asked);
         let (mut fold, mut odd) = (Fold::new(&run.facts), Vec::new());
-        // Which events are evidence is known only after the last: they are looked up.
+        // The evidence is known only after the whole history is checked, so it needs another pass.
         if first || evidence {
             odd = events(&history_of(folder), |event| {
                 let seen = fold.step(&event);

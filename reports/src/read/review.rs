@@ -19,7 +19,7 @@ use crate::read::suite::{CaseResult, Evidence, Results, json};
 
 pub const REVIEW_FILE: &str = "review.json";
 
-/// What happens in production. Each event is one row of the grid, and one case of a test.
+/// An incident that can happen in production. Each is one row of the grid, and one case of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     HolderPause,
@@ -131,7 +131,7 @@ pub(crate) struct Candidate {
     pub load: Option<Row>,
     pub holders: Test,
     pub servers: Test,
-    /// Why runs of it have no results, without repeats.
+    /// The distinct reasons why some of its runs have no results.
     pub errors: Vec<String>,
 }
 

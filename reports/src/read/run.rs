@@ -15,12 +15,11 @@ use crate::read::metrics::Figures;
 use crate::read::scan::Scan;
 use crate::read::scan::receipts::Told;
 
-/// Everything that panels are made of.
 #[derive(Default)]
 pub struct Run {
     /// `run.json`, as far as it can be read.
     pub facts: RunFile,
-    /// The resolved scenario in it, whose type is the harness's.
+    /// The resolved scenario. It stays JSON, because its type is defined in the harness.
     pub scenario: serde_json::Value,
     /// Whether the folder is a case of `fencepost test` with clients A to D. Such a case has no
     /// load.
@@ -29,20 +28,19 @@ pub struct Run {
     pub verdicts: Option<Answers>,
     pub scan: Scan,
     pub store: Store,
-    /// The story, when a check was violated.
+    /// The trace of the violation, if there is one.
     pub story: Option<Story>,
     pub focus: Option<Focus>,
     pub figures: Figures,
-    /// Events of the focused lock around the story that are no evidence.
+    /// The events of the focused lock that surround the trace, but are not evidence.
     pub context: BTreeMap<u64, Event>,
-    /// What no order of acquires and releases explains, where the check `linearizable` is
-    /// violated.
+    /// The report of the linearizability checker, if the check `linearizable` is violated.
     pub contradiction: Option<Box<Report>>,
-    /// What servers and workers wrote during the story.
+    /// What the servers and workers logged during the trace.
     pub logs: Vec<Log>,
     /// Links to the reports in sibling folders, by scenario.
     pub sibling_reports: BTreeMap<String, String>,
-    /// What is missing, torn or left out: one sentence each.
+    /// One sentence for each thing that is missing, truncated or omitted.
     pub notes: Vec<String>,
 }
 
@@ -58,14 +56,14 @@ pub(crate) enum Token {
     MissingAndWaived,
 }
 
-/// Which lock is shown first, when, and why. Times in nanoseconds since the run began.
+/// The lock and time range that the timeline first shows, in nanoseconds since the run began.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Focus {
-    /// Its name; empty where the history has one lock without a name.
+    /// The lock's name, which is empty if the history has a single unnamed lock.
     pub lock: String,
     pub from: i64,
     pub to: i64,
-    /// One sentence.
+    /// The reason for this choice, in one sentence.
     pub why: String,
 }
 

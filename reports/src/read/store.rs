@@ -7,21 +7,21 @@ use std::path::Path;
 use fencepost_checker::fold::{Op, value_hash};
 use fencepost_checker::store::{ChangeId, LogEnd, StoreOp, read_store};
 
-/// Late operations that are kept by name; all are counted.
+/// The most late writes that are kept individually. All are counted.
 const MAX: usize = 100_000;
 
-/// A write with a lower fence than one that the store had accepted before.
+/// A write whose fencing token is lower than one that the store had already accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Late {
     pub accepted: bool,
-    /// Highest fence accepted until then.
+    /// The highest token that the store had accepted by then.
     pub highest: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct Store {
     pub log: LogEnd,
-    /// Late writes that it accepted, and that it refused.
+    /// The numbers of late operations that the store accepted and rejected.
     pub accepted: u64,
     pub refused: u64,
     late: HashMap<ChangeId, Late>,
@@ -29,14 +29,14 @@ pub struct Store {
 
 impl Store {
     /// # Errors
-    /// When there is a log that cannot be read.
+    /// If the log exists but cannot be read.
     pub fn read(folder: &Path) -> std::io::Result<Store> {
         let mut store = Store::default();
         store.log = read_store(folder, |op| store.push(op))?;
         Ok(store)
     }
 
-    /// The next line of the log.
+    /// Adds the next line of the log.
     pub fn push(&mut self, op: &StoreOp) {
         let (Some(fence), Some(highest)) = (op.fence, op.highest) else {
             return;
@@ -48,14 +48,15 @@ impl Store {
             true => self.accepted += 1,
             false => self.refused += 1,
         }
-        // What was read may be what others read too: it names nothing.
+        // Only writes are kept, because a value that several clients may read identifies no
+        // operation.
         if op.f.changes() && self.late.len() < MAX {
             let accepted = op.accepted;
             self.late.insert(op.change(), Late { accepted, highest });
         }
     }
 
-    /// What it did with this write, if that came late.
+    /// The store's result for this write, if the write was late.
     pub fn late(&self, op: &Op) -> Option<Late> {
         if self.late.is_empty() {
             return None;

@@ -11,14 +11,14 @@ use super::verdict::{Answers, Check};
 use crate::read::scan::Scan;
 use crate::words::clip;
 
-/// Steps that are told; a check's own story has about six.
+/// The most steps that are shown. A single check's trace has about six.
 const MAX_STEPS: usize = 10;
 const MAX_TEXT: usize = 400;
 
-/// What happened, in the order of time.
+/// The trace of a violation, in order of time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Story {
-    /// The checks whose stories it tells, the most telling one first.
+    /// The checks whose traces were merged, with the most important first.
     pub checks: Vec<String>,
     pub steps: Vec<Step>,
     /// Evidence of the first of the checks.
@@ -26,13 +26,12 @@ pub struct Story {
 }
 
 impl Story {
-    /// The story of the most telling violation, with the steps that other violations
-    /// add to it: the same harm seen by several checks is one story. Of a check with
-    /// evidence but no story the events are told.
+    /// Builds the trace of the most important violation, and adds the steps of other checks that
+    /// saw the same incident. If the check has evidence but no trace, its events become the steps.
     pub fn tell(verdicts: &Answers, scan: &Scan, naming: Naming) -> Option<Story> {
         let told = verdicts.told()?;
         let mut checks = vec![told.name.clone()];
-        // Several steps may rest on one event: an answer, and the lease that it began.
+        // Several steps may cite one event, such as a response and the lease that it began.
         let mut steps: Vec<Step> = told.result.story.iter().take(MAX_STEPS).cloned().collect();
         let times = steps.iter().map(|s| s.time);
         let span = times.clone().min().zip(times.max());
@@ -137,7 +136,7 @@ fn culprit_step(op: &Culprit, naming: Naming) -> Option<Step> {
     })
 }
 
-/// Whether it tells of the same harm.
+/// Whether the check saw the same incident, which means that the traces share two events.
 fn shares(check: &Check, story: &[Step]) -> bool {
     let ours = check.result.story.iter();
     let common = ours.filter(|s| story.iter().any(|t| t.index == s.index));

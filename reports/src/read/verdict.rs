@@ -11,8 +11,8 @@ pub struct Answers {
     pub outcome: Outcome,
     /// What decided the outcome.
     pub reason: String,
-    /// What decides first: unexpected, then violated, holds, unknown. Violations are in the
-    /// order of [`told`], and the others by name.
+    /// Ordered by importance: unexpected results, then violated, passed and unknown. Violations
+    /// are in the order of [`told`], and the others by name.
     pub checks: Vec<Check>,
 }
 
@@ -23,7 +23,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// Whether the answer is one that the scenario allows.
+    /// Whether the scenario allows this verdict.
     pub fn as_expected(&self) -> bool {
         self.result.as_expected()
     }
@@ -63,12 +63,12 @@ impl Answers {
         }
     }
 
-    /// The check whose story the report tells first.
+    /// The violated check that the report explains first.
     pub fn told(&self) -> Option<&Check> {
         self.violated().next()
     }
 
-    /// Violated checks that can be told, in the order of [`told`].
+    /// The violated checks that have a trace or evidence, in the order of [`told`].
     pub fn violated(&self) -> impl Iterator<Item = &Check> {
         let named = self.checks.iter().map(|c| (c.name.as_str(), &c.result));
         let told = told(named)
@@ -89,7 +89,7 @@ pub(crate) fn excused<'a>(
     checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
 ) -> Vec<String> {
     let mut checks = told(checks);
-    // Its classes have the same violations.
+    // Skip `double-holder`, because its classes list the same violations.
     checks.retain(|(name, _)| *name != DOUBLE_HOLDER);
     let line = |excuse: &Excuse| {
         let (mut counts, mut faults) = (Vec::new(), Vec::new());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_checker::fold::Stamp;
 
-/// Where something happens.
+/// A lane of the diagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     /// One of the clients, by number.
@@ -15,15 +15,15 @@ pub(crate) enum Place {
     Store,
 }
 
-/// How much a row matters for what the reader must see.
+/// The importance of a row. If there are too many rows, the least important are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Weight {
-    /// Always there.
+    /// Never dropped.
     Story,
     /// Changes the store, or who holds the lock.
     Main,
     Side,
-    /// Left out first.
+    /// Dropped first.
     Rest,
 }
 
@@ -34,19 +34,19 @@ pub(crate) enum Tone {
     Bad,
     /// The proxy delayed it.
     Late,
-    /// Nobody knows what came of it.
+    /// The outcome is unknown.
     Unsure,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum What {
-    /// A call and, in the same row, its answer.
+    /// A call. If `answered` is true, its response shares the row.
     Call {
         from: Place,
         to: Place,
         answered: bool,
     },
-    /// An answer that came later than what lies between.
+    /// A response in its own row, because other rows lie between it and its call.
     Answer {
         from: Place,
         to: Place,
@@ -61,9 +61,9 @@ pub(crate) enum What {
     },
     /// Stands for rows that are not drawn.
     Gap,
-    /// Something that happens in one place.
+    /// An event in a single lane.
     Note(Place),
-    /// A client stops, or goes on.
+    /// A client is paused or killed. `GoesOn` is its resumption.
     Stops(usize),
     GoesOn(usize),
 }
@@ -78,7 +78,6 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Something that happens in one place.
     pub(crate) fn is_note(&self) -> bool {
         matches!(self.what, What::Note(_))
     }
@@ -92,11 +91,11 @@ pub(crate) struct Client {
     pub caption: String,
 }
 
-/// One client's hold of the lock, in rows.
+/// One client's hold of the lock.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Hold {
     pub client: usize,
-    /// Time of the grant, of the end of its right to it, and of the end of its belief in it.
+    /// The grant. The hold is provable up to `until`, and the client claims it up to `believed`.
     pub from: Stamp,
     pub until: Option<i64>,
     pub believed: i64,
@@ -105,7 +104,6 @@ pub(crate) struct Hold {
     pub fence: Option<u64>,
 }
 
-/// The figure before it is drawn.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sequence {
     pub clients: Vec<Client>,
@@ -115,6 +113,6 @@ pub(crate) struct Sequence {
     pub store: Option<String>,
     pub rows: Vec<Row>,
     pub holds: Vec<Hold>,
-    /// Calls that are not drawn.
+    /// The number of calls that are not drawn.
     pub left_out: u64,
 }

@@ -33,7 +33,7 @@ const STYLE: &str = "\
 struct Pen<'a> {
     it: &'a Sequence,
     width: f64,
-    /// Room for the times, or only for the numbers of steps.
+    /// The width of the left margin, which has the step numbers and, if wide, the times.
     gutter: f64,
     narrow: bool,
     /// Where the lanes end. Requests are too long to fit between them, so their labels follow
@@ -44,8 +44,8 @@ struct Pen<'a> {
     out: String,
 }
 
-/// The figure, `width` units wide; a `narrow` one leaves the times to the list of steps. `step` is
-/// the number under which the story tells a row, `linked` whether an event is shown on the page.
+/// Draws the diagram. A `narrow` one omits the times, which the list of steps has. `step` returns a
+/// row's step number in the trace, and `linked` whether an event is shown on the page.
 pub(crate) fn draw(
     it: &Sequence,
     narrow: bool,
@@ -99,7 +99,7 @@ impl Pen<'_> {
             .expect("invariant: writing to a string cannot fail");
     }
 
-    /// Client A, the service, the other clients, the store.
+    /// The x coordinate of a lane. The order is client A, the service, other clients, the store.
     fn x(&self, place: Place) -> f64 {
         let clients = self.it.clients.len();
         let servers = self.it.servers.max(1);
@@ -136,7 +136,7 @@ impl Pen<'_> {
         texts.flat_map(|text| fold(text, room, "")).collect()
     }
 
-    /// Where a moment lies between the rows.
+    /// The y coordinate of a time, which is that of the first row at or after it.
     fn at(&self, time: i64, height: f64) -> f64 {
         let next = self.it.rows.iter().position(|r| r.at.time >= time);
         next.map_or(height - 6.0, |n| self.y(n))
@@ -235,7 +235,7 @@ impl Pen<'_> {
         }
     }
 
-    /// A stopped client does nothing: its line has a gap.
+    /// Draws a gap in a client's lifeline while the client is stopped.
     fn gaps(&mut self, height: f64) {
         for n in 0..self.it.rows.len() {
             let What::Stops(client) = self.it.rows[n].what else {
@@ -318,7 +318,7 @@ impl Pen<'_> {
         match &row.what {
             _ if self.has_side_labels() => self.write_side_label(row, y),
             What::Call { .. } | What::Answer { .. } => self.label(&row.text, middle, y - 8.0),
-            // Beside the line, which goes on behind.
+            // Put the label beside the lifeline, so that it does not cover it.
             _ => {
                 let width = row.text.chars().count() as f64 * CHAR;
                 let (right, left) = (middle + 17.0 + width, middle - 17.0 - width);
@@ -333,8 +333,8 @@ impl Pen<'_> {
         self.out.push_str(if linked { "</a>" } else { "</g>" });
     }
 
-    /// From one place to another, with a head at its end, and at its beginning too where the answer
-    /// shares the row: where it is.
+    /// Draws an arrow between two lanes, and returns the x coordinate of its middle. It has `both`
+    /// heads if the response shares the row.
     fn arrow(&mut self, (from, to): (Place, Place), y: f64, both: bool, tone: Tone) -> f64 {
         let (a, b) = (self.x(from), self.x(to));
         let way = if b > a { 1.0 } else { -1.0 };
@@ -378,7 +378,7 @@ impl Pen<'_> {
         }
     }
 
-    /// A text around `middle`, within the figure.
+    /// Writes a label that is centred on `middle`, or moved to stay within the figure.
     fn label(&mut self, text: &str, middle: f64, y: f64) {
         let room = ((self.width - self.gutter) / CHAR) as usize;
         let text = clip(text, room.saturating_sub(3));

@@ -10,11 +10,11 @@ use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::words::{about, clip, targets};
 
-/// Rows that a slide can hold, and clients beside each other.
+/// The most rows and clients that fit on a slide.
 const MAX_ROWS: usize = 16;
 const MAX_CLIENTS: usize = 3;
 
-/// The sequence of the story that is told; `None` without one, or where one client is all there is.
+/// The diagram of the reported trace, or `None` if there is no trace or it involves no client.
 pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     let story = run.story.as_ref()?;
     let steps = story.steps.iter().map(|s| s.index);
@@ -48,7 +48,7 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
         it.fault(fault, &mut rows);
     }
     it.leaders(&mut rows);
-    // A stopped client goes on before it does anything.
+    // At equal times, a paused client's resumption comes before its operations.
     let order = |r: &Row| !matches!(r.what, What::GoesOn(_));
     rows.sort_by_key(|r| (r.at.time, r.at.index, order(r)));
     join(&mut rows);
@@ -93,8 +93,7 @@ fn touches(row: &Row, place: Place) -> bool {
     }
 }
 
-/// Processes of the story and their names: those that evidence points at, in the order in which
-/// they come.
+/// The processes that the evidence cites, with their lane headings, in order of appearance.
 fn clients(run: &Run) -> Vec<(u64, Client)> {
     let close = &run.scan.close;
     let mut clients: Vec<(u64, Who)> = Vec::new();
@@ -109,7 +108,7 @@ fn clients(run: &Run) -> Vec<(u64, Client)> {
     {
         clients.push((op.who.process, op.who));
     }
-    // Their workers name them, where those tell them apart.
+    // If the clients are all in different workers, the worker is enough as a caption.
     let mut workers: Vec<_> = clients.iter().map(|(_, who)| who.worker).collect();
     workers.sort_unstable();
     let apart = workers.windows(2).all(|w| w[0] != w[1]);
@@ -131,7 +130,7 @@ struct Excerpt<'a> {
 
 impl Excerpt<'_> {
     fn client(&self, process: u64, grant: Option<u64>) -> Option<usize> {
-        // After an answer of unknown outcome a client goes on under another process.
+        // After an unknown outcome, a client continues under a new process id.
         let held = self.run.scan.close.grant(grant).map(|g| g.process);
         let mut all = self.clients.iter();
         all.position(|(p, _)| *p == process || Some(*p) == held)
@@ -141,13 +140,12 @@ impl Excerpt<'_> {
         (self.first..=self.last).contains(&g.ok.index) && self.client(g.process, None).is_some()
     }
 
-    /// Whether it lies within the story, and not under a grant from before.
+    /// Whether the operation is within the trace's period, and not under an earlier grant.
     fn tells(&self, act: &Act) -> bool {
-        // A grant from before the story is not kept.
+        // A grant from before the trace is not kept.
         let grant = self.run.scan.close.grant(act.op.grant);
         let now = act.op.grant.is_none() || grant.is_some_and(|g| self.shown(g));
-        // What the story points at belongs to it, whenever it began: a release of another's lock,
-        // say.
+        // An operation that the trace cites is always shown, such as a release of another's lock.
         let ours = act.op.f == F::Acquire || now || self.run.scan.close.tells(act);
         ours && act.op.invoke.index <= self.last && act.end() >= self.first
     }
@@ -174,7 +172,7 @@ impl Excerpt<'_> {
             weight
         };
         let from = Place::Client(client);
-        // What a stopped client had been asked to do leaves it when it goes on.
+        // A paused client sends its pending request only after it resumes.
         let sent = act.op.act;
         if act.held_up() && close.told(act.op.invoke.index) {
             rows.push(Row {
@@ -186,7 +184,7 @@ impl Excerpt<'_> {
             });
         }
         let whole = matches!(weight, Weight::Side | Weight::Rest);
-        // One row for both: the story may be about the answer.
+        // If call and response share a row, use the response's stamp if the trace cites it.
         let heard = act.answered.filter(|at| whole && close.told(at.index));
         rows.push(Row {
             at: heard.unwrap_or(sent),
@@ -217,7 +215,7 @@ impl Excerpt<'_> {
         }
     }
 
-    /// Whom it is a call to, what it asks, what comes of it.
+    /// Returns an operation's target lane, the labels of its call and response, and its style.
     fn words(&self, act: &Act) -> (Place, String, String, Tone, Weight) {
         let f = act.op.f;
         let (place, fence) = match f {
@@ -255,7 +253,7 @@ impl Excerpt<'_> {
         format!("granted{lease}{}", with(grant.and_then(|g| g.fence)))
     }
 
-    /// What it means that the store accepted this write.
+    /// The label and style of a write that the store accepted.
     fn taken(&self, act: &Act) -> (String, Tone, Weight) {
         let late = self.run.store.late(&act.op).filter(|l| l.accepted);
         let close = &self.run.scan.close;
@@ -345,7 +343,7 @@ impl Excerpt<'_> {
         })
     }
 
-    /// Servers that took the lead from another while the story went on.
+    /// Adds a row for each change of the leading server during the trace.
     fn leaders(&self, rows: &mut Vec<Row>) {
         let taken = self.run.scan.leader_changes();
         let told = taken.filter(|(at, _)| (self.first..=self.last).contains(&at.index));
@@ -397,7 +395,7 @@ impl Excerpt<'_> {
             tell(from, What::Note(Place::Service), clip(&text, 44));
             return;
         }
-        // Who is cut off, or has a bent clock, goes on all the same.
+        // A client that is partitioned or has a skewed clock keeps running.
         let still = fault.is(FaultKind::stops) || fault.is(FaultKind::ends);
         for (client, _) in self.clients.iter().enumerate().filter(|(_, c)| hit(c)) {
             let did = crate::explain::headline::suffered(fault, to.map_or(end, |t| t.time));
@@ -428,7 +426,7 @@ fn call_row(at: Stamp, from: Place, to: Place, text: &str) -> Row {
     }
 }
 
-/// `, token 33` where there is one.
+/// Formats a token as `, token 33`, or returns nothing if there is none.
 fn with(fence: Option<u64>) -> String {
     fence.map_or(String::new(), |f| format!(", token {f}"))
 }
@@ -436,13 +434,13 @@ fn with(fence: Option<u64>) -> String {
 fn refused(why: &str) -> String {
     match why {
         why if Refusal::Deadline.is(why) => "not sent: its own deadline had passed".to_owned(),
-        // Whatever a client's library says; the event has its words.
+        // A library's free-form message is too long for a label. The event has it in full.
         other if other.contains(' ') => "an error".to_owned(),
         other => clip(other, 40),
     }
 }
 
-/// A call and its answer share a row where nothing lies between them.
+/// Merges each call with its response, if no row lies between them.
 fn join(rows: &mut Vec<Row>) {
     let mut joined: Vec<Row> = Vec::with_capacity(rows.len());
     for row in rows.drain(..) {
@@ -460,7 +458,7 @@ fn join(rows: &mut Vec<Row>) {
                 to: from,
                 answered: true,
             };
-            // Whom nobody asked nobody grants anything.
+            // A grant implies its request, so the label omits the request.
             call.text = match is_grant {
                 true => row.text,
                 false => format!("{}: {}", call.text, row.text),
@@ -474,7 +472,7 @@ fn join(rows: &mut Vec<Row>) {
     *rows = joined;
 }
 
-/// Leaves out what matters least, all of it at a time, until the rest fits: how many calls.
+/// Drops all rows of the lowest weight until the rest fit. Returns the number of calls dropped.
 fn thin(rows: &mut Vec<Row>) -> u64 {
     let calls = |rows: &[Row]| {
         let calls = rows.iter().filter(|r| matches!(r.what, What::Call { .. }));

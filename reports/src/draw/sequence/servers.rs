@@ -9,7 +9,7 @@ use crate::explain::suite::server_story::{RIVALS, Row};
 use crate::read::suite::LineKind;
 use crate::words::of;
 
-/// `grants` are those of the story's lock.
+/// `grants` are the grants of the lock that the trace is about.
 pub(crate) fn servers(rows: &[Row], grants: &[Grant], servers: usize) -> Sequence {
     let end = rows.last().map_or(0, |row| row.line.time);
     let rows = rows.iter().filter(|row| row.line.actor != RIVALS);

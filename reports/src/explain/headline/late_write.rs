@@ -85,7 +85,8 @@ impl<'a> Late<'a> {
         }
     }
 
-    /// When the rival acquired the lock, what became of the write, and the bound on the lease.
+    /// States when the rival acquired the lock, the write's result, and the lease's earliest
+    /// expiry.
     pub(super) fn account(&self, naming: Naming) -> String {
         let (writer, rival) = name_pair(naming, self.held.who, self.rival.who);
         let (held, at) = (self.held, seconds(self.at().time));

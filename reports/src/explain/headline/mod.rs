@@ -26,9 +26,9 @@ use crate::words::{Tone, about, clip, count, of as so_many, plainly, seconds};
 /// The first lines of a report.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Headline {
-    /// What is true of the lock, in one or two sentences.
+    /// The finding about the lock, in one or two sentences.
     pub what: String,
-    /// Who did it, when, and why.
+    /// The details: which clients were involved, when, and the cause.
     pub how: String,
     pub remedy: Option<Remedy>,
     pub tone: Tone,
@@ -45,7 +45,7 @@ impl Headline {
     }
 }
 
-/// What this run says of its lock.
+/// Writes the headline of a run.
 pub fn of(run: &Run) -> Headline {
     let mut line = told(run);
     add_missing_token(&mut line, run);
@@ -149,7 +149,7 @@ fn add_missing_token(line: &mut Headline, run: &Run) {
     }
 }
 
-/// How many times, where it was more than once.
+/// A sentence that counts the violations, if there were several.
 fn often(run: &Run, check: &Check) -> String {
     let (n, grants) = (check.result.count, run.scan.grants());
     match n {
@@ -162,7 +162,7 @@ fn often(run: &Run, check: &Check) -> String {
     }
 }
 
-/// Whether something was lost or overwritten.
+/// Whether an update was lost or overwritten.
 fn damage(run: &Run) -> bool {
     let mut checks = run.verdicts.iter().flat_map(|v| v.violated());
     checks.any(|c| {
@@ -263,7 +263,7 @@ fn broken(run: &Run, check: &Check) -> String {
     }
 }
 
-/// What it cost, or did not.
+/// A sentence that states whether updates were lost.
 fn spared(run: &Run) -> String {
     let mut checks = run.verdicts.iter().flat_map(|v| &v.checks);
     let Some(lost) = checks.find(|c| c.name == checks::LOST_UPDATE) else {
@@ -277,7 +277,7 @@ fn spared(run: &Run) -> String {
     }
 }
 
-/// The run ended without a verdict on the lock.
+/// The headline of a run that ended without a verdict on the lock.
 fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
     let what = match outcome {
         Outcome::NotSeen => "The expected violation did not occur, so this run is inconclusive.",
@@ -300,7 +300,7 @@ fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
     }
 }
 
-/// No check with evidence was violated.
+/// The headline of a run in which no check has evidence of a violation.
 fn held(run: &Run) -> Headline {
     let verdicts = run.verdicts.as_ref();
     let outcome = verdicts.map_or(Outcome::Unknown, |v| v.outcome);
@@ -349,8 +349,8 @@ fn held(run: &Run) -> Headline {
     Headline::new(Tone::Good, what, how)
 }
 
-/// Workers were stopped or cut off, and nobody lost a lease by it: the lock was not put to the test
-/// that this looks like.
+/// Whether workers were paused or partitioned, but none lost a lease as a result. Such a run tests
+/// less than its faults suggest.
 fn spared_holders(run: &Run) -> bool {
     let hits = |f: &&Told| {
         let holds_up = matches!(f.fault.kind, Some(FaultKind::Pause | FaultKind::Cut));
@@ -362,7 +362,7 @@ fn spared_holders(run: &Run) -> bool {
     idle && run.facts.system.lease && run.scan.faults.iter().any(|f| hits(&f))
 }
 
-/// With a capital at its beginning and a full stop at its end.
+/// Capitalizes `text` and ends it with a full stop.
 pub(crate) fn sentence(text: &str) -> String {
     let mut chars = text.chars();
     let first = chars.next().map(|c| c.to_uppercase().to_string());
@@ -373,19 +373,18 @@ pub(crate) fn sentence(text: &str) -> String {
     }
 }
 
-/// The first lines of a report in plain text: for a terminal, and for who tells of many runs.
+/// The headline of a report as plain text, for a terminal or a summary of many runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Lines {
-    /// What is true of the lock.
+    /// The finding about the lock.
     pub what: String,
-    /// Who did it, when, and why.
+    /// The details: which clients were involved, when, and the cause.
     pub how: String,
-    /// What would have prevented it, or did, and the command that shows it.
+    /// What prevented the damage or would have, and a command that demonstrates it.
     pub remedy: String,
 }
 
 impl Lines {
-    /// Of this run.
     pub fn of(run: &Run) -> Lines {
         let said = of(run);
         let remedy = said.remedy.map(|r| match r.command(run) {

@@ -19,7 +19,7 @@ const LEADER_POLL_LAG: i64 = 1_000_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remedy {
     pub text: &'static str,
-    /// A built-in scenario in which the same trouble does no harm.
+    /// A built-in scenario in which the same fault does no harm.
     pub proof: Option<&'static str>,
 }
 
@@ -126,15 +126,15 @@ pub(crate) const POINT: Remedy = advised(
 );
 
 impl Remedy {
-    /// The command that shows it: on the same service and host, where the scenario does not choose
-    /// its own.
+    /// The command that demonstrates the remedy. It uses the run's host and, unless the scenario
+    /// needs another, the run's service.
     pub fn command(&self, run: &Run) -> Option<String> {
         // The scenario that has just failed does not demonstrate a remedy.
         let proof = self.proof.filter(|proof| *proof != run.name())?;
         let mut command = format!("fencepost run {proof}");
         let fences =
             run.facts.system.fence && *self != NO_FENCE && proof.starts_with("kleppmann-pause");
-        // One that is described in a file is known by the file alone.
+        // A system that is described in a file can only be named by that file.
         let built_in = run.scenario["system"].as_str();
         if fences && let Some(system) = built_in.or_else(|| run.option("--system")) {
             command += &format!(" --system {}", quote(system));
@@ -251,7 +251,6 @@ mod tests {
         &MORE_SERVERS,
     ];
 
-    /// Each proof is a scenario that comes with the program.
     #[test]
     fn every_proof_can_be_run() {
         let scenarios = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");

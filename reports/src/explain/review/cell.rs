@@ -38,7 +38,7 @@ pub(crate) struct Cell {
     pub grade: Grade,
     /// The answers about holders and data, or why there are none.
     pub answers: Vec<String>,
-    /// Completes "Unavailable".
+    /// The text that follows the word "Unavailable".
     pub unavailable: Option<String>,
     /// How the case differs from its row's title.
     pub caveat: Option<&'static str>,

@@ -11,13 +11,13 @@ use crate::words::{fold, of};
 
 /// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
 const ROWS: usize = 12;
-/// Rows that are kept after the first disturbance.
+/// The number of rows that are kept after the first disturbance.
 const REACTION: usize = 5;
 /// The fewest retries that are merged. Two rows with different tokens may show the bug, as when a
 /// re-entry replaces its token.
 const LEAST_ATTEMPTS: usize = 3;
 
-/// A longer time between two rows is shown, in nanoseconds.
+/// A gap between two rows is shown if it is longer than this many nanoseconds.
 const LONG_GAP: i64 = 500_000_000;
 
 /// The first words of responses with which servers refuse a request.
@@ -36,7 +36,6 @@ const REFUSALS: [&str; 12] = [
     "ERROR",
 ];
 
-/// A row of an excerpt.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
     pub line: TraceLine,
@@ -44,9 +43,9 @@ pub(crate) struct Row {
     pub result: Option<String>,
     /// The time of that result, or else of the line.
     pub end: i64,
-    /// The servers of the equal lines that it stands for.
+    /// The server of each line that was merged into this row.
     pub servers: Vec<Option<usize>>,
-    /// Rows that were cut just before this one.
+    /// The number of rows that were cut just before this one.
     pub cut_before: usize,
 }
 
@@ -64,7 +63,7 @@ impl Row {
         parts.into_iter().flatten().collect::<Vec<_>>().join("  ")
     }
 
-    /// What is worth knowing besides the request and its response.
+    /// Remarks on the row: its servers, how often it was repeated, and the operation's result.
     fn remarks(&self) -> Vec<String> {
         let mut servers: Vec<usize> = self.servers.iter().flatten().copied().collect();
         servers.sort_unstable();

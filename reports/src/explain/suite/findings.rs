@@ -17,7 +17,7 @@ use crate::read::suite::{
 };
 use crate::words::{Tone, of};
 
-/// Case names that are listed before the rest is only counted.
+/// The number of case names that are listed. The rest are only counted.
 const NAMED: usize = 3;
 
 const BY_CHANCE: &str = "The file does not list this case, which depends on timing. \
@@ -58,7 +58,7 @@ impl<'a> Finding<'a> {
         .collect()
     }
 
-    /// The lines of source around that call: whether it is the call's, its number and its text.
+    /// The source lines around that call, each as (whether it is the call, line number, text).
     pub(crate) fn source_lines(&self) -> Vec<(bool, u32, &'a str)> {
         let Some(source) = &self.case.source else {
             return Vec::new();
@@ -68,7 +68,7 @@ impl<'a> Finding<'a> {
         (lines.map(|(number, text)| (Some(*number) == call, *number, &**text))).collect()
     }
 
-    /// What the file of known findings says about it.
+    /// The reason and the link that the file of known findings gives for this finding.
     pub(crate) fn known(&self) -> Option<String> {
         let known = self.case.known.as_ref()?;
         let text = format!("{} {}", known.reason.trim(), known.link.trim());
@@ -80,7 +80,7 @@ impl<'a> Finding<'a> {
         ))
     }
 
-    /// What it takes to make the bug show. The most serious trigger comes first.
+    /// The conditions that trigger the bug, with the most serious first.
     pub(crate) fn triggers(&self) -> Option<String> {
         if let Some(fault) = &self.failure.fault {
             return Some(servers::trigger(fault, self.failure));
@@ -130,7 +130,7 @@ impl<'a> Finding<'a> {
     /// The excerpt of its trace, or why there is none. `test` is the folder of the test.
     pub(crate) fn rows(&self, test: &Path) -> Result<Vec<Row>, String> {
         let trace = self.whole_trace(test)?;
-        // The rounds of a race that went well show nothing.
+        // Skip the earlier rounds of a race, which passed.
         let since = self.failure.since.unwrap_or(i64::MIN);
         let start = trace.partition_point(|line| line.time < since);
         Ok(excerpt(&trace[start..], self.failure))
@@ -223,7 +223,7 @@ pub(crate) fn label(status: CaseStatus) -> &'static str {
     }
 }
 
-/// `a, b, c and 5 more`.
+/// Abbreviates a list of case names, as in `a, b, c and 5 more`.
 pub(crate) fn some_of(ids: &[&str]) -> String {
     match ids.split_at_checked(NAMED) {
         Some((named, rest @ [_, _, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
@@ -264,7 +264,7 @@ fn group<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, V
     groups
 }
 
-/// What the lock was found to offer.
+/// Describes the lock's lease and fencing token, as the test observed them.
 pub(crate) fn lock(results: &Results) -> String {
     let lease = match (results.lease_ms, results.renews) {
         (None, _) => "no lease".to_owned(),
@@ -346,7 +346,7 @@ pub(crate) fn why_no_verdict(results: &Results) -> Option<String> {
     })
 }
 
-/// What the passed cases rest on, if the test recorded its evidence.
+/// Summarises the evidence of the passed cases, if the test recorded any.
 pub(crate) fn basis(results: &Results) -> Option<String> {
     let passed = results.with_status(CaseStatus::Passed);
     let tallies: Vec<Tally> = passed.filter_map(|case| case.evidence).collect();

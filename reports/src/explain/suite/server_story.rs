@@ -19,7 +19,7 @@ const LOG_LINES: usize = 12;
 /// The actor of a row that stands for the refusals of several clients.
 pub(crate) const RIVALS: &str = "rivals";
 
-/// A line, which may stand for earlier ones like it.
+/// A trace line, into which similar earlier lines may have been merged.
 pub(crate) struct Row {
     pub line: TraceLine,
     pub times: usize,

@@ -19,7 +19,7 @@ pub(crate) const PANEL: Panel = Panel {
 };
 
 const MAX_POINTS: i64 = 160;
-/// Servers that get a row.
+/// The most servers that get a row.
 const MAX_NODES: u32 = 12;
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
@@ -50,7 +50,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     all.html()
 }
 
-/// Fences of the story's lock as they were handed out; one that does not rise stands out.
+/// The fencing tokens of the focused lock, in order of grant. Marks each that did not increase.
 fn fences(run: &Run) -> (Curves, String) {
     let key = run
         .focus
@@ -74,7 +74,7 @@ fn fences(run: &Run) -> (Curves, String) {
         0 => format!("of lock {lock}, always increasing"),
         n => format!("of lock {lock}; {n} did not increase (red)"),
     };
-    // More points than pixels say no more; a step down stays.
+    // Keep about one point per pixel, and every token that did not increase.
     let nth = curves.line.len() / 1_000 + 1;
     let marks: Vec<f64> = curves.marks.iter().map(|(x, _)| *x).collect();
     let mut n = 0;
@@ -85,7 +85,7 @@ fn fences(run: &Run) -> (Curves, String) {
     (curves, note)
 }
 
-/// Acquires that have no answer yet, the most in each stretch.
+/// The highest number of pending acquires in each time interval, and the overall maximum.
 fn waiting(run: &Run) -> (Curves, u64) {
     let mut turns: Vec<(i64, i64)> = run
         .scan
@@ -118,7 +118,7 @@ fn waiting(run: &Run) -> (Curves, u64) {
     )
 }
 
-/// Of points too many to tell apart the highest in each stretch.
+/// Reduces the points to [`MAX_POINTS`], by keeping the highest of each consecutive group.
 fn highest(mut points: Points) -> Points {
     points.sort_by(|a, b| a.0.total_cmp(&b.0));
     let nth = points.len().div_ceil(MAX_POINTS as usize).max(1);
@@ -126,8 +126,8 @@ fn highest(mut points: Points) -> Points {
     points.chunks(nth).filter_map(top).collect()
 }
 
-/// For how long a client went on with a lock that another had been granted, by when that was. Red:
-/// both held it by right.
+/// Plots how long a client kept using a lock after another was granted it, at the time of that
+/// grant. A point is red if both leases were still valid.
 fn overlaps(run: &Run) -> (Curves, String) {
     let mut curves = Curves {
         names: ["", "", "overlap", "both leases valid:"],
@@ -156,8 +156,7 @@ fn overlaps(run: &Run) -> (Curves, String) {
     (curves, note)
 }
 
-/// At the end of each fault: how long until the next grant; and the longest time without any that
-/// overlaps it.
+/// For each fault, plots the time from its end to the next grant, and its longest outage.
 fn recoveries(run: &Run) -> (Curves, String) {
     let mut curves = Curves {
         names: ["", "", "next grant after", "longest without a grant:"],
@@ -179,7 +178,7 @@ fn recoveries(run: &Run) -> (Curves, String) {
     (curves, note.into())
 }
 
-/// Offsets of wall clocks, as the bent process itself read them when the fault took hold.
+/// The clock offsets that the skewed processes measured when each fault took effect.
 fn clocks(run: &Run) -> (Curves, String) {
     let mut curves = Curves {
         names: ["offset in seconds:", "", "", ""],
@@ -212,7 +211,7 @@ fn clocks(run: &Run) -> (Curves, String) {
     (curves, note)
 }
 
-/// The farthest `wall_ms` or `monotonic_ms` anywhere in a receipt.
+/// The `wall_ms` or `monotonic_ms` of the largest magnitude, at any depth of a receipt.
 fn offset(receipt: &Value) -> Option<f64> {
     let Value::Map(members) = receipt else {
         return None;
@@ -226,7 +225,7 @@ fn offset(receipt: &Value) -> Option<f64> {
 
 type Row = (String, Vec<Bar>);
 
-/// A row for each server: when it led, and what was done to it.
+/// A row for each server, which shows when it was the leader and which faults affected it.
 fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
     let last = run.scan.last;
     let seen = &run.scan.leaders;

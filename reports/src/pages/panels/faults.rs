@@ -49,10 +49,10 @@ struct Row {
     id: String,
     name: String,
     on: String,
-    /// Installing and healing.
+    /// The fault's installation and its healing.
     stages: [Option<Cell>; 2],
     length: String,
-    /// Longest time without a grant that overlaps it, and from its end to the next one.
+    /// The longest gap between grants that overlaps the fault, and the time to the next grant.
     outage: String,
 }
 
@@ -136,7 +136,7 @@ fn cell(stage: &Stage, run: &Run) -> Cell {
     }
 }
 
-/// Members of a receipt, those of inner maps with both names: `worker:0 17874`.
+/// Flattens the fields of a receipt. A nested field gets both names, as in `worker:0 17874`.
 fn flat(outer: &str, members: &[(std::sync::Arc<str>, Value)]) -> Vec<(String, String)> {
     let mut out = Vec::new();
     for (name, value) in members.iter().take(MAX_MEMBERS) {

@@ -5,15 +5,14 @@
 use crate::ReportError;
 use crate::read::Run;
 
-/// One part of the page.
 pub(crate) struct Panel {
     /// Anchor of the section, unique on the page.
     pub id: &'static str,
     pub title: &'static str,
-    /// Whether it is open at first; print shows what is open.
+    /// Whether the section is initially expanded. Only expanded sections are printed.
     pub open: bool,
-    /// HTML of the section's body, everything from the run escaped; `None`
-    /// when the run gives it nothing to show.
+    /// Renders the section's body as HTML, with all text from the run escaped. Returns `None` if
+    /// there is nothing to show.
     pub body: fn(&Run) -> Result<Option<String>, ReportError>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) const PANEL: Panel = Panel {
 
 const MAX_ERRORS: usize = 12;
 const MAX_POINTS: i64 = 80;
-/// A grant is counted over so long at least, nanoseconds.
+/// The shortest window over which a rate is computed, in nanoseconds.
 const LEAST: i64 = 500_000_000;
 
 #[derive(Template)]
@@ -107,8 +107,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// Buckets put together, so that there are at most [`MAX_POINTS`] and each is at least `least` ns
-/// wide: its middle in seconds, its width in nanoseconds, its sum.
+/// Merges buckets, so that there are at most [`MAX_POINTS`] and each is at least `least` ns wide.
+/// Each result has its midpoint in seconds, its width in nanoseconds, and its sum.
 fn merged(run: &Run, series: &Series, least: i64) -> Vec<(f64, i64, Bucket)> {
     let width = run.scan.latencies.width;
     let by_points = run.scan.last / width / MAX_POINTS + 1;
@@ -124,12 +124,12 @@ fn merged(run: &Run, series: &Series, least: i64) -> Vec<(f64, i64, Bucket)> {
     groups.collect()
 }
 
-/// Acquires asked for (dashed) and granted a second, within the load.
+/// The acquires that were requested (dashed) and granted per second, during the load.
 fn rates(run: &Run, acquires: &Series) -> (Curves, String) {
     let (from, to) = run.scan.load_span();
     let (mut asked, mut granted) = (Points::new(), Points::new());
     for (x, width, bucket) in merged(run, acquires, LEAST) {
-        // One at the edge of the load counts for the part that is in it.
+        // For a bucket at either end of the load, only the time within the load counts.
         let begin = (x * 1e9) as i64 - width / 2;
         let part = (begin + width).min(to) - begin.max(from);
         if part > width / 4 {

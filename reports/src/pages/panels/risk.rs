@@ -41,7 +41,7 @@ struct Body {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    // A check with classes repeats their findings.
+    // A check that has classes is skipped, because they report the same violations.
     let has_classes = |check: &Check| {
         let prefix = format!("{}.", check.name);
         run.verdicts
@@ -77,7 +77,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// What a violation is counted over: updates for those that were lost, else grants.
+/// The row of a violated check. Its rate is per update for `lost-update`, and otherwise per grant.
 fn violated(check: &Check, grants: u64) -> Vec<String> {
     let r = &check.result;
     let (of, unit) = match check.name.as_str() {

@@ -49,7 +49,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// TOML has no word for what is not there.
+/// Removes null values, which TOML cannot express.
 fn known(value: &Value) -> Value {
     match value {
         Value::Object(members) => {

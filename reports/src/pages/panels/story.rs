@@ -56,7 +56,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     };
     let linked = |index| run.shows(index);
     let number = |row: &Row| {
-        // The end of a lease has a time, and no event of its own.
+        // A lease's expiry has a time but no event of its own, so it matches by time alone.
         let same = |s: &fencepost_checker::verdict::Step| {
             s.time == row.at.time && (s.index == row.at.index || row.is_note())
         };

@@ -47,7 +47,7 @@ struct Body {
 
 struct Row {
     name: String,
-    /// Its name without a class, where this program knows it.
+    /// The check's name without its class, or `None` if this version does not know the check.
     check: Option<&'static str>,
     met: bool,
     class: &'static str,
@@ -120,7 +120,7 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
         index: s.index,
         linked: run.shows(s.index),
     });
-    // The told story stands above already.
+    // The main trace is already shown higher on the page.
     let above = told == Some(check.name.as_str());
     Row {
         name: check.name.clone(),
@@ -129,7 +129,7 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
             .map(|c| c.name)
             .find(|name| check.name.split('.').next() == Some(name)),
         met: check.as_expected(),
-        // What nobody demanded and nothing put to the test is no warning.
+        // An unknown verdict that the scenario allows is not shown as a warning.
         class: match r.verdict {
             Verdict::Unknown if check.as_expected() => "idle",
             _ => tone.class(),

@@ -84,8 +84,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(body.render()?))
 }
 
-/// The strip, and the most grants a second. Shapes are stretched to the page's width; texts stand
-/// beside them, by share of it.
+/// Draws the overview strip, and returns it with the peak of grants per second. The shapes stretch
+/// to the page's width, so the labels are separate and positioned by percentage.
 fn strip(run: &Run) -> (String, f64) {
     let scan = &run.scan;
     let last = scan.last.max(1);
@@ -157,7 +157,7 @@ fn strip(run: &Run) -> (String, f64) {
     (strip, most as f64 * 1e9 / all.width as f64)
 }
 
-/// Distance of marks: 1, 2 or 5 times a power of ten, so that there are at most ten.
+/// The interval between ticks: 1, 2 or 5 times a power of ten, giving at most ten intervals.
 fn tick(length: i64) -> i64 {
     let powers = (0..).map(|n| 1_000_000_i64.saturating_mul(10_i64.saturating_pow(n)));
     let steps = powers.flat_map(|p| [1, 2, 5].map(|f| p.saturating_mul(f)));

@@ -18,7 +18,7 @@ const TRACE_WIDTH: usize = 96;
 pub fn text(dir: &Path, results: &Results) -> String {
     let findings = findings::findings(results);
     let mut lines = wrap("", &findings::lock(results));
-    // A finding needs the screen, and the report has the coverage and the notes.
+    // If there is a finding, it needs the space. The report still has the coverage and the notes.
     if findings.is_empty() {
         lines.extend(coverage(results));
     }

@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 /// Milliseconds by quantile: `p50`, `p90`, `p99`, `p999`, `max`, `mean`.
 pub type Quantiles = BTreeMap<String, f64>;
 
-/// What a run cannot say is null or absent.
+/// The figures of one run. A figure that was not measured is null or absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
     pub version: Option<String>,
     pub acquire_p50_ms: Option<f64>,
     pub acquire_p99_ms: Option<f64>,
-    /// Lock cycles a second, and how many there should have been.
+    /// The achieved and the target rate, in lock cycles per second.
     pub throughput: Option<f64>,
     pub target_rate: Option<f64>,
     /// The share of the requested lock cycles in which the lock was granted.
@@ -26,7 +26,7 @@ pub struct Figures {
     pub granted: Option<f64>,
     /// The longest time without a grant that overlaps a fault.
     pub outage_ms: Option<f64>,
-    /// From the last healing to the next grant.
+    /// The time from the healing of the last fault to the next grant.
     pub recovery_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub updates: Option<Updates>,
@@ -35,7 +35,7 @@ pub struct Figures {
     pub latency_ms: BTreeMap<String, Quantiles>,
 }
 
-/// Of a workload that counts them.
+/// The update counts of a workload that records them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updates {
     pub acknowledged: u64,
@@ -46,18 +46,18 @@ pub struct Updates {
 const QUANTILES: [&str; 6] = ["p50", "p90", "p99", "p999", "max", "mean"];
 const OPERATIONS: [&str; 6] = ["acquire", "read", "write", "add", "release", "cycle"];
 
-/// What may be measured.
+/// A figure on which a threshold can be set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Metric {
-    /// Milliseconds from the intended start to the answer.
+    /// Milliseconds from the scheduled start of an operation to its response.
     Latency { quantile: String, operation: String },
     /// Milliseconds: the longest time without a grant that overlaps a fault.
     Outage,
-    /// Milliseconds from the last healing to the next grant.
+    /// Milliseconds from the healing of the last fault to the next grant.
     Recovery,
     /// Share of the acknowledged updates that were lost.
     Lost,
-    /// Lock cycles a second.
+    /// Lock cycles per second.
     Rate,
     /// The share of the requested lock cycles that ended, including those that were refused.
     Served,
@@ -73,28 +73,27 @@ enum Sign {
     AtLeast,
 }
 
-/// One limit, as it is written.
+/// One threshold, such as `p99.acquire < 50ms`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Limit {
     pub written: String,
     pub metric: Metric,
     sign: Sign,
-    /// In the metric's own unit: milliseconds, a share, cycles a second.
+    /// In the metric's unit: milliseconds, a share, or cycles per second.
     bound: f64,
 }
 
-/// What a run measured for a limit.
+/// The value that a run measured for a threshold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
     pub limit: String,
-    /// In the metric's own unit; null where the run has nothing to say.
+    /// In the metric's unit, or null if the run did not measure it.
     pub value: Option<f64>,
     pub within: Option<bool>,
 }
 
 impl Metric {
-    /// In this unit it is measured.
     fn unit(&self) -> &'static str {
         match self {
             Metric::Latency { .. } | Metric::Outage | Metric::Recovery => "ms",
@@ -103,7 +102,7 @@ impl Metric {
         }
     }
 
-    /// What it is in a run.
+    /// The metric's value in a run, if it was measured.
     pub fn of(&self, run: &Figures) -> Option<f64> {
         match self {
             Metric::Latency {
@@ -122,14 +121,14 @@ impl Metric {
         }
     }
 
-    /// A number with its unit.
+    /// Formats a value with its unit.
     pub fn told(&self, value: f64) -> String {
         let value = if self.unit() == "%" {
             value * 100.0
         } else {
             value
         };
-        // Three digits that say something.
+        // Show about three significant digits.
         let places = match value.abs() {
             x if x >= 100.0 => 0,
             x if x >= 10.0 => 1,
@@ -186,7 +185,7 @@ impl fmt::Display for Metric {
     }
 }
 
-/// A number with a unit, in the metric's own.
+/// Parses a number with a unit, and converts it to the metric's unit.
 fn bound(text: &str, metric: &Metric) -> Option<f64> {
     if metric.unit() == "ms" {
         let time = fencepost_history::units::duration(text).ok()?;
@@ -272,7 +271,7 @@ impl Limit {
 }
 
 impl Measured {
-    /// What could not be measured is not within its limit: nothing is known of it.
+    /// The exit code for this threshold. A figure that was not measured is unknown, and not a pass.
     pub fn code(&self) -> u8 {
         match self.within {
             Some(true) => exit::OK,
@@ -281,7 +280,7 @@ impl Measured {
         }
     }
 
-    /// Why it is not well, if so.
+    /// Why the threshold was not met, or `None` if it was.
     pub fn complaint(&self) -> Option<String> {
         let limit: Limit = self.limit.parse().ok()?;
         match self.within {

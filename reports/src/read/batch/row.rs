@@ -18,20 +18,20 @@ use crate::read::verdict::excused;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Planned {
-    /// Name of its folder beside the others.
+    /// The name of the run's folder within the batch.
     pub run: String,
     pub system: String,
-    /// Column of a matrix.
+    /// The run's column in a matrix.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fault: String,
-    /// The scenario's own name, and the word by which it is found.
+    /// The name that the scenario declares. `found_by` is the name or path that selects it.
     pub scenario: String,
     pub found_by: String,
     pub seed: u64,
-    /// Command line of the workers; our own when there is none.
+    /// The workers' command line, or `None` for the built-in worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub worker: Option<String>,
-    /// The scenario's own host when there is none.
+    /// `None` means the scenario's own host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -40,14 +40,14 @@ pub struct Planned {
     pub rate: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
-    /// It ends at the first violation that is certain and not allowed.
+    /// Whether the run stops at the first proven violation that the scenario does not allow.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fail_fast: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<Limit>,
-    /// How long its load lasts at most, in seconds.
+    /// The longest duration of the load, in seconds.
     pub lasts: u64,
-    /// Of the scenario: results of another one are none of this.
+    /// A hash of the scenario, so that the results of a changed scenario are not reused.
     pub fingerprint: String,
     /// The servers' image, instead of the default one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,7 +79,7 @@ impl Planned {
     /// The name that stands for `fencepost test --servers` in a list of scenarios.
     pub const SERVER_TEST: &str = "test-servers";
 
-    /// The arguments of `fencepost` that carry it out, its folder left out.
+    /// The arguments of `fencepost` that execute the run, without its output folder.
     pub fn command(&self) -> Vec<String> {
         let mut all = match self.test {
             Some(_) if self.scenario == Self::SERVER_TEST => {
@@ -129,8 +129,7 @@ impl Planned {
         Duration::from_secs(self.lasts)
     }
 
-    /// What runs have in common that differ by their seed alone: scenario, service, and what else
-    /// was set.
+    /// The scenario, service and other settings, which are equal for runs that differ only in seed.
     pub fn kind(&self) -> [String; 3] {
         let host = self.host.iter().filter(|host| *host != "local");
         let ttl = self.test.iter().flat_map(|test| &test.ttl);
@@ -149,7 +148,7 @@ impl Planned {
     }
 }
 
-/// How a run of many came out.
+/// The outcome of one run in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
@@ -165,7 +164,7 @@ words! {
     Not {
         /// The service does not offer what the scenario needs.
         Applicable = "not-applicable",
-        /// The time of all runs was over before, or they were interrupted.
+        /// The batch ran out of time or was interrupted before this run began.
         Run = "not-run",
     }
 }
@@ -174,7 +173,7 @@ impl Came {
     pub const WELL: Came = Came::Judged(Outcome::AsExpected);
     pub const UNFIT: Came = Came::Not(Not::Applicable);
 
-    /// As it is written.
+    /// The outcome's name in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Came::Judged(outcome) => outcome.name(),
@@ -190,16 +189,16 @@ impl Came {
     }
 }
 
-/// One row of `matrix.json` or `ci.json`. What a run cannot say is null or absent.
+/// One row of `matrix.json` or `ci.json`. A value that the run did not measure is null or absent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     #[serde(flatten)]
     pub planned: Planned,
     pub outcome: Came,
-    /// Why it did not come out as expected.
+    /// Why the outcome was not the expected one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// What its report says first of the lock.
+    /// The headline of the run's report.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub says: String,
     /// What the service promises, and how many servers it had.
@@ -212,15 +211,15 @@ pub struct Row {
     /// What was waived or excused, and why.
     #[serde(default)]
     pub undemanded: Vec<String>,
-    /// Reasons of tries that the harness failed before this one.
+    /// The reasons of earlier attempts that ended in a harness failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_before: Vec<String>,
     #[serde(flatten)]
     pub figures: Figures,
-    /// What was measured for each limit.
+    /// The measured value for each threshold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub measured: Vec<Measured>,
-    /// Its faults, and how things stood when they came.
+    /// The run's faults, and the situation in which each was injected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tried: Vec<Tried>,
 }
@@ -257,7 +256,7 @@ impl Row {
         row
     }
 
-    /// Its exit code, limits included; `None` where no run was to be made.
+    /// The exit code, including the thresholds, or `None` if the run was not applicable.
     pub fn code(&self) -> Option<u8> {
         let code = match self.outcome {
             Came::Judged(outcome) => outcome.exit_code(),
@@ -268,8 +267,8 @@ impl Row {
         Some(first([code].into_iter().chain(by_limit)))
     }
 
-    /// Whether it came to an end of its own: it was neither interrupted, nor left out, nor failed
-    /// by the harness.
+    /// Whether the run need not be repeated on resuming. That excludes an interrupted run, a run
+    /// that never began, and a harness failure.
     pub fn is_final(&self) -> bool {
         !matches!(
             self.outcome,
@@ -277,7 +276,7 @@ impl Row {
         )
     }
 
-    /// Whether its figures are those of a lock, and not of a harness that failed or was stopped.
+    /// Whether the figures describe the lock, rather than a harness that failed or was stopped.
     pub fn is_measured(&self) -> bool {
         let Came::Judged(outcome) = self.outcome else {
             return false;
@@ -316,7 +315,7 @@ impl Row {
             true => None,
             false => Some(format!("{label}: {}", broke.join(", "))),
         };
-        // Why it was tolerated is worth saying where something broke.
+        // If a check was violated, also state why that was tolerated.
         let tolerated = if broke.is_some() {
             &self.undemanded[..]
         } else {
@@ -337,8 +336,8 @@ impl Row {
     }
 }
 
-/// Codes of findings first, then of what kept a run from finding any: nothing hides a violation or
-/// an exceeded threshold.
+/// The exit codes by priority. Findings come first, so that an error in one run cannot hide a
+/// violation or an exceeded threshold in another.
 const ORDER: [u8; 9] = [
     exit::VIOLATED,
     exit::OVER_LIMIT,
@@ -351,14 +350,14 @@ const ORDER: [u8; 9] = [
     exit::UNKNOWN,
 ];
 
-/// The first of these codes in that order.
+/// The code with the highest priority.
 pub fn first(codes: impl Iterator<Item = u8>) -> u8 {
     let codes: Vec<u8> = codes.collect();
     let found = ORDER.into_iter().find(|code| codes.contains(code));
     found.unwrap_or(exit::OK)
 }
 
-/// The exit code of all runs together. Without any run nothing is known.
+/// The exit code of all runs together. If there are no runs, it is "unknown".
 pub fn exit_code<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u8 {
     let codes: Vec<u8> = rows.into_iter().filter_map(Row::code).collect();
     if codes.is_empty() {

@@ -9,19 +9,19 @@ use fencepost_history::{Event, EventType, Refusal};
 
 use crate::words::clip;
 
-/// Operations that are kept; those that evidence points at always are.
+/// The most operations that are kept, apart from those that the evidence cites.
 const MAX: usize = 4_000;
 
-/// How an operation ended, as its client learned.
+/// How an operation ended, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Ok,
-    /// Surely without effect, and the error.
+    /// The operation provably had no effect, and failed with this error.
     Refused(String),
     Unknown,
 }
 
-/// One operation of the story's lock.
+/// One operation on the lock of the trace.
 #[derive(Clone, Debug)]
 pub struct Act {
     pub op: Op,
@@ -34,17 +34,17 @@ impl Act {
         matches!(self.op.f, F::Write | F::Add)
     }
 
-    /// It reached the store and was not let in.
+    /// Whether the store rejected it for a stale fencing token.
     pub fn stale(&self) -> bool {
         matches!(&self.answer, Answer::Refused(why) if Refusal::StaleFence.is(why))
     }
 
-    /// Its client was stopped between asking and doing.
+    /// Whether its client was paused between the invocation and sending the request.
     pub(crate) fn held_up(&self) -> bool {
         self.op.act != self.op.invoke
     }
 
-    /// When its outcome was known; for an unanswered one, never.
+    /// The index of its response, or `u64::MAX` if it has none.
     pub fn end(&self) -> u64 {
         self.answered.map_or(u64::MAX, |a| a.index)
     }
@@ -62,26 +62,26 @@ fn takes_or_frees(op: &Op) -> bool {
     matches!(op.f, F::Acquire | F::Release)
 }
 
-/// What is known of the story's lock.
+/// The operations and grants of the lock that the trace is about.
 #[derive(Default)]
 pub struct Close {
-    /// Events that the story is about; first and last bound what is kept.
+    /// The indexes of the cited events. The first and the last bound the excerpt.
     wanted: BTreeSet<u64>,
     key: Option<KeyId>,
     made: BTreeSet<GrantId>,
     pub acts: Vec<Act>,
     pub grants: Vec<Grant>,
-    /// Operations beyond the bound.
+    /// The number of operations that were dropped because of the limit.
     pub left_out: u64,
-    /// What last took or freed each lock before the story, where its cause is asked for.
+    /// The last acquire or release of each lock before the trace, if the cause is wanted.
     before: Option<HashMap<KeyId, Act>>,
-    /// That of the story's lock, by the index of its invocation.
+    /// The invocation index of that operation, for the lock of the trace.
     pub cause: Option<u64>,
 }
 
 impl Close {
-    /// About the events with these indexes; with `cause`, also about what last took or freed their
-    /// lock before.
+    /// An excerpt around the events with these indexes. With `cause`, it includes the last earlier
+    /// acquire or release of their lock.
     pub fn new(wanted: BTreeSet<u64>, cause: bool) -> Close {
         Close {
             wanted,
@@ -90,22 +90,22 @@ impl Close {
         }
     }
 
-    /// Whether the story is about this event.
+    /// Whether the trace cites this event.
     pub fn told(&self, index: u64) -> bool {
         self.wanted.contains(&index)
     }
 
-    /// Whether the story is about this operation, or its answer.
+    /// Whether the trace cites this operation's invocation or response.
     pub(crate) fn tells(&self, act: &Act) -> bool {
         self.told(act.op.invoke.index) || act.answered.is_some_and(|at| self.told(at.index))
     }
 
-    /// The story's lock, once an event of it was seen.
+    /// The lock of the trace, once one of its events has been seen.
     pub fn key(&self) -> Option<KeyId> {
         self.key
     }
 
-    /// The event that `seen` is of, and the fold after it.
+    /// Adds an event. `seen` is its interpretation, and `fold` is the state after it.
     pub fn push(&mut self, event: &Event, seen: &Seen, fold: &Fold) {
         let (Some(&first), Some(&last)) = (self.wanted.first(), self.wanted.last()) else {
             return;
@@ -141,7 +141,7 @@ impl Close {
         }
     }
 
-    /// Whether an event after this one can change an operation or a grant of the story.
+    /// Whether a later event can still change an operation or a grant of the excerpt.
     pub fn goes_on(&self, index: u64, fold: &Fold) -> bool {
         self.wanted.last().is_some_and(|last| {
             let open = |op: &Op| op.invoke.index <= *last;
@@ -177,7 +177,7 @@ impl Close {
         }
     }
 
-    /// After the last event.
+    /// Completes the excerpt after the last event.
     pub fn finish(&mut self, fold: &Fold) {
         let Some(&last) = self.wanted.last() else {
             return;
@@ -191,7 +191,7 @@ impl Close {
             self.keep(op, None, Answer::Unknown);
         }
         if let Some(mut before) = self.before.take() {
-            // The story may begin with its answer.
+            // The trace may begin with the response of the operation that is the cause.
             let own = self.acts.iter().find(|a| {
                 let first = a.answered.map(|at| at.index) == self.wanted.first().copied();
                 first && takes_or_frees(&a.op) && !matches!(a.answer, Answer::Refused(_))
@@ -209,8 +209,8 @@ impl Close {
         self.acts.sort_by_key(|a| a.op.invoke.index);
     }
 
-    /// The answer to a call that was invoked at this event, where nothing held it up: both are one
-    /// step of a story.
+    /// The response index of the call that was invoked at `index`, unless its client was paused in
+    /// between. A trace shows such a call and its response as one step.
     pub(crate) fn answer_of(&self, index: u64) -> Option<u64> {
         let mut acts = self.acts.iter();
         let act = acts.find(|a| a.op.invoke.index == index && !a.held_up())?;

@@ -8,17 +8,17 @@ use hdrhistogram::Histogram;
 
 pub(crate) const MAX_BUCKETS: usize = 240;
 const FIRST_WIDTH: i64 = 100_000_000;
-/// Operations by name that get a row of their own; a history has six.
+/// The most operation names that get a row. A run's history has six.
 const MAX_NAMES: usize = 12;
 
-/// Outcomes of one operation in one stretch of time.
+/// The outcomes of one kind of operation in one time interval.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    /// Microseconds from the intended start (`due`) or else the invocation, of
-    /// the calls answered ok that began here.
+    /// The latencies of the successful calls that began in this interval, in microseconds since
+    /// their scheduled start (`due`), or else since their invocation.
     pub latency: Histogram<u64>,
     pub invoked: u64,
-    /// Calls whose ok was read here.
+    /// The number of calls that succeeded in this interval.
     pub ok: u64,
 }
 
@@ -41,7 +41,7 @@ impl Bucket {
     }
 }
 
-/// One operation over the whole run.
+/// One kind of operation over the whole run.
 #[derive(Clone, Debug)]
 pub struct Series {
     pub buckets: Vec<Bucket>,
@@ -50,7 +50,7 @@ pub struct Series {
     pub unknown: u64,
 }
 
-/// All operations, over common buckets.
+/// The series of all operations, whose buckets have the same width.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     /// Width of a bucket in nanoseconds.
@@ -77,7 +77,7 @@ impl Latencies {
         }
     }
 
-    /// An answer ok to a call that was meant to start at `start`.
+    /// Records a successful call that was scheduled to start at `start`.
     pub fn ok(&mut self, f: &str, start: i64, end: i64) {
         let micros = u64::try_from((end - start).max(0) / 1_000).unwrap_or(0);
         if let Some(s) = self.series(f) {
@@ -98,7 +98,7 @@ impl Latencies {
         }
     }
 
-    /// A call of unknown outcome, or one that was never answered.
+    /// Records a call that has an unknown outcome or no response.
     pub fn unknown(&mut self, f: &str) {
         if let Some(s) = self.series(f) {
             s.unknown += 1;

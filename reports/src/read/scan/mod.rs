@@ -25,29 +25,29 @@ use self::timeline::Whole;
 use crate::read::store::Store;
 use crate::words::clip;
 
-/// Different errors, exits and phases that are counted by name.
+/// The most distinct errors, exits, phases and leader changes that are kept.
 const MAX_ERRORS: usize = 40;
 const MAX_EXITS: usize = 60;
 const MAX_PHASES: usize = 60;
 const MAX_LEADERS: usize = 2_000;
 
-/// What the verdicts point at.
+/// The events that the verdicts cite.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
-    /// Events to be shown.
+    /// The events that the report shows.
     pub shown: BTreeSet<u64>,
-    /// Events of the story.
+    /// The events of the main trace.
     pub story: BTreeSet<u64>,
-    /// Whether the story begins after its cause: a lock was taken before, and not freed.
+    /// Whether the cause precedes the trace, because a lock was acquired earlier and never freed.
     pub cause: bool,
-    /// Moments of violations, nanoseconds.
+    /// The times of the violations, in nanoseconds.
     pub moments: Vec<i64>,
 }
 
-/// What one pass over the history gives.
+/// The data that one pass over the history collects.
 pub struct Scan {
     pub events: u64,
-    /// First and last stamps, nanoseconds since the run began.
+    /// The times of the first and the last event, in nanoseconds since the run began.
     pub first: Option<i64>,
     pub last: i64,
     /// The state after the last event.
@@ -55,30 +55,30 @@ pub struct Scan {
     pub latencies: Latencies,
     pub parts: Parts,
     pub outages: Outages,
-    /// Whether the history tells when operations were meant to begin.
+    /// Whether the history records the scheduled start of its operations.
     pub intended: bool,
     pub faults: Vec<Told>,
-    /// Faults beyond the bound, of which no receipts are kept.
+    /// The number of faults beyond the limit, whose receipts are not kept.
     pub more_faults: u64,
     pub phases: Vec<(String, i64)>,
-    /// Since when which server led.
+    /// Each observed change of the leading server.
     pub leaders: Vec<(Stamp, Option<u32>)>,
-    /// When several servers first claimed to lead at once, and which.
+    /// The first time at which several servers claimed to be the leader, and their names.
     pub several_leaders: Option<(Stamp, Vec<Arc<str>>)>,
-    /// Errors by operation and text.
+    /// The number of errors, by operation and message.
     pub errors: BTreeMap<(String, String), u64>,
     pub exits: Vec<(String, i64, String, bool)>,
-    /// Grants by lock.
+    /// The number of grants of each lock.
     pub locks: Vec<u64>,
     /// A lock that a worker used when the first fault hit that worker.
     pub hit: Option<KeyId>,
     pub close: Close,
     pub whole: Whole,
-    /// Events asked for by index.
+    /// The events that were requested by index.
     pub shown: BTreeMap<u64, Event>,
     wanted: BTreeSet<u64>,
     receipts: Receipts,
-    /// Lock that each worker last used.
+    /// The lock that each worker used last.
     using: HashMap<u32, KeyId>,
 }
 
@@ -113,14 +113,14 @@ impl Default for Scan {
 }
 
 impl Scan {
-    /// Says what [`Scan::attend`] is to keep.
+    /// Sets which events [`Scan::attend`] keeps.
     pub fn ask(&mut self, asked: Asked) {
         self.close = Close::new(asked.story, asked.cause);
         self.whole.keep_around(asked.moments);
         self.wanted = asked.shown;
     }
 
-    /// Keeps what was asked for of an event. False once no later one can add to that.
+    /// Keeps an event if it was requested. Returns false once no later event is needed.
     pub(crate) fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
         self.close.push(&event, seen, fold);
         let index = event.index;
@@ -169,7 +169,7 @@ impl Scan {
         self.whole.push(seen, late);
     }
 
-    /// After the last event: what was never answered is unknown.
+    /// Completes the scan after the last event. Operations without a response count as unknown.
     pub fn finish(&mut self, fold: Fold) {
         for op in fold.open_ops() {
             self.latencies.unknown(op.f.name());
@@ -226,7 +226,7 @@ impl Scan {
             _ => {}
         }
         if self.phases.len() < MAX_PHASES {
-            // As it is written: one that this program does not know is shown too.
+            // Use the raw name, so that a phase which this version does not know is shown too.
             let name = event.value.get("phase").and_then(Value::as_str);
             let name = clip(name.unwrap_or_default(), 40);
             self.phases.push((name, event.time));
@@ -270,12 +270,12 @@ impl Scan {
             .map(|(_, new)| new)
     }
 
-    /// Grants of all locks.
+    /// The number of grants of all locks.
     pub fn grants(&self) -> u64 {
         self.locks.iter().sum()
     }
 
-    /// When load began and ended, from the phases; the whole history without them.
+    /// The start and end of the load, or of the whole history if it records no phases.
     pub(crate) fn load_span(&self) -> (i64, i64) {
         let at = |wanted: fn(Phase) -> bool| {
             let mut phases = self.phases.iter();

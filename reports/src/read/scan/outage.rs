@@ -5,25 +5,25 @@ use fencepost_checker::fold::{Fault, Recovery};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
-    /// The longest time from one grant to the next that overlaps the fault, from before it was
-    /// tried (its effect may be over when its receipt comes) until it was proven gone.
-    /// Nanoseconds; `None` where no grant came before or after.
+    /// The longest gap between grants that overlaps the fault, in nanoseconds, or `None` if no
+    /// grant came before or after. The fault counts from its attempt, because its effect may be
+    /// over before its receipt, until it was provably healed.
     pub longest: Option<i64>,
-    /// From its own end to the next grant, whatever other faults hold then.
+    /// The time from the fault's end to the next grant, even if other faults are still active.
     pub next_grant: Option<i64>,
 }
 
 #[derive(Debug, Default)]
 pub struct Outages {
-    /// By the number of the fault.
+    /// Indexed by the number of the fault.
     pub of: Vec<Outage>,
-    /// Faults after whose healing no grant was seen yet.
+    /// The faults that have not yet been followed by a grant after their healing.
     open: Vec<usize>,
     last: Option<i64>,
 }
 
 impl Outages {
-    /// A lock was granted now.
+    /// Records a grant at the time `now`.
     pub fn granted(&mut self, now: i64, faults: &[Fault]) {
         for number in self.of.len()..faults.len() {
             self.of.push(Outage::default());

@@ -4,35 +4,35 @@ use fencepost_checker::fold::{Fault, Op};
 use fencepost_history::EventType;
 use hdrhistogram::Histogram;
 
-/// Parts that are told one by one; with more, those with the same faults are put together.
+/// Beyond this many parts, a new period joins an earlier part with the same faults.
 const MAX: usize = 16;
 
-/// Acquires that were asked for in one part of the load.
+/// The acquires that were requested in one part of the load.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// Faults in force, by number.
+    /// The numbers of the active faults.
     pub faults: Vec<usize>,
-    /// Whether some fault was in force before.
+    /// Whether any fault had taken effect by then.
     pub after: bool,
     pub from: i64,
-    /// Nanoseconds that it lasted, all its stretches together.
+    /// The total duration of its periods, in nanoseconds.
     pub length: i64,
     pub asked: u64,
     pub granted: u64,
-    /// Surely refused, `busy` among them.
+    /// The acquires that definitely failed, including those that found the lock busy.
     pub refused: u64,
-    /// Microseconds from the intended start to the grant.
+    /// Microseconds from the scheduled start to the grant.
     pub latency: Histogram<u64>,
 }
 
-/// Stretches of the load with the same faults in force.
+/// The load, divided into periods with the same active faults.
 #[derive(Debug, Default)]
 pub struct Parts {
     all: Vec<Part>,
-    /// Where each stretch begins, and its part.
+    /// The start of each period, and the index of its part.
     begins: Vec<(i64, usize)>,
     open: bool,
-    /// When the load was over.
+    /// When the load ended.
     over: Option<i64>,
 }
 
@@ -41,7 +41,7 @@ impl Parts {
         self.open
     }
 
-    /// The load begins, or other faults are in force from now on.
+    /// Starts a period, because the load begins or the active faults have changed.
     pub fn turn(&mut self, now: i64, faults: &[Fault]) {
         let holds =
             |f: &&(usize, &Fault)| f.1.heal.is_none() && f.1.end.is_none() && f.1.sure.is_some();
@@ -86,7 +86,7 @@ impl Parts {
         self.begins.push((now, part));
     }
 
-    /// The load is over.
+    /// Records the end of the load.
     pub fn end(&mut self, now: i64) {
         self.close(now);
         self.open = false;
@@ -108,14 +108,14 @@ impl Parts {
         self.all.get_mut(*part)
     }
 
-    /// An acquire was asked for.
+    /// Counts an acquire that was requested at `time`.
     pub fn asked(&mut self, time: i64) {
         if let Some(part) = self.at(time) {
             part.asked += 1;
         }
     }
 
-    /// It was answered; `start` is when it was meant to begin.
+    /// Records the response to an acquire that was scheduled to begin at `start`.
     pub fn answered(&mut self, op: &Op, kind: EventType, start: i64, now: i64) {
         let Some(part) = self.at(op.invoke.time) else {
             return;

@@ -10,14 +10,14 @@ use fencepost_history::body::{self, Action, FaultStatus};
 
 use crate::words::{clip, targets};
 
-/// Faults of which receipts are kept.
+/// The most faults whose receipts are kept.
 const MAX: usize = 2_000;
 
-/// One fault with what was recorded of it.
+/// One fault and its receipts.
 #[derive(Clone, Debug)]
 pub struct Told {
     pub fault: Fault,
-    /// What it affects, as the nemesis names it.
+    /// The affected processes, as the nemesis names them.
     pub affects: Vec<String>,
     pub installed: Option<Stage>,
     pub healed: Option<Stage>,
@@ -33,7 +33,7 @@ pub struct Stage {
 }
 
 impl Told {
-    /// Whether its receipt says that it took hold.
+    /// Whether its receipt shows that it took effect.
     pub fn applied(&self) -> bool {
         self.fault.sure.is_some()
     }
@@ -45,13 +45,13 @@ impl Told {
         }
     }
 
-    /// What it was aimed at, as a reader says it.
+    /// The fault's targets in words.
     pub fn aim(&self) -> String {
         let names: Vec<String> = self.fault.targets.iter().map(ToString::to_string).collect();
         targets(&names)
     }
 
-    /// Whom it hit: what it affects, or else what it was aimed at.
+    /// The affected processes in words, or the targets if none were recorded.
     pub fn whom(&self) -> String {
         match self.affects.is_empty() {
             true => self.aim(),
@@ -59,7 +59,7 @@ impl Told {
         }
     }
 
-    /// `pause of worker 0`.
+    /// A label such as `pause of worker 0`.
     pub fn title(&self) -> String {
         let unsure = match self.applied() {
             true => "",
@@ -79,8 +79,8 @@ impl Told {
         (furthest.abs() >= 1e3).then_some((furthest * 1e6) as i64)
     }
 
-    /// From when to when it was in force, nanoseconds; `last` stands for a healing that nobody
-    /// proved.
+    /// The period in which it was active, in nanoseconds. Without a proven healing, it ends at
+    /// `last`.
     pub fn span(&self, last: i64) -> Option<(i64, i64)> {
         let (from, to) = self.fault.span()?;
         Some((from.time, to.map_or(last, |t| t.time).max(from.time)))
@@ -102,7 +102,7 @@ pub(crate) struct Receipts {
 }
 
 impl Receipts {
-    /// An event about the fault of this number.
+    /// Records an event about the fault with this number.
     pub(crate) fn push(&mut self, number: usize, told: &body::Told, at: Stamp) {
         if number >= MAX {
             return;

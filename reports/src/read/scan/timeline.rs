@@ -20,22 +20,22 @@ use super::excerpt::Answer;
 use crate::read::store::Late;
 use crate::words::clip;
 
-/// Operations that a page can hold: about a million and a half events.
+/// The most operations in a page, which is about 1.5 million events.
 const MAX_OPS: usize = 700_000;
 const MAX_NAME: usize = 120;
-/// Stands for what is not known: an answer that never came, an operation without a grant.
+/// Marks a missing value, such as a response that never came or an operation without a grant.
 const NONE: u32 = u32::MAX;
 
 struct Row {
     start: i64,
-    /// Until it was answered.
+    /// The time of the response.
     end: Option<i64>,
     index: u64,
     answer: Option<u64>,
     hold: Option<u64>,
     key: u32,
     lane: u32,
-    /// Operation, outcome, and what the store made of a late write.
+    /// A bit field: the operation, its outcome, and the store's result for a late write.
     what: u32,
 }
 
@@ -43,47 +43,47 @@ struct Hold {
     id: u64,
     asked: i64,
     ok: Stamp,
-    /// Held by right until then, and believed in until then.
+    /// The end of the valid hold. `believed` is when the client stopped claiming the lock.
     until: Option<i64>,
     believed: i64,
-    /// Until then nobody else may surely hold it.
+    /// The time until which the client provably held the lock.
     certain: i64,
     key: u32,
     lane: u32,
     fence: Option<u64>,
 }
 
-/// Two clients used one lock from `at` on, for so many nanoseconds.
+/// Two clients used one lock for `length` nanoseconds, starting at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overlap {
     pub at: i64,
     pub length: i64,
-    /// The earlier one's lease surely still stood.
+    /// Whether the earlier client's lease was provably still valid.
     pub by_right: bool,
 }
 
-/// Collects operations and holds as the fold goes on.
+/// Collects the operations and holds of a run, one event at a time.
 #[derive(Default)]
 pub struct Whole {
     rows: Vec<Row>,
     holds: Vec<Hold>,
     lanes: HashMap<String, u32>,
-    /// Moments around which details are kept where there is not room for all.
+    /// The times around which operations are kept if not all of them fit.
     around: Vec<i64>,
-    /// How far from those moments, once there was not.
+    /// The largest distance from those times that is kept, once operations have been dropped.
     reach: Option<i64>,
     pub dropped: u64,
 }
 
 impl Whole {
-    /// Where there is no room for all, details stay around these moments; without any, around the
-    /// beginning.
+    /// Sets the times around which operations are kept if not all fit. The default is the beginning
+    /// of the run.
     pub(crate) fn keep_around(&mut self, mut moments: Vec<i64>) {
         moments.sort_unstable();
         self.around = moments;
     }
 
-    /// What an event showed; `late` is what the store did with a write that came late.
+    /// Adds an event. `late` is the store's result if the event is a late write.
     pub fn push(&mut self, seen: &Seen, late: Option<Late>) {
         for g in &seen.forgotten {
             self.hold(g);
@@ -160,7 +160,7 @@ impl Whole {
         }
     }
 
-    /// How far a moment is from the nearest of those that matter.
+    /// The distance from `time` to the nearest time in `around`.
     fn far(&self, time: i64) -> i64 {
         let at = self.around.partition_point(|t| *t < time);
         let near = [at.checked_sub(1), Some(at)];
@@ -170,7 +170,7 @@ impl Whole {
             .unwrap_or(time.saturating_abs())
     }
 
-    /// Keeps the nearer half, and nothing farther from then on.
+    /// Drops the farther half of the operations, and any later ones that are as far away.
     fn thin(&mut self) {
         let mut far: Vec<i64> = self.rows.iter().map(|r| self.far(r.start)).collect();
         let (_, reach, _) = far.select_nth_unstable(MAX_OPS - 1);
@@ -190,7 +190,7 @@ impl Whole {
         self.reach = Some(reach - 1);
     }
 
-    /// After the last event.
+    /// Completes the timeline after the last event.
     pub fn finish(&mut self, fold: &Fold) {
         for g in fold.grants() {
             self.hold(g);
@@ -205,18 +205,18 @@ impl Whole {
         self.holds.sort_unstable_by_key(|h| h.id);
     }
 
-    /// When each fence of a lock was handed out, in the order of the grants.
+    /// The time and the fencing token of each grant of a lock, in order.
     pub fn fences(&self, key: u32) -> impl Iterator<Item = (i64, u64)> {
         let holds = self.holds.iter().filter(move |h| h.key == key);
         holds.filter_map(|h| Some((h.ok.time, h.fence?)))
     }
 
-    /// Where a client was granted a lock that another still used, in the order of the grants.
+    /// Each grant of a lock that another client was still using, in order of time.
     pub fn overlaps(&self) -> Vec<Overlap> {
         let mut holds: Vec<&Hold> = self.holds.iter().collect();
         holds.sort_unstable_by_key(|h| (h.key, h.ok.index));
         let mut found = Vec::new();
-        // Of each lock the hold so far that was believed in longest.
+        // The earlier hold of the current lock whose client claimed it the longest.
         let mut last: Option<&Hold> = None;
         for hold in holds {
             if let Some(before) = last.filter(|l| l.key == hold.key) {
@@ -240,13 +240,13 @@ impl Whole {
         found
     }
 
-    /// From when to when each acquire waited for its answer; `last` ends those that got none.
+    /// The start and end of each acquire. One without a response ends at `last`.
     pub fn waits(&self, last: i64) -> impl Iterator<Item = (i64, i64)> {
         let acquires = self.rows.iter().filter(|r| r.what & 7 == 0);
         acquires.map(move |r| (r.start, r.end.unwrap_or(last)))
     }
 
-    /// Stretches of time of which every operation is here; `None`: the whole run.
+    /// The time ranges whose operations are all kept, or `None` if the whole run is.
     pub fn kept(&self) -> Option<Vec<(i64, i64)>> {
         let reach = self.reach?;
         let mut kept: Vec<(i64, i64)> = Vec::new();
@@ -260,10 +260,9 @@ impl Whole {
         Some(kept)
     }
 
-    /// Columns of little-endian 32-bit numbers behind a description in JSON, compressed, as text.
+    /// Packs a JSON header and columns of little-endian 32-bit numbers, with gzip and base64.
     ///
-    /// Times count in the unit that the description names, each column is told by the one before it
-    /// where it only rises.
+    /// Times are in the header's unit. Increasing columns are delta-encoded.
     pub fn pack(&self, fold: &Fold, last: i64) -> String {
         let unit = (last / i64::from(u32::MAX - 1) + 1).max(1_000);
         let names: Vec<String> = (0..fold.keys())
@@ -317,7 +316,7 @@ impl Columns {
         self.0.extend(numbers.flat_map(u32::to_le_bytes));
     }
 
-    /// Each as its distance from the one before, around the corner where one does not rise.
+    /// Appends a delta-encoded column. A decrease wraps around.
     fn rising(&mut self, numbers: impl Iterator<Item = u32>) {
         let mut before = 0_u32;
         self.plain(numbers.map(|n| n.wrapping_sub(std::mem::replace(&mut before, n))));

@@ -34,7 +34,7 @@ words! {
 }
 
 words! {
-    /// What it takes to make a bug show, from the most serious to the least.
+    /// The condition that triggers a bug, from the most serious to the least.
     #[derive(PartialOrd, Ord)]
     #[non_exhaustive]
     Trigger {
@@ -82,9 +82,9 @@ words! {
     /// Why an action has no proof.
     #[non_exhaustive]
     GapKind {
-        /// The evidence did not come.
+        /// The expected evidence never appeared.
         Missing = "missing",
-        /// The record shows that this client cannot get there.
+        /// The record shows that this client cannot reach the required state.
         Impossible = "impossible",
         /// Nobody could acquire a lock that should have been free.
         Stuck = "stuck",

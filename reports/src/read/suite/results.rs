@@ -22,7 +22,7 @@ words! {
     CaseStatus {
         Passed = "passed",
         Failed = "failed",
-        /// The evidence of one of its actions did not come.
+        /// One of its actions has no evidence.
         NotReached = "not-reached",
         NotApplicable = "not-applicable",
         /// The case ran, but showed neither a violation nor a working lock.
@@ -61,7 +61,7 @@ pub struct Failure {
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// In a server case, the lock whose story shows it.
+    /// In a server case, the lock whose trace shows the violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<String>,
     /// Completes "The service does not promise …", if such a promise would rule the failure out.
@@ -110,7 +110,7 @@ pub struct CaseResult {
     /// How much evidence its folder has. Earlier releases recorded none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Tally>,
-    /// The number of its actions, if its name spells a list.
+    /// The number of its actions, if it is a generated list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub list_length: Option<usize>,
 }
@@ -160,7 +160,7 @@ pub struct Results {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<ServerSummary>,
     pub operations: Vec<Recorded>,
-    /// From the simplest to the most involved.
+    /// Ordered from the simplest to the most complex.
     pub cases: Vec<CaseResult>,
     pub seconds: f64,
     pub interrupted: bool,
@@ -177,7 +177,7 @@ pub struct Results {
     /// The entries of the file of known findings that no longer occur.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stale_known: Vec<String>,
-    /// Such an entry fails the test.
+    /// Whether an entry in `stale_known` fails the test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_known: bool,
     /// The systems in that file that are neither built in nor under test, and may be misspelt.
@@ -335,7 +335,7 @@ impl Results {
     /// releases, which recorded no evidence, were allowed to miss up to half of them.
     pub fn exit_code(&self) -> u8 {
         let count = |status| self.with_status(status).count();
-        // Where this is used, every failure is a known one.
+        // This count is used only after new failures have been ruled out.
         let as_expected = count(CaseStatus::Passed) + count(CaseStatus::Failed);
         let has_evidence = self.cases.iter().any(|case| case.evidence.is_some());
         let may_miss = if has_evidence { 0 } else { as_expected };
