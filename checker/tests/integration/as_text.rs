@@ -17,7 +17,7 @@ use fencepost_testkit::{Rng, Shape, history};
 use crate::store;
 use crate::store::Term;
 
-/// Seeds; some make histories that no sequential client can have.
+/// The number of seeds. Some give histories that no sequential client could produce.
 const CASES: u64 = 22_000;
 
 const SHAPE: Shape = Shape {
@@ -84,7 +84,7 @@ fn word(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The verdict on a text, or that it was refused with its place.
+/// The verdict on a file, or the error that locates why it is malformed.
 fn read(c: &Case, text: Vec<u8>) -> Result<&'static str, String> {
     let history = match read_bytes(text) {
         Ok(h) => h,
@@ -98,7 +98,7 @@ fn read(c: &Case, text: Vec<u8>) -> Result<&'static str, String> {
     }
 }
 
-/// How values and members are written.
+/// How values and fields are written.
 #[derive(Clone, Copy, Default)]
 struct Style {
     floats: bool,
@@ -178,7 +178,7 @@ fn kind(e: &Event) -> &'static str {
     }
 }
 
-/// Members with their values as JSON, in the order that they are written in.
+/// The event's fields with their JSON values, in the order in which they are written.
 fn members(c: &Case, e: &Event, s: Style, rng: &mut Rng) -> Vec<(String, String)> {
     let mut all = vec![
         ("process".to_owned(), to_json(&process(e, s))),
@@ -292,7 +292,7 @@ fn operations(c: &Case, s: Style) -> Vec<String> {
 fn stored(c: &Case, rng: &mut Rng) -> Vec<u8> {
     let s = style(rng);
     let version = rng.below(2);
-    // Operations of version 1 have a time always.
+    // In version 1, every operation has a time.
     let timed = !s.no_time || version == 1;
     let one = |e: &Event| {
         let number = |i: i128| Term::Plain(Value::Int(i));
@@ -318,7 +318,7 @@ fn stored(c: &Case, rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-/// The same history in some format of text. Also its lines, where it has one event a line.
+/// Writes the history in a random text format. Returns the format's name and the lines.
 fn written(c: &Case, rng: &mut Rng) -> (String, Vec<String>) {
     let mut s = style(rng);
     let format = rng.below(7);
@@ -354,15 +354,14 @@ fn joined(lines: &[String], format: &str, rng: &mut Rng) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Damages one line; what comes out must be refused or mean the same.
+/// Damages one line. The reader must reject the result, or give it the same meaning.
 fn damaged(c: &Case, format: &str, lines: &mut Vec<String>, rng: &mut Rng) -> &'static str {
     let n = rng.below(lines.len() as u64) as usize;
     let rename = |line: &str, from: &str, to: &str| line.replacen(from, to, 1);
     let json = matches!(format, "format 0" | "format 1");
     match rng.below(8) {
         0 => {
-            // An invocation is lost. (A completion lost is an unknown outcome, and that is another
-            // history.)
+            // Drop an invocation. Dropping a completion would give a different, valid history.
             let invokes = |l: &&String| l.contains("invoke");
             let at: Vec<usize> = (0..lines.len()).filter(|&i| invokes(&&lines[i])).collect();
             let completed = |i: &usize| {
@@ -447,7 +446,7 @@ fn the_verdict_stays_or_the_file_is_refused() {
         let mut rng = Rng(seed);
         let c = case(&mut rng);
         let report = check_events(&c.events, c.model, c.initial.as_ref(), &Options::default());
-        // What no sequential client can have done is no history.
+        // Skip a history that no sequential client could produce.
         let Ok(report) = report else { continue };
         let want = word(&report.outcome);
         violated += u64::from(want == "violated");

@@ -56,7 +56,7 @@ fn linearizable(name: &str, model: &str) {
     assert_eq!(report.outcome, Outcome::Linearizable, "{name} as {model}");
 }
 
-/// Asserts a violation; returns its words.
+/// Asserts a violation, and returns its summary.
 #[track_caller]
 fn violated(name: &str, model: &str) -> String {
     match check(name, model).unwrap().outcome {
@@ -151,7 +151,7 @@ fn b09_b21_b22_malformed_by_line() {
     malformed("b22-other-f", 2);
 }
 
-/// Streamed, as the command reads it, the line is named too.
+/// The error also names the line if the file is streamed, as `fencepost check` does.
 #[test]
 fn b09_the_line_is_named_while_streaming() {
     for (name, line) in [("b09-lone-ok", 5), ("b22-other-f", 2), ("b21-two-open", 2)] {
@@ -197,7 +197,7 @@ fn b13_nothing_to_say_is_never_a_pass() {
     }
 }
 
-/// The lock may have been held from before: a busy is evidence only beside something that happened.
+/// The lock may have been held from the start, so refusals alone prove nothing.
 #[test]
 fn b13_all_fail_says_nothing_to_a_model() {
     for model in [

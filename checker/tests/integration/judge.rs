@@ -11,7 +11,7 @@ const RUN: &str = r#"{"format":1,"run_id":"r","name":"t","seed":7,"host":"local"
  "store":{"kind":"witness","fenced":false},"lease":{"ttl_ms":1000},"mode":"exclusive","permits":null,
  "expect":{EXPECT},"faults_planned":0,"status":"STATUS","failure":null}"#;
 
-/// A holds, B is granted past A's lease, B writes, then A.
+/// A acquires the lock, and B acquires it after A's lease. B writes, and then A writes.
 const HISTORY: &[&str] = &[
     r#""time":0,"process":0,"type":"invoke","f":"acquire","key":"L0","value":{"worker":0,"ttl_ms":1000}"#,
     r#""time":1000000,"process":0,"type":"ok","f":"acquire","key":"L0","value":{"owner":"a","fence":1,"ttl_ms":1000}"#,
@@ -79,7 +79,7 @@ fn precedence() {
         (v.outcome, v.exit_code)
     };
     let h = history();
-    // An unexpected violation comes before everything.
+    // An unexpected violation has the highest priority.
     assert_eq!(outcome("", "failed", &h, STORE), (Outcome::Violated, 1));
     assert_eq!(outcome("", "running", &h, STORE), (Outcome::Violated, 1));
     let broken = format!("{h}rubbish\n{h}");
@@ -87,7 +87,7 @@ fn precedence() {
         outcome("", "complete", &broken, STORE),
         (Outcome::Violated, 1)
     );
-    // Then malformed input, then the harness.
+    // Malformed input is next, and then a harness failure.
     assert_eq!(
         outcome(SEEN, "failed", &broken, STORE),
         (Outcome::Malformed, 6)
@@ -104,7 +104,7 @@ fn precedence() {
         outcome(SEEN, "interrupted", &h, STORE),
         (Outcome::Interrupted, 130)
     );
-    // A fault that did not take hold.
+    // A fault that did not take effect.
     let skipped = format!(
         "{h}{}\n",
         r#"{"index":8,"time":1200000000,"process":"nemesis","type":"info","f":"fault","value":{"id":"f1","fault":"cut","kind":"cut","action":"install","affects":[],"status":"skipped","reason":"no nft"}}"#
@@ -113,7 +113,7 @@ fn precedence() {
         outcome(SEEN, "complete", &skipped, STORE),
         (Outcome::FaultNotApplied, 4)
     );
-    // Expected, not seen; and what cannot be said.
+    // An expected violation that did not occur, and then undecided checks.
     let calm: String = h.lines().take(6).map(|l| format!("{l}\n")).collect();
     let log = STORE.lines().next().unwrap();
     let client = r#""double-holder.client":"violated""#;
@@ -198,7 +198,7 @@ fn missing_files() {
     );
 }
 
-/// A fenced run in small, to its end: two holders, one after the other, each reads and writes.
+/// A small, complete fenced run, in which successive holders each read and write.
 fn whole_run() -> (Vec<String>, Vec<String>) {
     let mut events = vec![phase("setup"), phase("load")];
     let mut log = Vec::new();
@@ -335,7 +335,7 @@ fn a_folder_without_a_history_is_malformed() {
 
 #[test]
 fn every_step_of_every_story_has_the_stamp_of_its_event() {
-    // One fence twice: the engine's story too.
+    // A repeated token also produces a trace from the linearizability checker.
     let twice = history().replace("\"fence\":2", "\"fence\":1");
     let late = history();
     let mut told = std::collections::BTreeSet::new();
@@ -373,8 +373,8 @@ fn every_step_of_every_story_has_the_stamp_of_its_event() {
     }
 }
 
-/// Every acquire failed from the start: the set-up did, whatever the load's status says, and the
-/// service is not accused.
+/// If every acquire fails, the set-up is broken, whatever the run's status. The service is not
+/// blamed.
 #[test]
 fn a_run_in_which_every_acquire_failed_shows_nothing() {
     let tries = |kind: &str, error: &str| -> String {
@@ -405,7 +405,7 @@ fn a_run_in_which_every_acquire_failed_shows_nothing() {
         assert_eq!(v.reason, wanted);
         assert_eq!(v.checks["available"].verdict, Verdict::Unknown, "{error}");
     }
-    // One grant, and the failures are the service's again.
+    // After a single grant, the failures are blamed on the service.
     let granted = tries("info", "400 Bad Request").replacen("\"info\",\"f\":\"acquire\",\"key\":\"L0\",\"value\":null,\"error\":\"400 Bad Request\"",
         "\"ok\",\"f\":\"acquire\",\"key\":\"L0\",\"value\":{\"owner\":\"a\",\"fence\":1,\"ttl_ms\":1000}", 1);
     let v = verdict(folder("", "complete", &granted, "").path());
@@ -419,7 +419,7 @@ fn a_run_in_which_every_acquire_failed_shows_nothing() {
 
 #[test]
 fn what_a_foreign_client_breaks_is_the_locks() {
-    // The second is granted within the first's lease.
+    // The second client is granted the lock within the first one's lease.
     let early = history()
         .replace("1100000000", "500000000")
         .replace("1101000000", "501000000");
@@ -438,7 +438,7 @@ fn what_a_foreign_client_breaks_is_the_locks() {
         let said = format!("{ours}; the bug is in the library or the service");
         assert_eq!(*foreign, said, "{name}");
     }
-    // Whose fault the others are is known.
+    // The cause of these violations does not depend on the client library.
     for name in ["stale-fence-accepted", "lost-update"] {
         assert_eq!(ours.checks[name].reason, foreign.checks[name].reason);
     }
@@ -466,7 +466,7 @@ fn a_fault_of_an_unknown_kind_accuses_nobody() {
         strange.reason
     );
     assert_eq!(with("null", "started").outcome, Outcome::Malformed);
-    // One that could not be built did nothing.
+    // A fault that could not be built had no effect.
     assert_ne!(with("null", "skipped").outcome, Outcome::Malformed);
 }
 

@@ -26,7 +26,7 @@ fn owner(name: &str, fence: Option<u64>) -> Value {
     Value::Map(members)
 }
 
-/// A good start, then acquires of which nobody learns anything.
+/// One complete cycle, and then `n` acquires of unknown outcome.
 fn unknown_tail(n: u64) -> Vec<Event> {
     let mut events = vec![
         event(0, 0, EventType::Invoke, "acquire", owner("a", None)),
@@ -74,7 +74,7 @@ fn b05_unknown_acquires_at_the_tail() {
     }
 }
 
-/// Transactions, half of them unknown, over registers with few values: hard.
+/// A queue history that is hard to check, because many of its operations overlap.
 fn nasty(operations: u64) -> Vec<Event> {
     let mut rng = Rng(7);
     let (mut events, mut open) = (Vec::new(), Vec::new());
@@ -131,7 +131,7 @@ fn a_limit_of_one_second_ends_in_time() {
         panic!("answered: make it nastier")
     };
     assert!(spent.states > 0 && spent.prefix.is_some(), "{spent:?}");
-    // 1.2 s is the bar on a quiet machine; tests may share theirs.
+    // The target is 1.2 s on an idle machine, but tests may run on a busy one.
     assert!(took < Duration::from_millis(1800), "{took:?}");
 }
 
@@ -162,7 +162,7 @@ fn bounds_on_states_and_memory_hold() {
     assert!(spent.reason.contains("memory"), "{spent:?}");
 }
 
-/// Anything at all, in any order: a verdict or an error, never a panic.
+/// Arbitrary events in any order must give a verdict or an error, and never a panic.
 #[test]
 fn no_input_panics() {
     let words = [
@@ -208,7 +208,7 @@ fn no_input_panics() {
             events.push(e);
         }
         if rng.percent(70) {
-            // Make it pair up: a completion for every second event.
+            // Make every second event the completion of the one before it.
             for pair in events.chunks_mut(2) {
                 if let [a, b] = pair {
                     a.kind = EventType::Invoke;

@@ -173,7 +173,7 @@ proptest! {
         let whole = read_bytes(file.clone());
         for model in MODELS {
             if let Ok(h) = &whole {
-                // An error or a verdict; a disagreement of the engines is a fault of theirs.
+                // Any verdict or error is fine, except a disagreement between the engines.
                 if let Err(e) = check_history(h, model, None, &options) {
                     prop_assert!(!e.to_string().contains("internal"), "{model}: {e}");
                 }
@@ -184,7 +184,7 @@ proptest! {
         }
     }
 
-    /// What was not changed reads the same in every format.
+    /// An undamaged history reads the same in every format.
     #[test]
     fn whole_histories_read_alike(seed in any::<u64>(), of in 0..2usize) {
         let all = events(seed, of);

@@ -302,7 +302,7 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
     }
 }
 
-/// The files of these crates, from the root, whose code has this name as a text. Tests may.
+/// The files of these crates whose code, apart from tests, has this name as a string literal.
 fn naming(crates: &[&str], name: &str) -> Vec<String> {
     let names = |file: &PathBuf| {
         let text = std::fs::read_to_string(file).unwrap();
@@ -317,7 +317,7 @@ fn naming(crates: &[&str], name: &str) -> Vec<String> {
         .collect()
 }
 
-/// What a fault does is asked of the fault: a new one needs no change in the harness.
+/// The harness queries a fault's properties, so that a new fault needs no change in the harness.
 #[test]
 fn a_run_knows_no_fault_by_name() {
     let dirs = ["/src/run/", "/src/selftest/", "/src/batch/"];
@@ -328,14 +328,14 @@ fn a_run_knows_no_fault_by_name() {
     }
 }
 
-/// The files that have the name of a product as a text, and are not called as it is.
+/// The files that contain a product's name as a string, but are not named after the product.
 fn naming_elsewhere(name: &str) -> Vec<String> {
     let excused = [
-        // Images lie below systems, and are called as what they bring.
+        // Images are a layer below systems, and are named after their contents.
         "harness/src/host/images/recipe.rs",
-        // A seeded mistake says whose client has it.
+        // A seeded bug names the client that has it.
         "workloads/src/locks/seeded/",
-        // Advice on one product's settings; `run.json` tells which that was by its name alone.
+        // Advice on one product's settings. `run.json` identifies the product only by name.
         "reports/src/explain/headline/remedy.rs",
     ];
     let crates = CRATES.into_iter().filter(|of| !of.starts_with("raftlock"));
@@ -346,8 +346,7 @@ fn naming_elsewhere(name: &str) -> Vec<String> {
     files
 }
 
-/// What a service has or can do is asked of it. Its servers, its client and its store are in files
-/// of its name.
+/// Other code must query a service's capabilities. Only its servers, client and store may name it.
 #[test]
 fn the_name_of_a_system_is_written_in_its_own_files() {
     let systems = fencepost::system::SYSTEMS.iter().map(|s| s.name);
@@ -358,22 +357,21 @@ fn the_name_of_a_system_is_written_in_its_own_files() {
     }
 }
 
-/// What a store needs is asked of it. One that is called as a system shares the name with its
-/// files.
+/// Other code must query a store's needs. A store may share its name with a system's files.
 #[test]
 fn the_name_of_a_store_is_written_in_its_own_file() {
     use fencepost_workloads::stores::STORES;
     use fencepost_workloads::stores::store::Home;
     let excused = [
-        // The witness as a process: its subcommand, its unit and its log.
+        // The reference store as a process: its subcommand, its unit and its log.
         "harness/src/host/id.rs",
         "reports/src/pages/report.rs",
-        // The kit speaks the protocol without the crate that has the name.
+        // The kit implements the protocol without the crate that defines the name.
         "workloads/kits/rust/src/worker.rs",
         // A worker's `init`, in a test.
         "workloads/src/worker/bench.rs",
     ];
-    // "none" is said of other things too.
+    // The word "none" has other uses too.
     for store in STORES.iter().filter(|store| store.home != Home::Nowhere) {
         let mut files = naming_elsewhere(store.name);
         files.retain(|file| !excused.contains(&file.as_str()));
@@ -381,8 +379,8 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
     }
 }
 
-/// Others name a check by its constant, so that a wrong name does not compile. Names of one word
-/// mean other things too.
+/// Other code must use a check's constant, so that a wrong name does not compile. One-word names
+/// are skipped, because they have other meanings too.
 #[test]
 fn the_name_of_a_check_is_written_in_its_own_file() {
     for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
@@ -391,8 +389,7 @@ fn the_name_of_a_check_is_written_in_its_own_file() {
     }
 }
 
-/// ARCHITECTURE.md walks one grant through the code: every function that it names is in the file
-/// that it names.
+/// ARCHITECTURE.md follows one grant through the code. Each function must be in the stated file.
 #[test]
 fn the_walk_of_a_grant_is_there() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();

@@ -81,7 +81,7 @@ fn histories() {
     );
 }
 
-/// Every try failed: nothing is known of the lock, however the history is given.
+/// If every attempt failed, the verdict is unknown, both for a file and for a run folder.
 #[test]
 fn nothing_to_say_is_unknown_as_a_file_and_as_a_folder() {
     let dir = tempfile::tempdir().unwrap();

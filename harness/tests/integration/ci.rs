@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::common::*;
 
-/// Runs a script as GitHub's runners and `.ci` do it: an error ends it.
+/// Runs a script that stops at its first error, as GitHub's runners and `.ci` do.
 fn shell(dir: &Path, script: &str) -> Output {
     let bin = dir.join("bin");
     if !bin.exists() {
@@ -22,7 +22,7 @@ fn shell(dir: &Path, script: &str) -> Output {
     bash.env("PATH", path).current_dir(dir).output().unwrap()
 }
 
-/// Fenced blocks of a page in a language.
+/// The fenced code blocks of a page that are in this language.
 fn blocks(page: &str, language: &str) -> Vec<String> {
     let text = std::fs::read_to_string(repo("docs").join(page)).unwrap();
     let fence = format!("```{language}\n");
@@ -52,7 +52,7 @@ fn every_command_of_the_page_does_what_it_says() {
     assert!(summary.starts_with("# ✅ gate: 3 of 3 runs"), "{summary}");
 }
 
-/// One grant is enough: a busy machine makes few in a second.
+/// One grant is enough, because a busy machine completes few in a second.
 const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n[load]\nduration = \"1s\"\ncalm = \"100ms\"\n\
                      [allow]\nmin_grants = 1\n";
 /// A client that writes after its release.
@@ -63,8 +63,7 @@ fn write(dir: &Path, name: &str, text: &str) {
     std::fs::write(dir.join(name), text).unwrap();
 }
 
-/// What the commands of README speak of: a scenario, a lock client, a service and a gate of
-/// somebody's own.
+/// Writes the user's files that the README's commands refer to, such as a scenario and a gate.
 fn somebodys_own(dir: &Path) {
     let worker = repo("examples/workers/redis_lock.py");
     std::fs::copy(worker, dir.join("my_lock.py")).unwrap();
@@ -87,7 +86,7 @@ fn run_readme_commands(select: impl Fn(&[&str]) -> bool) -> usize {
         .filter_map(|l| l.strip_prefix("    fencepost "));
     let mut made = 0;
     for line in commands {
-        // They take minutes, or go on until they are stopped.
+        // These take minutes, or run until they are stopped.
         let long = ["matrix", "risk", "serve", "selftest"];
         let needs: &[&str] = match line {
             _ if long.iter().any(|name| line.starts_with(name)) => continue,
@@ -140,7 +139,7 @@ fn ci_runs_the_cargo_commands_of_the_readme() {
     }
 }
 
-/// A gate of one run that is well, one that breaks its promise, and one that passes a limit.
+/// Writes a gate in which runs pass, violate a check, and exceed a threshold.
 fn mixed(dir: &Path) {
     write(dir, "short.toml", SHORT);
     write(dir, "broken.toml", BROKEN);
@@ -187,7 +186,7 @@ fn a_gate_tells_every_finding_and_hides_none() {
         summary.contains("## raftlock-broken-1: violated") && summary.contains("What happened"),
         "{summary}"
     );
-    // Nothing is done again, and the answer is the same.
+    // Resuming repeats no run, and gives the same result.
     let again = fencepost(dir.path(), "ci --resume --format github");
     assert_eq!(code(&again), 1, "{}", told(&again));
     let text = stdout(&again);
@@ -205,8 +204,8 @@ fn a_gate_tells_every_finding_and_hides_none() {
     );
 }
 
-/// SIGKILL, whenever it comes: what is done is kept, what was under way is done again, and nothing
-/// goes on meanwhile.
+/// After a SIGKILL at any time, finished runs are kept, active ones are repeated, and none keeps
+/// running.
 #[test]
 fn a_gate_that_was_killed_goes_on_where_it_was() {
     let dir = tempfile::tempdir().unwrap();
@@ -230,7 +229,7 @@ fn a_gate_that_was_killed_goes_on_where_it_was() {
     assert_eq!(outcomes(&json(&dir.path().join("runs/ci/ci.json"))), wanted);
 }
 
-/// Exit codes of gates whose runs really end so; 1, 2 and 9 are in the other tests.
+/// The exit codes of gates that reach no verdict. Other tests cover the codes 1, 2 and 9.
 #[test]
 fn what_kept_a_gate_from_its_answer_has_a_code_of_its_own() {
     let dir = tempfile::tempdir().unwrap();
@@ -256,7 +255,7 @@ fn what_kept_a_gate_from_its_answer_has_a_code_of_its_own() {
         let xml = std::fs::read_to_string(dir.path().join("runs/ci/junit.xml")).unwrap();
         assert_eq!(junit::valid(&xml), 1, "{xml}");
     }
-    // Results that nobody has named make room.
+    // Earlier results in the default folder are moved aside.
     assert!(dir.path().join("runs/ci.3/ci.json").exists());
 }
 
@@ -296,7 +295,7 @@ fn what_was_not_run_is_no_pass() {
         outcomes(&file)[1..],
         ["raftlock-short-2 not-run", "raftlock-short-3 not-run"]
     );
-    // Each part of three has one of them, and a fourth has none.
+    // Each of three shards has one run, and a fourth shard has none.
     let part = fencepost(dir.path(), "ci --shard 3/3 --out part");
     assert_eq!(code(&part), 0, "{}", told(&part));
     assert_eq!(
@@ -339,7 +338,7 @@ fn a_gate_that_makes_no_sense_is_refused_before_anything_runs() {
     }
 }
 
-/// Found, made smaller, and seen again from the file that comes out.
+/// A hunt finds the bug, `shrink` reduces the scenario, and the reduced file is run again.
 #[test]
 fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -355,7 +354,7 @@ fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
     let text = stdout(&shrink);
     let again = text.lines().find_map(|l| l.strip_prefix("Repeat: "));
     let again = shell(dir.path(), again.unwrap());
-    // It may be rare by now: k of n is what was said.
+    // The reduced scenario may show the bug only in some runs, as `shrink` has reported.
     assert!([0, 1].contains(&code(&again)), "{}", told(&again));
     assert!(dir.path().join("runs/shrink/shown/report.html").exists());
 }
@@ -374,7 +373,7 @@ fn runs_are_compared_side_by_side() {
     assert!(text.contains("p99.acquire: too few runs"), "{text}");
 }
 
-/// Each round tries what the rounds before have not, and the end says what was tried.
+/// Each round tries situations that earlier rounds have not, and the summary lists what was tried.
 #[test]
 fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
     let dir = tempfile::tempdir().unwrap();
@@ -392,7 +391,7 @@ fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
     let rows = matrix["rows"].as_array().unwrap();
     assert!(rows.len() > 1, "{matrix:#}");
     assert_eq!(rows[0]["tried"][0]["times"], 1, "{matrix:#}");
-    // From then on an event sets a fault off, where it can meet what it is aimed at.
+    // In later rounds, an event triggers the fault, so that it meets the intended situation.
     let second = std::fs::read_to_string(rows[1]["found_by"].as_str().unwrap()).unwrap();
     assert!(second.contains("event = "), "{second}");
 }

@@ -10,7 +10,7 @@ fn run(line: &str) -> Output {
     fencepost(tempfile::tempdir().unwrap().path(), line)
 }
 
-/// The case must fail with the parameter, and returns its output.
+/// Asserts that the case fails with the parameter, and returns its output.
 fn finds(system: &str, param: &str, case: &str) -> String {
     let out = run(&format!(
         "test --system {system} --param {param} --case {case}"

@@ -92,14 +92,14 @@ async fn redis_lives_dies_and_leaves_nothing() {
     println!("{run:?}");
 }
 
-/// By its id the image is another to the host, and none has to be built.
+/// Naming the image by its id makes it look different to the host, without building another.
 async fn to_another_image(host: &dyn Host) {
     let id = host.images().await.remove(0).id;
     let other = |spec: &mut NodeSpec| spec.image = Some(OwnImage::Named(id.clone()));
     host.amend_node(0, &other).await.unwrap();
 }
 
-/// A program of this machine, with an address of its own on the run's network.
+/// Runs a local program that has its own address on the run's network.
 async fn worker_reaches(host: &dyn Host, redis: SocketAddr) {
     let script = r#"
 import socket, sys
@@ -129,7 +129,7 @@ sys.stdin.read()
     assert_eq!(line.trim(), format!("+PONG {own}"));
 }
 
-/// Containers of somebody else's, and their network; gone when the test ends.
+/// Containers and a network that Fencepost did not create. They are removed when the test ends.
 struct Foreign {
     network: String,
     names: Vec<String>,
@@ -140,7 +140,8 @@ impl Foreign {
         let network = format!("foreign-{}", std::process::id());
         docker_says(&["network", "create", &network]);
         let names: Vec<String> = (0..3).map(|n| format!("{network}-{n}")).collect();
-        // The first in name is the last in address.
+        // Start them in reverse, so that the order of their addresses differs from that of their
+        // names.
         for name in names.iter().rev() {
             let run = ["run", "-d", "--name", name, "--network", &network, image];
             docker_says(&[&run[..], &["redis-server"]].concat());
@@ -185,8 +186,8 @@ fn docker_says(words: &[&str]) -> String {
     String::from_utf8_lossy(&out.stdout).trim().into()
 }
 
-/// The engine gives whoever starts the lowest free address, which is another's where that one is
-/// down still.
+/// The engine gives a starting container the lowest free address, which may belong to a stopped
+/// one.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and Docker"]
 async fn containers_of_others_come_back_to_their_own_addresses() {
@@ -194,7 +195,7 @@ async fn containers_of_others_come_back_to_their_own_addresses() {
     let foreign = Foreign::start(&tag);
     let before = foreign.addresses();
     let dir = tempfile::tempdir().unwrap();
-    // Nothing answers there, and nobody would say why.
+    // A paused container must be rejected, because it would not respond and give no reason.
     docker_says(&["pause", &foreign.names[1]]);
     let refused = foreign.attach(dir.path()).await.err().unwrap().to_string();
     let paused = format!("container {}: it is paused", foreign.names[1]);
@@ -207,7 +208,7 @@ async fn containers_of_others_come_back_to_their_own_addresses() {
     for node in 0..2 {
         host.restart_node(node, DataFate::Kept).await.unwrap();
     }
-    // The last one is down until the run ends.
+    // The last container stays down until the run ends.
     host.stop().await.unwrap();
     assert_eq!(foreign.addresses(), before);
 }

@@ -22,7 +22,7 @@ impl Drop for Server {
     }
 }
 
-/// On loopback, with its data in `dir`.
+/// Starts a server on loopback, with its data in `dir`.
 fn server(dir: &Path) -> Server {
     let addr = free_addr(0).to_string();
     let line = format!(

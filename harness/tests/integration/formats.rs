@@ -9,8 +9,7 @@ use fencepost_history::Value;
 use self::store::Term;
 use crate::common::check::{of_file, through_pipe};
 
-/// Lists of whole operations, as Porcupine and etcd's robustness tests have them, and under names
-/// of one's own.
+/// Lists of whole operations, as in Porcupine and etcd's robustness tests, and with custom names.
 #[test]
 fn lists_of_operations() {
     let porcupine = |last: &str| {
@@ -95,7 +94,7 @@ fn store_folders_of_other_tools() {
     let (code, said) = of_file(dir.path(), &args);
     assert_eq!(code, 1, "{said}");
 
-    // Damaged in its second part: what came before it is judged.
+    // If the second part is damaged, the events before it are still checked.
     let mut damaged = store.clone();
     damaged[second + 40] ^= 1;
     let (code, said) = through_pipe(&damaged, &args);
@@ -113,7 +112,7 @@ fn store_folders_of_other_tools() {
     assert!(code == 0 && said.contains("in no index"), "{said}");
 }
 
-/// Of one client alone, the others' writes are nobody's.
+/// The parts must be checked together, because one client's reads depend on another's writes.
 #[test]
 fn a_folder_with_a_part_for_each_client() {
     let dir = tempfile::tempdir().unwrap();
@@ -135,8 +134,7 @@ fn a_folder_with_a_part_for_each_client() {
     }
 }
 
-/// Jepsen's binary file of a register that is written twenty times, and where its second part
-/// begins.
+/// Jepsen's binary file for twenty writes to a register, and the offset of its second part.
 fn binary_store() -> (Vec<u8>, usize) {
     let int = |i: i128| Term::Plain(Value::Int(i));
     let word = |w: &str| Term::Keyword(w.to_owned());
@@ -158,7 +156,7 @@ fn binary_store() -> (Vec<u8>, usize) {
     (store.out, second.unwrap().1 as usize)
 }
 
-/// The picture is bounded whatever the history, says what it leaves out, and shows names as text.
+/// The picture has a bounded size, states what it omits, and escapes names.
 #[test]
 fn a_picture_of_a_long_history() {
     let dir = tempfile::tempdir().unwrap();

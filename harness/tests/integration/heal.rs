@@ -43,7 +43,7 @@ fn is_healed(kind: HostKind) {
     }
 }
 
-/// A run that stands still until it is killed. Prints the pids of its node and worker.
+/// A run that does nothing until it is killed. Prints the pids of its node and worker.
 fn controller(kind: HostKind, run_id: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -53,7 +53,7 @@ fn controller(kind: HostKind, run_id: &str) {
             ..HostOptions::default()
         };
         let host = host::open(kind, options).await.unwrap();
-        // Its disk is a process too, and a mount.
+        // A layered disk adds a process and a mount to clean up.
         let disk = system::Params::from_iter([("disk".into(), "layered".into())]);
         let redis = system::open("redis", disk).unwrap();
         let node = redis.nodes(host.site()).remove(0);
@@ -62,7 +62,7 @@ fn controller(kind: HostKind, run_id: &str) {
         let worker = ProcessSpec {
             id: UnitId::Worker(0),
             program: "/bin/sh".into(),
-            // Its child has a session of its own: only the mark in its environment betrays it.
+            // Its child has its own session, so only the mark in its environment identifies it.
             args: vec!["-c".into(), "setsid sleep 1000 & exec sleep 1000".into()],
             env: BTreeMap::new(),
         };
@@ -92,14 +92,14 @@ async fn killed_in_the_middle(host: HostKind) {
         .map(|p| p.parse().unwrap())
         .collect();
     assert_eq!(pids.len(), 2, "the controller said {line:?}");
-    // Redis writes its title over its environment: it is known by its pid alone.
+    // Redis overwrites its environment with its title, so only its pid identifies it.
     assert!(proc::with_env(RUN_VAR, &run_id).len() >= 2);
     for pid in &pids {
         kill(Pid::from_raw(*pid), Signal::SIGSTOP).unwrap();
     }
     let foreign = Foreign::make(kind, &run_id).await;
 
-    // While the controller lives, its run is nobody's to clean.
+    // A run must not be cleaned up while its controller is alive.
     assert!(heal::heal().await.unwrap().alive.contains(&run_id));
     assert!(proc::alive(pids[0]) && proc::alive(pids[1]));
 
@@ -124,7 +124,7 @@ async fn killed_in_the_middle(host: HostKind) {
     std::fs::remove_dir_all(std::env::temp_dir().join(format!("heal-test-{run_id}"))).unwrap();
 }
 
-/// Killed when a test fails.
+/// Kills the controller if a test fails.
 struct Controller(Child);
 
 impl Drop for Controller {
@@ -143,7 +143,7 @@ fn start(kind: HostKind, run_id: &str) -> Controller {
     Controller(child)
 }
 
-/// Things like ours that are not ours, and one table that is the run's.
+/// Resources that resemble a run's but must be left alone, and one table that belongs to the run.
 struct Foreign {
     table: Option<String>,
     container: Option<String>,
@@ -230,7 +230,7 @@ impl Drop for Foreign {
     }
 }
 
-/// A container with a label of our kind, of a run that is not in the register.
+/// A container with Fencepost's label, whose run is not in the register.
 async fn foreign_container(run_id: &str) -> String {
     let engine = docker::engine().await.unwrap();
     let image = images::recipe_of("redis").unwrap().tag();
@@ -246,7 +246,8 @@ async fn foreign_container(run_id: &str) -> String {
     id
 }
 
-/// What a controller had asked the engine for when it died, made only once the cleaning has begun.
+/// Imitates a container that the dead controller had requested, and that appears during the
+/// clean-up.
 async fn late_container(kind: &str, run_id: &str) {
     if kind != "docker" {
         return;

@@ -61,7 +61,7 @@ fn ends_with_its_result(text: &str) {
     assert_eq!(report, "Report: run/report.html");
 }
 
-/// Point, state T, go, another's write, heal, late write: in this order.
+/// Asserts the order: pause point, process state T, go, a rival's write, heal, late write.
 fn pause_happened_as_told(run: &std::path::Path) {
     let events = history(run);
     let at = |what: &str, found: &dyn Fn(&serde_json::Value) -> bool| {
@@ -81,7 +81,7 @@ fn pause_happened_as_told(run: &std::path::Path) {
     let go = at("go", &|e| e["f"] == "point" && e["value"]["state"] == "go");
     let (stopped, woken) = (fault("install", "installed"), fault("heal", "started"));
     let receipt = events[stopped]["value"]["receipt"].to_string();
-    // Of each thread one letter.
+    // The receipt has one state letter for each thread.
     assert!(receipt.contains(":\"T"), "{receipt}");
     let process = &events[reached]["value"]["process"];
     let late = go
@@ -135,7 +135,7 @@ fn fail_fast_ends_at_the_first_violation_that_is_not_allowed() {
     let limits = "[expect]\ndouble-holder.limit = \"any\"\nlease-overrun = \"any\"\n";
     let but = |check: &str| format!("{limits}{check} = \"any\"\n");
     ends_early(&but("stale-fence-accepted"), "lost-update");
-    // What only the store's own log shows.
+    // Only the store's log shows this violation.
     ends_early(&but("lost-update"), "stale-fence-accepted");
 }
 
@@ -191,8 +191,7 @@ fn work_that_goes_on_after_the_release_loses_updates() {
     assert_eq!(verdict(&dir.path().join("correct"), "lost-update"), "holds");
 }
 
-/// The other half of the check `lost-early`: a lease that stands is given up, and what follows is
-/// no matter of safety.
+/// The client gives up a valid lease, which violates `lost-early` but no safety check.
 #[test]
 fn a_lease_that_is_given_up_for_a_lost_answer_is_found() {
     let dir = tempfile::tempdir().unwrap();

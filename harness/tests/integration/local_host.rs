@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use crate::common::require;
 use crate::reexec::in_own_process;
 
-/// A node that listens where its arguments say, and keeps a file.
+/// A node that listens on the address in its arguments, and appends to a file at each start.
 const SERVER: &str = r#"
 import socket, sys
 open(sys.argv[3] + "/started", "a").write("x")
@@ -29,7 +29,7 @@ while True:
     c.close()
 "#;
 
-/// A worker that connects to the node and says by which address the node saw it.
+/// A worker that connects to the node, and prints its own address as the node saw it.
 const WORKER: &str = r#"
 import socket, sys
 for line in sys.stdin:
@@ -54,7 +54,7 @@ fn a_node_and_a_worker_start_restart_and_leave_nothing() {
     });
 }
 
-/// With its data on a plain disk, or on a layered one: there is no difference to be seen.
+/// The node must behave the same on a plain disk and on a layered one.
 async fn whole_life(namespaces: bool, layered: bool) {
     let dir = tempfile::tempdir().expect("a directory");
     let run_id = format!("test-{}-{layered}", std::process::id());
@@ -93,7 +93,7 @@ async fn whole_life(namespaces: bool, layered: bool) {
     assert_eq!(started(), "x");
 
     let seen = worker_is_seen_as(&host, addr).await;
-    // Once more, as after its death.
+    // Start the worker again, as after a crash.
     assert_eq!(worker_is_seen_as(&host, addr).await, seen);
     if namespaces {
         assert_eq!(seen, host.site().addr(UnitId::Worker(3)));
@@ -109,7 +109,7 @@ async fn whole_life(namespaces: bool, layered: bool) {
     assert!(node.pids().is_empty());
 }
 
-/// While it runs nothing is said.
+/// A running node has no exit status, and one that has exited reports its cause.
 async fn says_how_a_node_ended(host: &dyn Host) {
     assert_eq!(host.node_exit(0).await, None);
     let ends = NodeSpec::new("ends-1", "none", "sh").args(["-c", "exit 7"]);
@@ -145,7 +145,7 @@ async fn restarted(host: &dyn Host, addr: Ipv4Addr, fate: DataFate) {
     answers(addr).await;
 }
 
-/// The worker runs below a shell, as `--worker "…"` may have it: its child must not survive either.
+/// The worker runs under a shell, as it may with `--worker "…"`. The shell's child must die too.
 async fn worker_is_seen_as(host: &Arc<dyn Host>, node: Ipv4Addr) -> Ipv4Addr {
     let worker = ProcessSpec {
         id: UnitId::Worker(3),

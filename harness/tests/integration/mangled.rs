@@ -7,7 +7,7 @@ const SCENARIO: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\
                         timeout = \"300ms\"\nstart_timeout = \"3s\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\n\
                         duration = \"30s\"\n[store]\nkind = \"none\"\n";
 
-/// At which request, what it does, with which text, and what the error says of it.
+/// The request at which the worker misbehaves, how, with which text, and the expected error.
 type Case = (&'static str, &'static str, &'static str, &'static str);
 
 const RUBBISH: &[Case] = &[
@@ -255,7 +255,7 @@ fn run_mangled(at: &str, how: &str, text: &str) -> (tempfile::TempDir, std::proc
     (dir, out)
 }
 
-/// What a run with it comes to.
+/// Runs one case, and checks its error and its run folder.
 fn drive(&(at, how, text, wanted): &Case) -> Result<(), String> {
     let (dir, out) = run_mangled(at, how, text);
     let run = dir.path().join("run");

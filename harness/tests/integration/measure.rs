@@ -94,7 +94,7 @@ fn readers_permits_and_faults_that_must_be_served_through_are_measured() {
         measure(dir.path()).unserved
     };
     assert_eq!(unserved(&grant(0, 5, "exclusive")), 0);
-    // Asked and never answered; and nobody asked.
+    // A request without a response counts, but a fault without any request does not.
     assert_eq!(unserved(&grant(0, 5, "exclusive")[..1]), 1);
     assert_eq!(unserved(&[]), 0);
 }

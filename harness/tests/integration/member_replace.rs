@@ -4,7 +4,7 @@
 
 use crate::common::*;
 
-/// Leases and allowances are long: how fast the machine is shall decide nothing.
+/// Leases and allowances are long, so that the result does not depend on the machine's speed.
 const SCENARIO: &str = r#"
 lease = { ttl = "4s" }
 load = { rate = 10.0, duration = "2s", calm = "1s" }

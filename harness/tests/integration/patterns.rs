@@ -30,7 +30,7 @@ fn as_expected(line: &str) -> Ran {
 }
 
 impl Ran {
-    /// The fences of the writes of a key that the store accepted, or refused, in its order.
+    /// The tokens of the writes to `key` that the store accepted or rejected, in the store's order.
     fn writes(&self, key: &str, accepted: bool) -> Vec<u64> {
         let such = |l: &&Value| l["op"] == "write" && l["key"] == key && l["accepted"] == accepted;
         self.store
@@ -40,7 +40,7 @@ impl Ran {
             .collect()
     }
 
-    /// Key and fence of the write at which the first fault found its worker.
+    /// The key and the token of the write at which the first fault caught its worker.
     fn caught(&self) -> (&str, u64) {
         let at = self.history.iter().position(|e| e["f"] == "point").unwrap();
         let process = &self.history[at]["value"]["process"];

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::common::*;
 
-/// Plans in this order: a fixed time, a cycle, a weighted mix, an event with a delay, another
+/// The faults are timed by a fixed time, a cycle, a weighted mix, an event with a delay, another
 /// event, and a combination on an event.
 const SCENARIO: &str = r#"
 workers = 5
@@ -103,8 +103,7 @@ fn of(run: &Path, plan: u64, what: &str) -> Vec<(u64, i64, Value)> {
 
 const MS: i64 = 1_000_000;
 
-/// When the load began, and when each event of this kind of worker 0 came, in nanoseconds of the
-/// history.
+/// The start of the load and the times of the matching events, in nanoseconds of the history.
 fn events(run: &Path, found: impl Fn(&Value) -> bool) -> (i64, Vec<i64>) {
     let all = history(run);
     let time = |e: &Value| e["time"].as_i64().unwrap();
@@ -154,7 +153,8 @@ fn timed_as_written(run: &Path) {
     assert_eq!(of(run, 5, "heal").len(), 2);
 }
 
-/// A replay keeps to the recorded times instead, however late a healing comes.
+/// Asserts the gap between faults. A replay follows the recorded times instead, even if a heal is
+/// late.
 fn calm_lies_between(run: &Path) {
     let (on, off) = (of(run, 1, "install"), of(run, 1, "heal"));
     for (healed, next) in off.iter().zip(&on[1..]) {
@@ -173,7 +173,7 @@ fn plans_keep_their_times_and_a_replay_repeats_them() {
     timed_as_written(&run);
     calm_lies_between(&run);
 
-    // Another seed for the load: the schedule's own is in its file.
+    // The load gets another seed. The schedule's seed is stored in its file.
     let line = "run own.toml --seed 12 --replay run/schedule.jsonl --out again";
     let out = fencepost(dir.path(), line);
     assert_eq!(code(&out), 0, "{}", told(&out));
@@ -181,7 +181,7 @@ fn plans_keep_their_times_and_a_replay_repeats_them() {
     timed_as_written(&again);
     for plan in 0..6 {
         let (first, second) = (of(&run, plan, "install"), of(&again, plan, "install"));
-        // The last of an endless plan may fall behind the end of the load.
+        // The last fault of an endless plan may come after the end of the load.
         assert!(first.len().abs_diff(second.len()) <= 1, "plan {plan}");
         for (a, b) in first.iter().zip(&second) {
             assert_eq!(a.0, b.0, "plan {plan}");

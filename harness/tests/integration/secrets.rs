@@ -151,7 +151,7 @@ fn a_command_publishes_no_secret() {
     assert!(told(&out).contains("redis://:***@"), "{}", told(&out));
 }
 
-/// None of these secrets has a telling name, and most are ordinary words. The hook prints two.
+/// No name suggests that these are secrets, and most are ordinary words. The hook prints two.
 const UNSUSPICIOUS: &str = r#"
 like = "raftlock"
 params = { a = "plantedparam" }

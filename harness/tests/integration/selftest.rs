@@ -30,7 +30,7 @@ fn a_mistake_is_flagged_and_its_twin_is_not() {
     ] {
         assert!(dir.path().join("proof").join(file).is_file(), "{file}");
     }
-    // What is there already is not run into.
+    // An existing output folder is rejected.
     let again = fencepost(dir.path(), line);
     assert_eq!(code(&again), 2, "{}", told(&again));
 }

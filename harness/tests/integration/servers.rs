@@ -7,7 +7,7 @@ use crate::common::*;
 
 const CHECK: &str = "servers-run-on";
 
-/// What the check says of a run that must have come out violated by it.
+/// Asserts that the run violated the check, and returns the reason.
 fn found(dir: &Path, output: &std::process::Output) -> String {
     assert_eq!(code(output), 1, "{}", told(output));
     let run = dir.join("run");
@@ -105,14 +105,13 @@ fn a_full_disk_ends_the_server_over_it_and_the_others_serve_on() {
     let checks = json(&run.join("verdict.json"))["checks"].clone();
     assert_eq!(checks[CHECK]["verdict"], "holds", "{}", told(&out));
     let reason = checks[CHECK]["reason"].as_str().unwrap();
-    // By itself, not by a signal.
+    // The server exited by itself, and not by a signal.
     let ended = "exited, which fault disk can cause: exit status: ";
     assert!(reason.contains(ended), "{reason}");
     assert_eq!(verdict(&run, "available"), "holds");
 }
 
-/// It stops at the first write that fails, and does not come back once it has forgotten something
-/// or finds what it did not write.
+/// The server stops at its first failed write, and does not restart with lost or corrupted data.
 #[test]
 #[ignore = "needs FUSE and namespaces"]
 fn a_bad_disk_ends_the_server_over_it_and_the_others_serve_on() {

@@ -28,7 +28,7 @@ fn said(words: &[&str]) -> String {
     stdout(&out)
 }
 
-/// Into `dir/run`; the controller's pid on its machine is in `dir/pid`.
+/// Starts a run in `dir/run`, and writes the controller's pid on its own machine to `dir/pid`.
 fn begin(dir: &Path, line: &str) -> Child {
     let script = format!("echo $$ >pid; exec \"$0\" run {line} --on swarm --out run");
     two_engines(&["on", "0", "sh", "-c", &script, PROGRAM])
@@ -37,7 +37,7 @@ fn begin(dir: &Path, line: &str) -> Child {
         .unwrap()
 }
 
-/// A swarm does things in its own time.
+/// Polls until `is_so` holds, because a swarm applies changes asynchronously.
 fn until(look: impl Fn() -> String, is_so: impl Fn(&str) -> bool) {
     let end = Instant::now() + Duration::from_secs(120);
     loop {
@@ -117,12 +117,12 @@ fn another_controller_heals_a_run_once_its_own_is_dead() {
     let dir = tempfile::tempdir().unwrap();
     let mut controller = begin(dir.path(), "healthy --duration 120s");
     wait_for_load(&dir.path().join("run"));
-    // With a register of its own it knows only what the swarm does.
+    // With an empty register, `heal` can only use what the swarm knows.
     let register = format!("XDG_RUNTIME_DIR={}", dir.path().display());
     let heal = || said(&["on", "0", &register, PROGRAM, "heal"]);
     assert!(heal().contains("runs in progress were left alone (1)"));
     assert!(said(&["left"]).contains("1: container"));
-    // As an engine leaves it that dies while it makes a container.
+    // An engine leaves such a volume behind if it dies while creating a container.
     let run = json(&dir.path().join("run/run.json"));
     let stray = format!("fencepost-{}.node-9", run["run_id"].as_str().unwrap());
     said(&["on", "1", "docker", "volume", "create", &stray]);
@@ -131,6 +131,6 @@ fn another_controller_heals_a_run_once_its_own_is_dead() {
     controller.wait().unwrap();
     until(heal, |said| said.contains("cleaned 2 swarm engines"));
     both_are_clean();
-    // Its scratch directory is its own machine's matter.
+    // The run's scratch directory must be cleaned up with its own machine's register.
     said(&["on", "0", PROGRAM, "heal"]);
 }

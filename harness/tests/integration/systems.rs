@@ -69,7 +69,7 @@ async fn whole_life(kind: HostKind, name: &str) -> Result<String, String> {
     life
 }
 
-/// Where a failure is looked into.
+/// Keeps the logs of a failure for investigation.
 fn keep_logs(dir: tempfile::TempDir) {
     println!("logs: {}", dir.keep().display());
 }

@@ -96,7 +96,7 @@ fn a_huge_standard_error_is_shortened_with_a_warning() {
     assert!(log.contains("[fencepost: worker-0.log exceeded"));
 }
 
-/// What a dozen waited for is no answer of the service.
+/// The twelve waits that the crash cuts short are not blamed on the service.
 #[test]
 fn a_worker_that_dies_while_clients_wait() {
     let many = SHORT.replace("clients = 1\n", "clients = 12\n");
@@ -112,7 +112,7 @@ fn a_worker_that_dies_while_clients_wait() {
     misbehaves_in(&many, "rubbish-late", &wanted);
 }
 
-/// It ends long before its load of 30 s.
+/// The run must end long before its load of 30 s would.
 #[test]
 fn a_worker_that_speaks_to_another_service() {
     let wanted = ["no acquire was granted before any fault", "400 Bad Request"];

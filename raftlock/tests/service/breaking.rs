@@ -97,7 +97,7 @@ async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
     client.close().await;
 }
 
-/// The node is cut off before the break and is there again after it: no stream could tell.
+/// The node is unreachable during the break, so the client cannot be notified on a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
     let dir = tempfile::tempdir().unwrap();
@@ -110,12 +110,12 @@ async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
         ..ClientOptions::default()
     };
     let direct = server.url();
-    // The client goes by way of a relay that can be cut.
+    // The client connects through a relay that can be closed.
     let relay = relay(&server.addr.to_string()).await;
     let client = Client::new(std::slice::from_ref(&relay.addr), options).unwrap();
     let guard = client.lock("a", Mode::Exclusive, SOON).await.unwrap();
     relay.open.send_replace(false);
-    // Every connection that it still carries watches the state, beside the one that takes new ones.
+    // The listener and each open connection hold a receiver, so wait until only one is left.
     while relay.open.receiver_count() > 1 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -135,7 +135,7 @@ struct Relay {
     open: tokio::sync::watch::Sender<bool>,
 }
 
-/// Carries connections to `to` as long as it is open; closed, it ends them and takes no others.
+/// Forwards connections to `to` while it is open. Once closed, it drops them and rejects new ones.
 async fn relay(to: &str) -> Relay {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
@@ -149,7 +149,8 @@ async fn relay(to: &str) -> Relay {
                     let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
                     let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
                 };
-                // One poll can carry a request and its answer.
+                // Check the state first, because a single poll can forward a request and its
+                // response.
                 tokio::select! {
                     biased;
                     _ = state.wait_for(|open| !open) => {}
@@ -284,7 +285,7 @@ async fn only_an_administrator_may_and_the_events_say_who_did() {
         (&first["client"], &first["owner"]),
         (&"cron on host-3".into(), &"nightly".into())
     );
-    // The SHA-256 of the token begins so.
+    // This is the start of the token's SHA-256.
     assert_eq!(first["by"], "ann (token 5be3fc51…)", "{first}");
     assert_eq!(
         (&last["kind"], &last["session"]),

@@ -55,7 +55,7 @@ async fn the_map_is_kept_in_a_group_of_its_own() {
     while let Some(node) = nodes.pop() {
         node.stop().await;
     }
-    // Made with 4 groups; another number would take one group for another.
+    // The data was created with 4 groups, and another number would mix up the groups.
     let other = Config {
         groups: 5,
         ..configs[0].clone()
@@ -71,7 +71,7 @@ async fn the_map_is_kept_in_a_group_of_its_own() {
     for config in &configs {
         nodes.push(serve(config.clone()).await.unwrap());
     }
-    // All first: the last one standing has no majority and is not ready.
+    // Check all nodes before stopping any, because a node without a majority is not ready.
     for node in &nodes {
         assert!(node.wait_ready(Duration::from_secs(20)).await);
         assert_eq!(json_of(node, "/v1/map").await, even, "after a restart");
@@ -123,7 +123,7 @@ async fn a_session_of_another_group_is_refused_with_the_maps_version() {
     for error in errors {
         assert_eq!((error.code.as_str(), error.map), ("wrong_group", Some(1)));
     }
-    // Who names a lock and a group means one of them.
+    // If a request names both a lock and a group, they must match.
     let http = Security::default().http(None).unwrap();
     for (group, status) in [(0, 400), (1, 200)] {
         let ask = http.post(format!("http://{}/v1/sessions", handle.addr()));
@@ -215,7 +215,7 @@ async fn an_acquire_that_nobody_awaits_any_more_keeps_no_lock() {
     let given_up = tokio::time::timeout(Duration::from_millis(300), asked).await;
     assert!(given_up.is_err());
     assert!(guard.release().await.unwrap());
-    // It is granted to the one that went, and given back.
+    // The lock is granted to the client that has left, which releases it.
     let free = async || {
         let lock = first.api().show("a").await.result().unwrap();
         (!lock.held && lock.waiters == 0).then_some(())

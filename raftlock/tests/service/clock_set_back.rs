@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use crate::common::replicas::Replicas;
 use crate::common::{Server, eventually, hold, open, wait};
 
-/// How far it is set back. Nothing may wait until it has caught up.
+/// How far the clock is set back. No request may wait for it to catch up.
 const BACK: Duration = Duration::from_secs(60);
-/// Longest an answer may take here on the busiest machine.
+/// The longest that a response may take on a very busy machine.
 const SOON: Duration = Duration::from_secs(20);
 
 /// Sets the monotonic clock of a process back.
@@ -31,7 +31,7 @@ fn set_back(pid: u32) -> Patched {
     bent.expect("this test needs ptrace")
 }
 
-/// Held by one session, asked for by another; released, it goes over, and both live on.
+/// Asserts that a released lock passes to a waiting session, and that both sessions survive.
 async fn hands_over(stream: &Stream, lock: &str) {
     let (first, grant) = hold(stream, lock, 60_000).await;
     let second = open(stream, lock, 60_000).await;
@@ -48,7 +48,7 @@ async fn hands_over(stream: &Stream, lock: &str) {
     }
 }
 
-/// A session that is silent loses its lock after its TTL, which its node measures.
+/// Asserts that a silent session loses its lock after its TTL, as the node measures it.
 async fn expires(stream: &Stream, lock: &str) {
     let (_, grant) = hold(stream, lock, 500).await;
     let next = open(stream, lock, 60_000).await;
@@ -76,7 +76,7 @@ async fn a_lone_node_answers_everything() {
             hands_over(&stream, &format!("after-{turn}")).await;
         }
         expires(&stream, "after").await;
-        // One that comes anew, by HTTP.
+        // A new connection works too.
         let (other, _events) = Stream::connect(&node.url()).await.unwrap();
         hands_over(&other, "new").await;
     };
@@ -84,7 +84,7 @@ async fn a_lone_node_answers_everything() {
         .await
         .expect("answers wait for the clock");
 
-    // Given back, it leaps forward; no lease is shorter for it.
+    // Restoring the clock makes it jump forward, which must not shorten any lease.
     assert!(stream.keepalive(&keeper).await.result().is_ok());
     bent.restore().unwrap();
     let all = async {
@@ -136,7 +136,7 @@ async fn a_holder_keeps_its_lock_and_believes_its_lease_no_longer() {
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(token().await, Some(held), "its keepalives went on");
 
-    // Nobody answers it any more.
+    // From now on, the holder gets no responses.
     node.signal("STOP");
     let ended = eventually("the end of its lease", async || holder.try_wait().unwrap()).await;
     node.signal("CONT");

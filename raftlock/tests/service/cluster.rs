@@ -65,7 +65,7 @@ impl Cluster {
     }
 }
 
-/// Repeats a call until it is done.
+/// Repeats a call until it succeeds.
 async fn until_ok<T, F: Future<Output = Outcome<T>>>(mut call: impl FnMut() -> F) -> T {
     let until = Instant::now() + Duration::from_secs(20);
     loop {
@@ -94,7 +94,7 @@ async fn a_grant_outlives_its_leader_and_the_session_goes_on() {
     let alive = until_ok(|| api.keepalive(&info.session)).await;
     assert!(alive.epoch > info.epoch);
     assert!(until_ok(|| api.check("a", grant.token)).await);
-    // The same request id after the leader changed gets the same answer.
+    // After the leader change, the same request id gets the same response.
     assert_eq!(
         until_ok(|| api.acquire("a", &info.session, &ask)).await,
         grant
@@ -136,7 +136,7 @@ async fn a_follower_sends_plain_clients_to_the_leader() {
         ),
         (307, &*place)
     );
-    // A keepalive that was only sent on has not failed.
+    // A redirected keepalive does not count as a failure.
     let keepalive = format!("{}/v1/sessions/{}:keepalive", base(follower), info.session);
     let sent = http.post(keepalive).send().await.unwrap();
     assert_eq!(sent.status().as_u16(), 307);
@@ -208,8 +208,8 @@ async fn a_replica_that_was_set_back_while_all_were_stopped_is_refused() {
         std::fs::copy(entry.path(), saved.join(entry.file_name())).unwrap();
     }
     let again = serve(config.clone()).await.unwrap();
-    // Without the third nothing is committed that it has not acknowledged. That it has applied an
-    // entry does not say so.
+    // With the third replica stopped, each commit needs this one's acknowledgement. Merely having
+    // applied an entry would not prove that.
     let third = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     let follows = async || (again.status()[0].leader == Some(leader)).then_some(());
     crate::common::eventually("it hears the leader", follows).await;

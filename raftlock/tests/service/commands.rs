@@ -10,14 +10,13 @@ use raftlock_client::{Client, ClientOptions, Mode};
 
 use crate::common::{Server, certificates, eventually, free_addr, peers_argument};
 
-/// `raftlock …` with these endpoints: whether it succeeded, what it printed, what it said on
-/// stderr.
+/// Runs `raftlock` with these endpoints. Returns whether it succeeded, its stdout and its stderr.
 fn raftlock(endpoints: &str, args: &[&str]) -> (bool, String, String) {
     let (code, printed, said) = raftlock_code(endpoints, args);
     (code == 0, printed, said)
 }
 
-/// The same with its exit code.
+/// Like `raftlock`, but returns the exit code.
 fn raftlock_code(endpoints: &str, args: &[&str]) -> (i32, String, String) {
     let done = Command::new(env!("CARGO_BIN_EXE_raftlock"))
         .args(args)
@@ -54,7 +53,7 @@ async fn held_locks_are_listed_though_a_node_does_not_answer() {
     );
     let (_, listed, _) = raftlock(&endpoints, &["locks"]);
     assert_eq!(listed.lines().count(), 3, "{listed}");
-    // By name, too, whichever endpoint comes first.
+    // A lookup by name also works if the first endpoints are dead.
     let dead = format!("{},{}", free_addr(51), free_addr(51));
     let (code, shown, said) =
         raftlock_code(&format!("{dead},{}", server.addr), &["locks", "other"]);

@@ -75,7 +75,7 @@ impl Drop for Replicas {
     }
 }
 
-/// Highest acknowledged token by lock, and the grants acknowledged and not given back.
+/// The highest acknowledged token of each lock, and the acknowledged grants that are still held.
 #[derive(Default)]
 struct Book {
     highest: HashMap<String, u64>,
@@ -83,8 +83,7 @@ struct Book {
     grants: u64,
 }
 
-/// One client: takes and gives back its lock as long as the test runs, and writes down what was
-/// acknowledged.
+/// Acquires and releases one lock until the test ends, and records what was acknowledged.
 async fn client(api: Api, name: String, book: Arc<Mutex<Book>>, over: Arc<AtomicBool>) {
     let mut session = None;
     let mut request = 1;
@@ -183,8 +182,7 @@ async fn kill_nine_of_all_replicas_loses_nothing() {
     kill_all_rounds(2).await;
 }
 
-/// The bar of 100 kills: `cargo test --release -p raftlock --test service crash:: -- --ignored
-/// --nocapture`
+/// Run it with `cargo test --release -p raftlock --test service crash:: -- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes five minutes"]
 async fn kill_nine_of_all_replicas_a_hundred_times() {

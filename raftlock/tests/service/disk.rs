@@ -23,8 +23,7 @@ fn on_a_small_disk(size: &str, outside: &Path, script: &str) -> Child {
     std::fs::create_dir(&data).unwrap();
     Command::new("unshare")
         .args(["-rm", "sh", "-c"])
-        // Not `&&`: before a part in the background the mount would go there too, and come under a
-        // replica that has begun.
+        // With `&&`, a script's background job would include the mount, and race with the replica.
         .arg(format!(
             "mount -t tmpfs -o size={size} none \"$D\" || exit; {script}"
         ))
@@ -38,7 +37,7 @@ fn on_a_small_disk(size: &str, outside: &Path, script: &str) -> Child {
         .unwrap()
 }
 
-/// Waits for the end of a process; what it said on stderr, if it failed.
+/// Waits for a process to fail, and returns its stderr.
 fn failure_of(mut child: Child) -> String {
     let until = Instant::now() + Duration::from_secs(20);
     let status = loop {
@@ -84,8 +83,7 @@ fn no_room_for_the_log_and_it_does_not_start() {
 fn no_room_for_a_snapshot_and_it_stops() {
     require_namespaces();
     let outside = tempfile::tempdir().unwrap();
-    // Bounded, and without the replica's pipes: a replica that does not start fails the test at
-    // once.
+    // The filler is bounded and has none of the replica's pipes, so a failed start is seen at once.
     let script = "{ for i in $(seq 400); do test -e \"$G/go\" && ! test -e \"$D/spare\" && break; sleep 0.05; done; head -c 40m /dev/zero > \"$D/fill\"; touch \"$G/full\"; } >/dev/null 2>&1 & \
                   exec \"$R\" serve --listen 127.0.0.1:0 --data \"$D\"";
     let mut child = on_a_small_disk("24m", outside.path(), script);

@@ -21,7 +21,7 @@ async fn grant(api: &Api, name: &str, session: &str) -> u64 {
     .token
 }
 
-/// Who leads now that these are gone.
+/// Waits for a leader that is not among `gone`.
 async fn leader_beside(replicas: &Replicas, gone: &[usize]) -> usize {
     let seen_by = (0..5).find(|at| !gone.contains(at)).unwrap();
     eventually("a leader", async || {
@@ -37,7 +37,7 @@ async fn five_bear_the_loss_of_two_and_not_of_three() {
     let (api, session) = (replicas.api(), replicas.session().await);
     let first = grant(&api, "a", &session).await;
     let mut last = first;
-    // The leader goes, then the one after it.
+    // Kill the leader, and then its successor.
     let mut gone = Vec::new();
     for round in 0..2 {
         let leader = leader_beside(&replicas, &gone).await;
@@ -50,8 +50,8 @@ async fn five_bear_the_loss_of_two_and_not_of_three() {
         let kept = eventually("a look", async || api.check("a", first).await.ok()).await;
         assert!(kept, "an acknowledged grant is lost");
     }
-    // A follower: the leader is left, without its majority, and goes on telling the other follower
-    // of itself.
+    // Kill a follower. The leader loses its majority, but keeps sending heartbeats to the other
+    // one.
     let leader = leader_beside(&replicas, &gone).await;
     let third = (0..5)
         .find(|at| *at != leader && !gone.contains(at))

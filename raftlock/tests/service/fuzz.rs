@@ -71,8 +71,7 @@ fn json(rng: &mut SmallRng, session: &str) -> Value {
     }
 }
 
-/// An object with fields of the API and values of any kind; sometimes cut, nested too deep, or no
-/// JSON at all.
+/// An object with the API's fields and arbitrary values. Some are truncated, too deep, or not JSON.
 fn body(rng: &mut SmallRng, session: &str) -> Vec<u8> {
     let fields = [
         "session",
@@ -163,7 +162,7 @@ fn request(rng: &mut SmallRng, session: &str) -> Vec<u8> {
 
 async fn ask(server: &Server, request: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(server.addr).await.unwrap();
-    // A server that has heard enough closes: what it said stands.
+    // The server may close the connection early, but its response still counts.
     let _ = socket.write_all(request).await;
     let mut answer = Vec::new();
     let _ = timeout(PATIENCE, socket.read_to_end(&mut answer))
@@ -188,7 +187,7 @@ fn assert_typed(error: &Value, of: &str) {
     );
 }
 
-/// Are these the characters that a request's path may have? What has others is no HTTP.
+/// Whether the request line has only characters that HTTP allows.
 fn is_http(request: &[u8]) -> bool {
     let line = request
         .split(|byte| *byte == b'\r')
@@ -240,7 +239,7 @@ async fn every_senseless_request_gets_a_typed_error() {
         let request = request(&mut rng, &own);
         assert_answer(&ask(&server, &request).await, &request);
     }
-    // Rubbish that is no HTTP is answered by whatever, or by nothing, and closed.
+    // Input that is not HTTP may get any response or none, but the connection must be closed.
     for _ in 0..200 {
         let length = rng.random_range(1..3000);
         let mut rubbish: Vec<u8> = (0..length).map(|_| rng.random()).collect();
@@ -253,7 +252,7 @@ async fn every_senseless_request_gets_a_typed_error() {
     server.assert_sound();
 }
 
-/// Lines as a client that is out of its mind would send them.
+/// Random stream requests, most of which are invalid.
 fn lines(rng: &mut SmallRng, session: &str) -> String {
     let mut text = String::new();
     for _ in 0..rng.random_range(1..30) {
@@ -348,7 +347,7 @@ async fn a_message_that_cannot_be_read_ends_the_stream_with_a_reason() {
         panic!("no close frame");
     };
     assert!(frame.reason.starts_with("bad_request: "), "{frame:?}");
-    // Frames that are none: reserved bits, no mask, text that is no UTF-8, a length without end.
+    // Invalid frames: reserved bits, no mask, text that is not UTF-8, or a huge length.
     let mut rng = SmallRng::seed_from_u64(3);
     for _ in 0..100 {
         let mut raw = TcpStream::connect(server.addr).await.unwrap();

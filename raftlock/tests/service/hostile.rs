@@ -110,8 +110,7 @@ fn frame(text: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Opens a stream and writes messages of this text to it for as long as it can; what comes back is
-/// left unread.
+/// Opens a stream and keeps sending this text, without ever reading a response.
 async fn never_reads(addr: SocketAddr, text: &str) -> (OwnedReadHalf, JoinHandle<()>) {
     let mut socket = TcpStream::connect(addr).await.unwrap();
     socket.write_all(UPGRADE.as_bytes()).await.unwrap();
@@ -127,8 +126,7 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
     let mut server = Server::configured(dir.path(), "slow_reader_ms = 3000\n");
     let (client, guard) = victim(&[server.addr.to_string()], "a").await;
     let before = server.resident();
-    // A line of one letter is answered by an error of a hundred: a message of them asks for some 20
-    // MB.
+    // Each one-letter line gets an error of about 100 bytes, so one message causes some 20 MB.
     let (errors, mut shows) = ("x\n".repeat(100_000), String::new());
     for id in 0..400 {
         let _ = writeln!(
@@ -157,8 +155,7 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
         rest.windows(12).any(|part| part == b"slow_reader:")
     });
     let told = futures_util::future::join_all(ends).await;
-    // The first of them may have been dropped so long ago that the server waits no more for them to
-    // read why.
+    // The server may already have stopped waiting for the earliest readers to read the reason.
     assert!(told.contains(&true), "nobody was told why");
     assert_still_held(&client, &guard, "a").await;
     server.assert_sound();
@@ -203,7 +200,7 @@ async fn connections_leave_files_for_the_log_and_silent_ones_keep_nobody_out() {
     }
     let grown = server.resident().saturating_sub(before);
     assert!(grown < 16 << 10, "{grown} KiB more than before");
-    // Whoever asks gets in, though those who asked for nothing have taken all places.
+    // A real client gets in, although idle connections have taken every slot.
     for _ in 0..50 {
         Stream::connect(&server.url()).await.unwrap();
     }
@@ -211,7 +208,7 @@ async fn connections_leave_files_for_the_log_and_silent_ones_keep_nobody_out() {
     server.assert_sound();
 }
 
-/// All wait in the backlog and come at once, as after a stall of the node.
+/// All connections wait in the backlog and arrive at once, as after a stall of the node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_at_any_port_never_takes_the_last_file() {
     for tls in [false, true] {
@@ -235,7 +232,7 @@ async fn a_burst_at_any_port_never_takes_the_last_file() {
                 burst.push(TcpStream::connect(port).await.unwrap());
             }
             server.signal("CONT");
-            // They are taken in order: this one gives way to one of the last.
+            // Connections are accepted in order, so this one is evicted for one of the last.
             let _ = burst[60].read(&mut [0]).await;
         }
         server.assert_sound();
@@ -289,7 +286,7 @@ impl Replicas {
     }
 }
 
-/// Rubbish for a peer port: noise, frames without end, the beginning of a TLS handshake.
+/// Garbage for a peer port: noise, oversized frames, or the start of a TLS handshake.
 fn rubbish(rng: &mut SmallRng) -> Vec<u8> {
     let noise = |rng: &mut SmallRng, most| {
         (0..rng.random_range(1..most))
@@ -299,7 +296,7 @@ fn rubbish(rng: &mut SmallRng) -> Vec<u8> {
     match rng.random_range(0..5) {
         0 => noise(rng, 64 << 10),
         1 => [vec![0xFF; 4], noise(rng, 4096)].concat(),
-        // A frame of 4 KiB, the most that a stranger's may have.
+        // A frame of 4 KiB, which is the limit for an unauthenticated peer.
         2 => [vec![0, 0x10, 0, 0], noise(rng, 8192)].concat(),
         3 => vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3],
         _ => Vec::new(),
@@ -338,8 +335,7 @@ async fn garbage_on_the_peer_port(net: u8, tls: bool) {
     }
     assert_still_held(&client, &guard, "a").await;
     if tls {
-        // A replica that comes back gets through to the others, among 900 handshakes that never
-        // end.
+        // A restarted replica must reach the others despite 900 unfinished handshakes.
         for round in 0..900 {
             if let Ok(mut socket) = TcpStream::connect(replicas.peers[round % 2]).await {
                 let _ = socket.write_all(&[0x16, 3, 1, 2, 0, 1, 0]).await;
@@ -371,10 +367,10 @@ async fn garbage_and_half_open_handshakes_on_a_tls_peer_port_harm_nobody() {
     garbage_on_the_peer_port(32, true).await;
 }
 
-/// Whether a peer port answers the greeting of somebody who does not belong there, which it
-/// refuses.
+/// Whether a peer port responds to the greeting of a non-member, which it then rejects.
 async fn answers(peer: SocketAddr) -> bool {
-    // Version, cluster, sender, receiver, incarnation, run, what it knows, URL, refusal.
+    // The fields are version, cluster, sender, receiver, incarnation, run, known peers, URL and
+    // refusal.
     let hello = (
         3_u32,
         0_u64,

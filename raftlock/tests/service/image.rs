@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Runs `docker` with these words; what it printed, or what it complained about.
+/// Runs `docker` with these arguments. Returns its stdout, or its stderr if it fails.
 fn docker(words: &str) -> Result<String, String> {
     let mut docker = Command::new("docker");
     let done = docker.args(words.split_whitespace()).output().unwrap();
@@ -17,7 +17,7 @@ fn docker(words: &str) -> Result<String, String> {
     }
 }
 
-/// Image, container and volume of this name, which go with it.
+/// Removes the image, container and volume of this name when it is dropped.
 struct Made(String);
 
 impl Drop for Made {
@@ -29,7 +29,7 @@ impl Drop for Made {
     }
 }
 
-/// As the Dockerfile says it.
+/// Builds the image as the Dockerfile describes.
 fn build(name: &str) {
     let bases = ["fencepost/debian:trixie", "debian:trixie-slim"];
     let here = |base: &&str| docker(&format!("image inspect {base}")).is_ok();
@@ -67,7 +67,7 @@ fn tokens_rise_over_a_restart_of_the_container() {
     .unwrap();
     let fence = || {
         let lock = format!("exec {name} raftlock lock jobs/a -- printenv RAFTLOCK_FENCE");
-        // Its client tries only once where nobody listens yet.
+        // The client does not retry if the server is not listening yet.
         let tries = (0..100).find_map(|_| {
             let had = docker(&lock).ok();
             if had.is_none() {

@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 use crate::common::eventually;
 use crate::common::replicas::{Replicas, post};
 
-/// A silent leader is not taken for one after twelve heartbeats, which is 0.96 s; the rest is for a
-/// busy machine.
+/// A silent leader is forgotten after twelve heartbeats (0.96 s). The rest allows for a busy
+/// machine.
 const BOUND: Duration = Duration::from_secs(3);
 
-/// The leader has gone silent: node `at` says so, and sends nobody away.
+/// Asserts that node `at` reports that it has no leader, and redirects no client.
 async fn assert_leaderless(replicas: &Replicas, at: usize, since: Instant, session: &str) {
     replicas.is_ready(at, false).await;
-    // The other group's may have been heard a little earlier.
+    // The other group may have lost its leader slightly earlier.
     let unknown = async || replicas.leader(at).await.is_none().then_some(());
     eventually("it names no leader", unknown).await;
     let late = since.elapsed();

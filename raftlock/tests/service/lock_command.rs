@@ -44,7 +44,7 @@ async fn pid_in(file: &Path) -> i32 {
     .await
 }
 
-/// Gone, or a zombie that nobody has reaped yet.
+/// Whether the process is gone, or is a zombie.
 fn is_over(pid: i32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).map_or(true, |stat| {
         stat.rsplit(") ").next().unwrap().starts_with('Z')
@@ -62,7 +62,7 @@ fn signal(pid: u32, name: &str) {
     assert!(done.unwrap().success());
 }
 
-/// Its end, at most so much later.
+/// Waits up to `limit` for the process to exit, and returns its exit code.
 fn ends(mut child: Child, limit: Duration) -> Option<i32> {
     let until = Instant::now() + limit;
     while Instant::now() < until {
@@ -115,7 +115,7 @@ async fn a_signal_goes_to_the_command_and_the_lock_is_free_afterwards() {
     );
     let running = lock(&server, &["--", "sh", "-c", &script]).spawn().unwrap();
     let pid = pid_in(&file).await;
-    // One that still waits leaves the queue.
+    // A command that is still waiting leaves the queue.
     let waiting = lock(&server, &["--", "true"]).spawn().unwrap();
     eventually("it waits", async || {
         (held(&server).await.1 == 1).then_some(())

@@ -25,7 +25,7 @@ struct Cluster {
     dir: tempfile::TempDir,
     addrs: Vec<(SocketAddr, SocketAddr)>,
     nodes: Vec<Option<Server>>,
-    /// Numbers of those that formed it.
+    /// The number of replicas that formed the cluster.
     founding: usize,
 }
 
@@ -55,7 +55,7 @@ impl Cluster {
         format!("{id}={}", self.addrs[id - 1].1)
     }
 
-    /// What a replica's configuration has always said.
+    /// A replica's original arguments, which are never updated.
     fn arguments(&self, id: usize) -> Vec<String> {
         let joins = id > self.founding;
         let named = if joins { id..=id } else { 1..=self.founding };
@@ -77,7 +77,7 @@ impl Cluster {
         self.nodes[id - 1] = Some(Server::start(&args));
     }
 
-    /// A new replica that waits to be added: how `raftlock member` names it.
+    /// Starts a replica that waits to be added, and returns its argument for `raftlock member`.
     fn joining(&mut self) -> String {
         let id = self.place();
         self.waiting(id)
@@ -106,7 +106,7 @@ impl Cluster {
         ids.iter().map(one).collect()
     }
 
-    /// `raftlock member`, asked at these.
+    /// Runs `raftlock member` against the replicas `at`.
     fn member(&self, at: &[usize], args: &[&str]) -> Output {
         self.command(at, "member", args)
     }
@@ -145,7 +145,7 @@ impl Cluster {
         .await;
     }
 
-    /// It ended by itself, and said why.
+    /// Asserts that a replica exits by itself, and logs `why`.
     async fn ends(&mut self, id: usize, why: &str) {
         let node = self.node(id);
         eventually("it ends", async || node.has_ended().then_some(())).await;
@@ -166,7 +166,7 @@ async fn growing_and_shrinking_keeps_the_shortest_lease() {
 
 async fn grow_and_shrink(ttl: Duration) {
     let mut cluster = Cluster::start(92, 1);
-    // As an operator tells clients of nodes before they exist.
+    // Clients get the addresses of nodes that do not exist yet, as an operator would arrange.
     for _ in 2..=5 {
         cluster.place();
     }
@@ -184,7 +184,7 @@ async fn grow_and_shrink(ttl: Duration) {
         cluster.is_ready(id).await;
         assert_eq!(cluster.status(id).await.unwrap()["replicas"], 5);
     }
-    // Those that formed it, and whoever leads, may go as any other.
+    // Founding members and leaders can be removed like any other replica.
     cluster.changes(&[3], &["remove", "1", "4"]);
     for id in [1, 4] {
         let why = format!("replica {id} was removed from this cluster");
@@ -231,7 +231,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     })
     .await;
     load.ends_whole(&cluster.endpoints(&[1, 3, 4])).await;
-    // All are killed, and start as their configurations say: it names 2, and 4 nowhere but at 4.
+    // Kill all and restart them with their original arguments, which list 2. Only 4 knows of 4.
     let api = Api::new(&cluster.endpoints(&[1, 3, 4]), Duration::from_secs(2)).unwrap();
     let opened = api.create_session(60_000, "test", Some("kept")).await;
     let session = opened.result().unwrap().session;
@@ -240,7 +240,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
         .await;
     let token = grant.result().unwrap().token;
     [1, 3, 4].into_iter().for_each(|id| cluster.kill(id));
-    // Two are a majority, of which one is new.
+    // Two replicas are a majority, even if one of them is new.
     [3, 4].into_iter().for_each(|id| cluster.run(id));
     cluster.is_ready(4).await;
     assert!(eventually("a look", async || api.check("kept", token).await.ok()).await);
@@ -256,7 +256,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     }
 }
 
-/// Its configuration still says that it is alone.
+/// The founder's configuration still describes a cluster of one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_wiped_founder_of_a_grown_cluster_does_not_go_on_as_a_second_one() {
     let mut cluster = Cluster::start(98, 1);
@@ -268,7 +268,7 @@ async fn the_wiped_founder_of_a_grown_cluster_does_not_go_on_as_a_second_one() {
     cluster.ends(1, "replica 1 has a new data directory").await;
 }
 
-/// Until they have elected another, the living send whoever asks to the dead.
+/// Until a new leader is elected, the survivors redirect clients to the dead one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_replaced_the_moment_that_it_is_dead() {
     let mut cluster = Cluster::start(97, 3);
@@ -283,8 +283,8 @@ async fn a_leader_is_replaced_the_moment_that_it_is_dead() {
 }
 
 impl Cluster {
-    /// The numbers of all members once every group has them, as the first of these that answers
-    /// knows it.
+    /// The members' numbers once every group has them, according to the first of `at` that
+    /// responds.
     async fn settled(&self, at: &[usize]) -> Option<Vec<usize>> {
         for id in at {
             let url = format!("http://{}/v1/members", self.addrs[id - 1].0);
@@ -299,8 +299,8 @@ impl Cluster {
         None
     }
 
-    /// Replaces one of `members`, while all are killed at some moment of it; then the change is
-    /// asked for until it is done.
+    /// Replaces one of `members`, kills all replicas at a random moment, and retries until it is
+    /// done.
     async fn replaces_through_a_crash(&mut self, members: &[usize], old: usize) -> Vec<usize> {
         let new = self.joining();
         let id = self.addrs.len();
@@ -330,7 +330,7 @@ impl Cluster {
                 _ => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         };
-        // It may have been told so before.
+        // The old replica may already have learned of its removal.
         let mut again = Command::new(env!("CARGO_BIN_EXE_raftlock"));
         let again = again
             .arg("serve")
@@ -361,7 +361,7 @@ async fn crashes(net: u8, rounds: usize) {
     };
     let opened = eventually("a session", opened).await;
     let (session, map) = (opened.session, asked.map().await.result().unwrap());
-    // A session is of one group, and so are its locks.
+    // A session belongs to one group, and can only hold that group's locks.
     let names = (0..).map(|number| format!("kept/{number}"));
     let mut names = names.filter(|name| map.group_of(name) == Some(opened.group));
     let mut held: Vec<(String, u64)> = Vec::new();

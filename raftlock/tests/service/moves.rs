@@ -14,7 +14,7 @@ use crate::common::{Server, eventually, free_addr, peers_argument};
 
 const WAIT: Duration = Duration::from_secs(60);
 
-/// The program, as the release of that format.
+/// A `raftlock` command that behaves like the release with this format.
 fn release(format: u32) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
     command.env("RAFTLOCK_TEST_FORMAT", format.to_string());
@@ -64,13 +64,13 @@ impl Cluster {
         command
     }
 
-    /// By SIGKILL, where it runs.
+    /// Restarts a replica, and first kills it with SIGKILL if it is running.
     fn restart(&mut self, at: usize, format: u32) {
         self.nodes[at] = None;
         self.nodes[at] = Some(Server::run(&mut self.serve(at, format)));
     }
 
-    /// All are ready, with this format in force.
+    /// Waits until all replicas are ready, and this format is active.
     async fn is_at(&self, format: u32) {
         for node in &self.endpoints {
             let read = async |path| {
@@ -90,7 +90,7 @@ impl Cluster {
         }
     }
 
-    /// Runs a command until it says this: an election may come between.
+    /// Repeats a command until it prints `what`, because an election may intervene.
     async fn says(&self, args: &str, what: &str) {
         let mut command = release(FORMAT);
         command
@@ -165,7 +165,7 @@ async fn a_lock_that_moved_is_entered_again_broken_and_freed_with_its_session() 
         .says("bucket move --lock a --lock b --to 1", ", 0 buckets")
         .await;
     waits_in(1).await;
-    // By this the client learns of the move.
+    // This request makes the client learn of the move.
     let busy = holder
         .lock_as("you", "a", Mode::Exclusive, Duration::ZERO)
         .await;
@@ -199,7 +199,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
     let mut cluster = Cluster::start(133, 3).await;
     let load = Load::begin(&cluster.endpoints, WAIT).await;
     let next = FORMAT + 1;
-    // Until the format is raised, there is a way back.
+    // A downgrade is possible until the format is raised.
     for (at, format) in [(0, next), (1, next), (0, FORMAT), (2, next)] {
         cluster.restart(at, format);
         cluster.is_at(FORMAT).await;

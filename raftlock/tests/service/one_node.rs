@@ -123,7 +123,7 @@ async fn a_silent_session_expires_and_a_kept_one_does_not() {
     tokio::time::sleep(ttl * 3 / 2).await;
     assert!(guard.is_valid(), "kept alive beyond its TTL");
     assert!(guard.release().await.unwrap());
-    // The server gone: the guard's deadline fires by itself.
+    // If the server is gone, the guard still expires at its deadline.
     let guard = client
         .lock("b", Mode::Exclusive, Duration::ZERO)
         .await
@@ -202,7 +202,7 @@ async fn bad_requests_get_typed_errors() {
     let (first, _) = Stream::connect(&format!("http://{}", handle.addr()))
         .await
         .unwrap();
-    // A URL with such a part is another one's: the client library would ask for `b`.
+    // URL normalization would change these names. For example, the library would request `b`.
     for name in ["a/../b", "./b", "a/..", "..", "a/./b"] {
         assert_eq!(code(api.show(name).await), "bad_request", "{name}");
         assert_eq!(code(api.check(name, 1).await), "bad_request", "{name}");
@@ -222,7 +222,7 @@ async fn bad_requests_get_typed_errors() {
     handle.stop().await;
 }
 
-/// A session and a request under this id.
+/// Acquire options with this request id and timeout.
 fn numbered(id: u64, ms: u64) -> AcquireOptions {
     AcquireOptions {
         request_id: Some(id),
@@ -331,7 +331,7 @@ async fn a_client_waits_for_a_node_as_it_waits_for_a_lock() {
     handle.stop().await;
 }
 
-/// Waits until so many wait for a lock.
+/// Waits until the lock has this many waiters.
 async fn queue_of(api: &Api, name: &str, waiters: u64) {
     for _ in 0..200 {
         if api.show(name).await.result().unwrap().waiters == waiters {
@@ -353,7 +353,7 @@ async fn who_gives_up_a_wait_leaves_the_queue() {
     let given_up = tokio::time::timeout(Duration::from_millis(200), given_up);
     given_up.await.unwrap_err();
     queue_of(&api, "a", 0).await;
-    // The same over a stream, with the calls themselves.
+    // The same over a stream, with the low-level calls.
     let base = format!("http://{}", handle.addr());
     let (stream, _events) = Stream::connect(&base).await.unwrap();
     let info = stream.create_session(5000, "t", "a").await;
@@ -373,7 +373,7 @@ async fn who_gives_up_a_wait_leaves_the_queue() {
     assert_eq!(code(stream.acquire("a", &session, &ask).await), "withdrawn");
     let undone = api.withdraw("a", &session, 6).await.result();
     assert_eq!(undone.unwrap(), Undone::Unknown);
-    // One that was granted is given back.
+    // Withdrawing a granted request releases the lock.
     assert!(guard.release().await.unwrap());
     let ask = AcquireOptions {
         request_id: Some(7),

@@ -11,7 +11,7 @@ use crate::common::{Server, peers};
 
 const DESCRIPTION: &str = include_str!("../../deploy/openapi.json");
 
-/// Does a value have what a schema says, and nothing else? `at` is where it is.
+/// Checks that a value matches a schema and has no other fields. `at` locates it in errors.
 fn fits(spec: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     let wrong = |why: String| Err(format!("{at}: {value} {why}"));
     for (word, rule) in schema.as_object().unwrap() {
@@ -83,7 +83,7 @@ fn fits(spec: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), Str
 struct Node {
     spec: Value,
     base: String,
-    /// Operations that were answered as described.
+    /// The operations whose responses matched their description.
     done: BTreeSet<String>,
 }
 
@@ -105,7 +105,7 @@ impl Node {
         operation
     }
 
-    /// Sends a request; `filled` are the values in its path. Its answer, which is as described.
+    /// Sends a request with the path parameters `filled`, and returns its validated response.
     async fn ask(&mut self, what: &str, filled: &[&str], body: Value, status: u16) -> Value {
         let (method, path) = what.split_once(' ').unwrap();
         let mut at = path.to_owned();
@@ -228,7 +228,7 @@ async fn sessions_and_locks(node: &mut Node) {
     node.ask("delete /v1/sessions/{id}", &[id], none, 404).await;
 }
 
-/// Events while locks are taken, given back and broken.
+/// Validates the events that are sent while locks are acquired, released and broken.
 async fn events(node: &mut Node) {
     let mut watched = node
         .request("get", "/v1/events?prefix=")
@@ -266,7 +266,7 @@ async fn a_node_does_what_is_described() {
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let spec = serde_json::from_str(DESCRIPTION).unwrap();
-    // Of other members there is a test of its own.
+    // Membership changes have their own test.
     let (base, done) = (server.url(), ["changeMembers".to_owned()].into());
     let mut node = Node { spec, base, done };
     events(&mut node).await;
@@ -345,7 +345,7 @@ async fn members_are_as_described() {
     assert_eq!(map["nodes"].as_array().unwrap().len(), 3);
 }
 
-/// What there is to say, by how the node refuses what there is not.
+/// The node lists the valid fields when it rejects an unknown one, and they must be documented.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_requests_may_say_is_described() {
     let dir = tempfile::tempdir().unwrap();

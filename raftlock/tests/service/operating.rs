@@ -12,7 +12,7 @@ use raftlock_client::Stream;
 use crate::common::replicas::get;
 use crate::common::{Server, hold};
 
-/// Runs a checker on a text. Its complaints must be none.
+/// Runs a validator on a text, and asserts that it reports nothing.
 fn content(program: &str, args: &[&str], input: &str) {
     let started = Command::new(program)
         .args(args)
@@ -21,7 +21,7 @@ fn content(program: &str, args: &[&str], input: &str) {
         .stderr(Stdio::piped())
         .spawn();
     let mut child = started.unwrap_or_else(|e| panic!("this test needs {program}: {e}"));
-    // One that reads a file closes its end.
+    // A validator that reads a file may close its stdin.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     let done = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&done.stderr);
@@ -47,7 +47,7 @@ async fn rules_and_panels_ask_for_metrics_that_there_are() {
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
     hold(&stream, "a", 30_000).await;
-    // A refusal has a line once there was one.
+    // The metric of a refusal appears only after the first one.
     assert!(stream.keepalive("0000000000000000").await.ok().is_none());
     let scraped = get(format!("{}/metrics", server.url()))
         .send()

@@ -37,8 +37,8 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
             &id,
             "--peers",
             &peers,
-            // By default the election ends about when the last keepalive of this short lease must
-            // find the new leader.
+            // With the default, the election would end too close to this short lease's last
+            // keepalive.
             "--heartbeat-ms=40",
         ])
     };

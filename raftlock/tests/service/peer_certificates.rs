@@ -8,7 +8,7 @@ use raftlock_client::{Client, ClientOptions, Mode};
 
 use crate::common::{Authority, Server, eventually, peers};
 
-/// Where the replicas are.
+/// The replicas' address.
 const HOST: &str = "127.0.64.1";
 
 fn node(
@@ -58,8 +58,8 @@ async fn a_wrong_certificate_keeps_its_replica_out_and_is_told() {
             .ok()
     };
     let mut last = eventually("a lock of two", lock).await;
-    // What the good ones say when they dial the third, and when it dials them (it may dial under
-    // another host's name).
+    // What the valid nodes log when they dial the third, and when it dials them. A certificate for
+    // another host is accepted from a peer that dials.
     for (cert, key, dialled, dials) in [
         (
             &strange,
@@ -115,7 +115,7 @@ async fn a_wrong_certificate_keeps_its_replica_out_and_is_told() {
         third.signal("TERM");
         third.ended();
     }
-    // With a right one it is let in.
+    // With a valid certificate, the third node is accepted.
     let third = node(dir.path(), 3, &peers, (&cert, &key, &ca));
     eventually("three", async || {
         let ready = crate::common::replicas::get(format!("{}/readyz", third.url())).send();

@@ -76,8 +76,7 @@ async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
         Err("unauthenticated".to_owned())
     );
     assert_eq!(answers(&server, NEW, &first.0).await, Err("tls".to_owned()));
-    // The stream of a token that is none any more ends; the other's goes on, with its session and
-    // lock.
+    // The stream of a revoked token ends. The other token keeps its stream, session and lock.
     let ended = timeout(Duration::from_secs(5), events.recv())
         .await
         .unwrap();
@@ -87,7 +86,7 @@ async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
     assert!(kept.keepalive(&session).await.result().is_ok());
     assert!(silent.try_recv().is_err());
 
-    // What cannot be taken over changes nothing.
+    // A configuration that cannot be applied changes nothing.
     config("max_waiters = 0\n[namespaces.more]\nsafety = \"correctness\"\n");
     server.signal("HUP");
     let said = async || server.said().contains("fenced_resource").then_some(());
@@ -158,7 +157,7 @@ async fn events_end_with_the_token_that_was_shown_for_them() {
     let watch = async |token: &str| {
         let http = Security::default().http(None).unwrap();
         let asked = http.get(format!("http://{}/v1/events", handle.addr()));
-        // The name of the scheme has no case.
+        // The scheme's name is case-insensitive.
         let asked = asked.header("authorization", format!("bearer {token}"));
         asked.send().await.unwrap().error_for_status().unwrap()
     };
@@ -184,7 +183,7 @@ async fn a_hangup_does_not_take_all_tokens_away_unless_told_so_by_name() {
     let http = Security::default().http(None).unwrap();
     let url = format!("http://{}/v1/admin/backup", handle.addr());
     let asked = async || http.get(&url).send().await.unwrap().status().as_u16();
-    // Also where the tokens came while it ran.
+    // This also applies to tokens that were added by a reload.
     handle.reload(&config(&[OLD], false)).unwrap();
     assert_eq!(asked().await, 401);
     let why = handle.reload(&config(&[], false)).unwrap_err().to_string();

@@ -63,7 +63,7 @@ async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
     let (nodes, api) = cluster(&dir.path().join("old")).await;
     let (holder, token) = take(&api, "held").await;
     let mut bytes = Vec::new();
-    // Replicas apply a moment later than the leader: take the one that has it.
+    // Followers apply entries slightly later than the leader, so find a backup that has the lock.
     for node in nodes.iter().cycle().take(60) {
         let url = format!("http://{}/v1/admin/backup", node.addr());
         let response = Security::default()
@@ -80,7 +80,7 @@ async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Lost with the old cluster:
+    // This grant is lost with the old cluster.
     let (_, lost) = take(&api, "held-later").await;
     for node in nodes {
         node.stop().await;
@@ -112,7 +112,7 @@ async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
     until_ok(|| api.release("held", &holder, token, Some(1))).await;
     let grant = until_ok(|| api.acquire("held", &holder, &options)).await;
     assert!(grant.token > token && grant.token >> 48 == 7);
-    // A session that nobody keeps alive ends, also under the restored epoch.
+    // A session without keepalives also expires in the restored epoch.
     tokio::time::sleep(Duration::from_millis(4_500)).await;
     assert!(api.keepalive(&holder).await.result().is_err(), "it expired");
     for node in nodes {
@@ -129,7 +129,7 @@ fn run(words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-/// The drill of docs/reference/raftlock.md, word for word but for ports and places.
+/// The drill of docs/reference/raftlock.md, unchanged except for ports and paths.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_shows_what_a_backup_has_and_leaves_the_cluster_alone() {
     let dir = tempfile::tempdir().unwrap();

@@ -98,7 +98,7 @@ async fn a_token_opens_its_namespace_and_nothing_else() {
     assert_eq!(code(admin.show("elsewhere/a").await), "no_namespace");
     assert!(jobs.check("jobs/a", grant.token).await.result().unwrap());
 
-    // The stream asks for the same token and keeps to the same namespaces.
+    // A stream requires the same token, and is limited to the same namespaces.
     assert!(Stream::connect(&url).await.is_err());
     let (stream, _events) = Stream::connect_secured(&url, orders.security())
         .await
@@ -107,7 +107,7 @@ async fn a_token_opens_its_namespace_and_nothing_else() {
     assert_eq!(code(stream.close(&session.session).await), "forbidden");
     assert!(stream.show("orders/a").await.result().is_ok());
 
-    // Health is for everybody, tending for administrators.
+    // Health checks need no token, but maintenance needs an administrator's.
     let status = async |token: &str, path: &str| {
         let security = Security {
             token: Some(token.to_owned()),
@@ -233,17 +233,17 @@ async fn clients_speak_tls_and_trust_one_authority_only() {
     handle.stop().await;
 }
 
-/// Where the replicas are.
+/// The replicas' address.
 const HOST: &str = "127.0.33.1";
 
-/// A peer port's greeting, as a stranger without a certificate would try it.
+/// Whether a peer port responds to a plain greeting without TLS.
 async fn greets_plainly(addr: &str) -> bool {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut socket = tokio::net::TcpStream::connect(addr).await.unwrap();
     socket.write_all(&[4, 0, 0, 0, 2, 0, 0, 0]).await.unwrap();
     let mut answer = Vec::new();
     let read = tokio::time::timeout(Duration::from_secs(6), socket.read_to_end(&mut answer));
-    // What TLS says to that is an alert (record type 21), no frame of ours.
+    // A TLS alert (record type 21) is not a response of the peer protocol.
     read.await.is_ok() && !answer.is_empty() && answer[0] != 21
 }
 
@@ -267,7 +267,7 @@ async fn replicas_show_each_other_certificates() {
         )
     };
     let first = serve(config(1, &cert, &key)).await.unwrap();
-    // Signed by somebody else: not let in, so there is no majority.
+    // A certificate from another CA is rejected, so there is no majority.
     let stranger = serve(config(2, &other_cert, &other_key)).await.unwrap();
     assert!(
         !first.wait_ready(Duration::from_secs(2)).await,

@@ -9,8 +9,8 @@ use raftlock_client::AcquireOptions;
 use crate::common::eventually;
 use crate::common::replicas::{Replicas, post};
 
-/// How long replicas may take to tell each other how far they are; they do so every second, later
-/// on a busy machine.
+/// How long replicas may take to report their progress to each other. They do so every second, or
+/// later on a busy machine.
 const TOLD: Duration = Duration::from_secs(5);
 
 fn copy(from: &Path, to: &Path) {
@@ -21,9 +21,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The one that leads all groups. The higher of two leaders is asked to hand over: of followers
-/// that have the whole log the lowest takes over, so that both end there. The lower would hand over
-/// to and fro, and never to the third.
+/// Makes one replica lead all groups, and returns it. A handoff goes to the lowest up-to-date
+/// follower, so the higher of two leaders is asked to hand over. Asking the lower one would pass
+/// the leadership back and forth, and never to the third replica.
 async fn only_leader(replicas: &Replicas) -> usize {
     eventually("one leads all", async || {
         let status = replicas.status(0).await;
@@ -38,8 +38,8 @@ async fn only_leader(replicas: &Replicas) -> usize {
     .await
 }
 
-/// The disk of a follower is set back by all that happened while it ran on: some hundreds of
-/// grants, and more than the ten seconds after which peers have it on their disks how far it was.
+/// A follower's disk is rolled back by hundreds of grants, and by long enough that its peers have
+/// persisted its later progress, which they do within ten seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     let mut replicas = Replicas::start(67).await;
@@ -77,8 +77,7 @@ async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     }
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&saved, &data).unwrap();
-    // With its vote the third, which may lack the last grants, could lead; and with its log it
-    // could itself.
+    // With the victim's vote, the victim or the third replica could lead without the last grants.
     replicas.nodes[victim] = Some(replicas.node(victim));
     let node = replicas.nodes[victim].as_mut().unwrap();
     eventually("it stops", async || node.has_ended().then_some(())).await;

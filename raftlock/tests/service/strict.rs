@@ -19,7 +19,7 @@ fn server(dir: &Path) -> Server {
     Server::configured(dir, "request_timeout_ms = 600\n")
 }
 
-/// Sends these bytes and reads to the end: status and body.
+/// Sends these bytes, and returns the status and the body of the response.
 async fn raw(server: &Server, bytes: &[u8]) -> (u16, Value) {
     let socket = TcpStream::connect(server.addr).await.unwrap();
     let (mut from, mut to) = socket.into_split();
@@ -29,7 +29,7 @@ async fn raw(server: &Server, bytes: &[u8]) -> (u16, Value) {
         String::from_utf8(answer).unwrap()
     };
     let sent = async {
-        // The node may close before it has taken all.
+        // The node may close the connection before it has read everything.
         let _ = to.write_all(bytes).await;
         std::future::pending::<()>().await;
     };
@@ -57,7 +57,7 @@ fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// How many requests that were about no namespace the metrics say were refused so.
+/// The metric that counts refusals with this code, for requests without a namespace.
 async fn refused(server: &Server, code: &str) -> u64 {
     let metrics = get(format!("{}/metrics", server.url())).send();
     let metrics = metrics.await.unwrap().text().await.unwrap();
@@ -201,7 +201,7 @@ async fn half_a_request_is_not_waited_for() {
     assert_eq!(answer["error"]["effect"], "none");
     assert_eq!(refused(&server, "request_timeout").await, 3);
     assert_eq!(refused(&server, "bad_request").await, 0);
-    // Nor one that comes byte by byte.
+    // A request that arrives byte by byte times out too.
     let mut drip = TcpStream::connect(server.addr).await.unwrap();
     let began = Instant::now();
     let mut gone = false;
@@ -215,8 +215,7 @@ async fn half_a_request_is_not_waited_for() {
     assert!(began.elapsed() < Duration::from_secs(8));
 }
 
-/// Neither a connection between two requests, nor one whose request waits, nor a stream is a
-/// half-sent request.
+/// The timeout must not apply to an idle connection, a request that waits for a lock, or a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
@@ -258,7 +257,7 @@ async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
         assert!(answer[..count].starts_with(b"HTTP/1.1 200"));
         sleep(Duration::from_millis(900)).await;
     }
-    // Two at once, the second in part: it gets its own time.
+    // A partial request that follows a complete one gets its own timeout.
     idle.write_all(&[&ping[..], &ping[..20]].concat())
         .await
         .unwrap();

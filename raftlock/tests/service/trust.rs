@@ -52,7 +52,7 @@ fn who_is_not_trusted_is_said_at_once_and_what_to_do() {
     ];
     for (at, ca, hint) in trouble {
         let ca = ca.map(|path| path.as_path());
-        // It would wait a minute for the lock.
+        // Without this error, the command would wait a minute for the lock.
         let began = Instant::now();
         let (code, said) = raftlock(at, ca, &["lock", "a", "--", "true"]);
         assert_eq!(code, 78, "{said}");
@@ -78,7 +78,7 @@ fn who_is_not_trusted_is_said_at_once_and_what_to_do() {
         let (code, said) = raftlock("", ca, &["transfer-leader", at]);
         assert!(code == 1 && said.contains(hint), "{said}");
     }
-    // With the right one all is well, also behind one that is down and one that is not trusted.
+    // The right CA works, even if a dead and an untrusted endpoint are listed first.
     assert_eq!(raftlock(&at, Some(&ca), &["lock", "a", "--", "true"]).0, 0);
     let all = format!("{},{},{at}", free_addr(63), plain.addr);
     let (code, said) = raftlock(&all, Some(&ca), &["lock", "a", "--", "true"]);

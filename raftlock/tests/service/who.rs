@@ -71,8 +71,7 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
     };
     named(&shown.holders[0]);
 
-    // A try that is refused, by request and over a stream; then one who waits in vain behind
-    // another.
+    // A refusal over HTTP and over a stream, and then a wait that times out behind another waiter.
     let Outcome::DefiniteFail(busy) = api.acquire("jobs/a", &rival, &wait(0)).await else {
         panic!("it was granted");
     };

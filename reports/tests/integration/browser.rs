@@ -14,7 +14,7 @@ fn reported(lock: &str) -> tempfile::TempDir {
     folder
 }
 
-/// Keeps a picture where FENCEPOST_PICTURES names a folder.
+/// Saves a screenshot, if FENCEPOST_PICTURES names a folder.
 fn keep(name: &str, png: &[u8]) {
     if let Some(dir) = std::env::var_os("FENCEPOST_PICTURES") {
         std::fs::write(Path::new(&dir).join(name), png).unwrap();
@@ -30,8 +30,7 @@ fn a_report_is_walked_followed_and_printed() {
     page.size(1280, 800);
     page.go(&folder.path().join("report.html"));
 
-    // Along the run by keyboard: the window moves over the strip, and Enter tells the next
-    // operation.
+    // The arrow keys move the window over the strip, and Enter describes the next operation.
     page.eval("document.querySelector('.stage').focus()");
     let frame = "document.querySelector('.strip .frame').style.left";
     let before = page.eval(frame);
@@ -42,7 +41,7 @@ fn a_report_is_walked_followed_and_printed() {
     page.key("Enter");
     page.until("document.querySelector('.detail').textContent.includes('acquire')");
 
-    // To a violation: its event is opened and on the screen.
+    // Following a link to a violation opens its event and scrolls it into view.
     page.eval("document.querySelector('.steps li:last-child a.ev').click()");
     page.until("location.hash.startsWith('#e')");
     let seen = "(() => { const box = document.querySelector(location.hash).getBoundingClientRect(); \
@@ -56,7 +55,7 @@ fn a_report_is_walked_followed_and_printed() {
     page.until(&format!("{back} !== {light}"));
     page.theme("light");
 
-    // What was not asked for is not printed.
+    // Collapsed sections are not printed.
     page.go(&folder.path().join("report.html"));
     let pdf = page.pdf();
     let pages = String::from_utf8_lossy(&pdf)
@@ -68,7 +67,7 @@ fn a_report_is_walked_followed_and_printed() {
     assert_eq!(page.files(), 2, "each visit asks for one file");
 }
 
-/// What decides is on the first screen, and nothing is wider than it.
+/// The verdict is on the first screen, and nothing is wider than the screen.
 #[test]
 #[ignore = "needs chromium"]
 fn the_first_screen_decides_on_a_desk_and_on_a_phone() {
@@ -98,7 +97,7 @@ fn the_first_screen_decides_on_a_desk_and_on_a_phone() {
     assert_eq!(page.complaints(), [""; 0]);
 }
 
-/// Over a plot the pointer tells the moment, the value and the faults in force.
+/// Hovering over a plot shows the time, the value and the active faults.
 #[test]
 #[ignore = "needs chromium"]
 fn plots_tell_what_is_under_the_pointer() {
@@ -138,8 +137,8 @@ fn hostile_names_run_nothing_and_break_no_layout() {
     assert_eq!(page.complaints(), [""; 0]);
 }
 
-/// How long a long run takes to open is printed; speed fails no test. `cargo test --release -p
-/// fencepost-reports --test integration browser:: -- --ignored --nocapture`
+/// Prints how long the report of a long run takes to open, and asserts nothing about speed. `cargo
+/// test --release -p fencepost-reports --test integration browser:: -- --ignored --nocapture`
 #[test]
 #[ignore = "takes a minute, and is for measuring"]
 fn a_million_events_open() {

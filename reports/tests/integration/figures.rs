@@ -15,7 +15,7 @@ struct Count {
     unknown: u64,
 }
 
-/// Operations by name, and the events, of a `history.jsonl`.
+/// The counts of each operation in a `history.jsonl`, and its number of events.
 fn recount(folder: &Path) -> (BTreeMap<String, Count>, u64) {
     let text = std::fs::read_to_string(folder.join("history.jsonl")).unwrap();
     let mut open: HashMap<u64, (String, f64)> = HashMap::new();
@@ -84,7 +84,7 @@ fn number(text: &str) -> f64 {
         .unwrap_or_else(|_| panic!("{text} is no number"))
 }
 
-/// As far as the report rounds: two digits below 1 ms, one below 100.
+/// Asserts equality within the report's rounding: two decimals below 1 ms, and one below 100.
 fn same(shown: &str, exact: f64) {
     let room = if exact < 1.0 { 0.0051 } else { 0.051 } + exact * 0.002;
     let shown = number(shown);
@@ -113,7 +113,7 @@ fn check(folder: &Path) {
     verdicts(folder, &html);
 }
 
-/// Each check's answer, findings and occasions as `verdict.json` has them.
+/// Asserts that each check's verdict and counts match `verdict.json`.
 fn verdicts(folder: &Path, html: &str) {
     let file = std::fs::read_to_string(folder.join("verdict.json")).unwrap();
     let file: Value = serde_json::from_str(&file).unwrap();
@@ -146,8 +146,7 @@ fn a_report_says_what_the_files_say() {
     check(folder.path());
 }
 
-/// What was asked for before, during and after the pause is everything that was asked for during
-/// the load.
+/// The acquires before, during and after the pause add up to those of the whole load.
 #[test]
 fn the_parts_of_the_load_add_up() {
     let folder = tempfile::tempdir().unwrap();
@@ -170,7 +169,7 @@ fn the_parts_of_the_load_add_up() {
         acquires.count() as f64
     };
     let ms = example::MS;
-    // In force from its receipt to the beginning of its healing; the load ends with the drain.
+    // The fault is active from its receipt until its healing begins. The load ends with the drain.
     let parts = [(400, 6_255), (6_255, 8_740), (8_740, 12_000)];
     for (row, (from, to)) in rows.iter().zip(parts) {
         assert_eq!(number(&row[1]), asked(from * ms, to * ms), "{row:?}");

@@ -9,7 +9,7 @@ const MARKUP: &str =
     "</script><script>alert(1)</script><img src=x onerror=alert(1)>\"'`|[x](javascript:alert(1))";
 const TURNED: &str = "a\u{202e}b\u{200b}c\u{1b}[2Jd\u{0}e\u{fffe}";
 
-/// Puts `text` in place of every text that names nothing to the reader.
+/// Prefixes `text` to every string that the reader does not interpret.
 fn poison(value: &mut Value, text: &str, keep: &[&str]) {
     match value {
         Value::String(s) if !keep.contains(&s.as_str()) => *s = format!("{text}{s}"),
@@ -64,7 +64,7 @@ fn markup_stays_text() {
     let html = read(&folder, "report.html");
     assert_eq!(html.matches("<script").count(), 1, "only the page's own");
     assert!(!html.contains("<img") && !html.contains("javascript:alert(1)\""));
-    // What is indented is code, and shown as it is.
+    // Indented lines are code, in which markup has no effect.
     let summary = read(&folder, "summary.md");
     let mut acting = summary.lines().filter(|l| !l.starts_with("    "));
     assert!(acting.all(|l| !l.contains("<img") && !l.contains("[x](")));
@@ -82,7 +82,7 @@ fn nothing_hides_or_turns_text_around() {
     }
 }
 
-/// A single text may be as long as it likes.
+/// A string of any length in the run folder must be truncated on the page.
 #[test]
 fn long_texts_are_cut_with_a_mark() {
     let folder = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::example::{Example, MS};
 
-/// One call: its name, lock, intended start, invocation, answer and how it ended.
+/// One call: its name, lock, scheduled start, invocation, response and outcome.
 struct Call {
     f: String,
     key: String,
@@ -77,13 +77,13 @@ fn read() -> Read {
 #[test]
 fn the_figure_tells_who_took_the_lead() {
     let html = read().html;
-    // Once for a desk, once for a phone.
+    // Once in the wide diagram, and once in the narrow one.
     assert_eq!(html.matches("node 1 leads from now on").count(), 2);
     assert!(!html.contains("node 0 leads from now on"), "it did before");
 }
 
 impl Read {
-    /// Moments of a plot, and what is told at each.
+    /// The times of a plot's points, and the tooltip of each.
     fn points(&self, title: &str) -> Vec<(f64, String)> {
         let plot = self.html.split(&format!("<strong>{title}</strong>")).nth(1);
         let plot = plot.unwrap_or_else(|| panic!("no plot {title}"));
@@ -127,7 +127,8 @@ fn latencies_are_those_of_the_calls_that_were_due_then() {
     let read = read();
     for f in ["acquire", "read", "write", "release"] {
         let points = read.points(&format!("Latency of {f}"));
-        // Evenly spaced where nothing is missing: each covers what lies around it.
+        // The points are evenly spaced unless one is missing, and each covers the interval around
+        // it.
         let width = points
             .windows(2)
             .map(|w| w[1].0 - w[0].0)
@@ -142,7 +143,7 @@ fn latencies_are_those_of_the_calls_that_were_due_then() {
             for (name, q) in [("p50", 0.5), ("p99", 0.99)] {
                 let exact = ms[((ms.len() as f64 * q).ceil() as usize).max(1) - 1];
                 let shown = value(text, name).unwrap();
-                // Two digits of a histogram, and those that are printed.
+                // Allow for the histogram's two significant digits, and for rounding in the report.
                 assert!(
                     (shown - exact).abs()
                         <= 0.0051 + exact * 0.02 + 0.05 * f64::from(u8::from(exact >= 1.0)),
@@ -198,7 +199,7 @@ fn the_longest_queue_is_as_long_as_the_calls_that_were_open_at_once() {
     assert_eq!(shown.fold(0.0, f64::max), most as f64);
 }
 
-/// Worker 0 gives fence 33 back at 8.905 s; worker 1 has the lock from 8.1 to 8.65 s.
+/// Worker 0 releases token 33 at 8.905 s. Worker 1 holds the lock from 8.1 to 8.65 s.
 #[test]
 fn an_overlap_lasts_while_both_use_the_lock() {
     let read = read();
@@ -222,7 +223,7 @@ fn a_recovery_runs_from_the_healing_to_the_next_grant() {
         .map(|c| c.answered)
         .collect();
     grants.sort_by(f64::total_cmp);
-    // In force from its receipt to the beginning of its healing, which was proved at 8.76 s.
+    // The fault is active from its receipt until its healing begins, which is proved at 8.76 s.
     let s = |ms: i64| (ms * MS) as f64 / 1e9;
     let next = grants.iter().find(|t| **t >= s(8_760)).unwrap();
     let gaps = grants

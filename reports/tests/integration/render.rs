@@ -241,7 +241,7 @@ fn a_crowded_history_gives_a_page_of_bounded_size() {
     assert!(rendered(folder.path(), "summary.md").len() < 40_000);
 }
 
-/// An operation on the lock `L`, asked and answered.
+/// The invocation and the completion of an operation on the lock `L`.
 fn asked(process: u64, f: &str, ask: Value, kind: &str, answer: Value) -> [Value; 2] {
     let mut done = json!({"process": process, "type": kind, "f": f, "key": "L"});
     done[if kind == "fail" { "error" } else { "value" }] = answer;
@@ -256,8 +256,8 @@ fn granted(worker: u64) -> [Value; 2] {
     asked(worker, "acquire", json!({"worker": worker}), "ok", grant)
 }
 
-/// What stands above the story in the report on these events, a second apart: each check is
-/// violated, and points at those.
+/// The opening of the report on these events, which are a second apart. Each check is violated, and
+/// cites the given events.
 fn first_lines(events: &[Value], checks: &[(&str, &[usize])]) -> String {
     let folder = tempfile::tempdir().unwrap();
     let lines = events.iter().cloned().enumerate().map(|(n, mut event)| {
@@ -355,7 +355,7 @@ fn the_judges_pass_gives_the_same_page_as_reading_the_folder() {
     std::fs::write(dir.join("verdict.json"), verdict.to_json()).unwrap();
     fencepost_reports::render(dir).unwrap();
     let read = rendered(dir, "report.html");
-    // It is not read again.
+    // The store's log is not read again, so emptying it changes nothing.
     std::fs::write(dir.join("store.jsonl"), "").unwrap();
     fencepost_reports::render_after(dir, pass).unwrap();
     assert!(read == rendered(dir, "report.html"));

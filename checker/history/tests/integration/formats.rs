@@ -90,7 +90,7 @@ fn event(p: u32, kind: &str, f: &str) -> String {
     format!("{{\"process\":{p},\"type\":\"{kind}\",\"f\":\"{f}\"}}\n")
 }
 
-/// How many operations a history has, or the line of an event that is no part of one.
+/// The number of operations, or the line of the first event that cannot be paired.
 fn operations(h: &History) -> Result<usize, u64> {
     let mut pairs = Pairs::default();
     for (e, line) in h.events.iter().zip(&h.lines) {

@@ -27,7 +27,7 @@ fn value() -> impl Strategy<Value = Value> {
         any::<u64>().prop_map(|i| Value::Int(i.into())),
         any::<f64>()
             .prop_filter("finite", |x| x.is_finite())
-            // Whole numbers beyond the floats' exactness are read as whole ones.
+            // A whole number that is too large to be exact as a float is read as an integer.
             .prop_filter("exact", |x| x.fract() != 0.0
                 || x.abs() < (1u64 << 53) as f64)
             .prop_map(Value::Float),
@@ -67,13 +67,13 @@ fn event() -> impl Strategy<Value = Event> {
         .prop_map(|(index, time, process, kind, f, key, value, error)| Event {
             index,
             time,
-            // Only processes that never invoke are named ones.
+            // A named process never invokes an operation.
             kind: match process {
                 Process::Named(_) => EventType::Info,
                 Process::Client(_) => kind,
             },
             process,
-            // A keyword's colon is no part of its name, and who invokes says what.
+            // The reader strips a keyword's colon, and requires an operation to have a name.
             f: match f.trim_start_matches(':') {
                 "" => "f",
                 f => f,
@@ -170,7 +170,7 @@ fn a_torn_last_line_is_left_out_with_a_warning() {
     assert_eq!(h.events.len(), 1);
     assert_eq!(h.warnings[0].line, 2);
     assert!(h.warnings[0].what.contains("torn"));
-    // A whole last line that only lacks its newline counts.
+    // A complete last line is read even if it lacks its newline.
     assert_eq!(read_bytes(ONE.as_bytes()).unwrap().events.len(), 1);
 }
 

@@ -49,7 +49,7 @@ fn members(n: i128, process: Term, kind: &str, value: Term) -> Vec<(String, Term
     .to_vec()
 }
 
-/// A file with one event that has this value, both ways.
+/// A file with one event that has this value, in both versions of the format.
 fn with_value(value: &Term) -> [Vec<u8>; 2] {
     let events = [members(0, int(3), "invoke", value.clone())];
     [
@@ -236,7 +236,7 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
             "{why}; not {says}"
         );
     }
-    // Nothing of it was judged, and nothing follows from it.
+    // A file without a history reads as empty.
     let mut empty = Store::new(1);
     empty.block(1, FRESSIAN, &[0xF7]);
     empty.test(2, 1, &mut |_| 1);
@@ -247,7 +247,7 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
     assert!(h.warnings[0].what.contains("no index"), "{:?}", h.warnings);
 }
 
-/// What is small in the file and large in memory ends at the bound of one value.
+/// A value that expands greatly in memory is rejected at the size limit of one value.
 #[test]
 fn memory_is_bounded() {
     let file = |bytes: &[u8]| {
@@ -260,7 +260,7 @@ fn memory_is_bounded() {
         longest: 1 << 20,
         ..Reading::default()
     };
-    // A shared list of ten, a shared list of ten of it, and so on.
+    // A cached list, then a cached list of references to it, and so on.
     let mut bomb = vec![0xED, 0xCD, 0xE4 + 7, 1, 2, 3, 4, 5, 6, 7];
     for n in 0..20u8 {
         bomb.extend([0xCD, 0xE4 + 7]);
@@ -298,8 +298,7 @@ fn tempfile() -> std::fs::File {
     both
 }
 
-/// Damage with the checksums made right reaches every part of the reader: it says yes or no, and
-/// never falls over.
+/// Damage with valid checksums reaches every part of the reader, which must never panic.
 #[test]
 fn damage_behind_right_checksums_never_panics() {
     let mut seed = 7u64;

@@ -21,7 +21,7 @@ fn independent(history: &[Event]) -> Result<Report, CheckError> {
     register(history, intake)
 }
 
-/// Operations one after the other: the name, the invocation's value and the completion's.
+/// Sequential operations, each given as its name, its argument and its result.
 fn in_turn(ops: &[(&str, &str, &str)]) -> Vec<Event> {
     let mut all = Vec::new();
     for (n, (f, asked, told)) in (0..).zip(ops) {

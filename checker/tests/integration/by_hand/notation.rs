@@ -71,7 +71,7 @@ pub fn report(engine: Engine, model: &str, history: &str) -> Report {
         .unwrap_or_else(|e| panic!("{history}: {e}"))
 }
 
-/// What the near-linear checker says; the search must not contradict it.
+/// The verdict of the near-linear checker. Panics if the search contradicts it.
 pub fn fast(model: &str, history: &str) -> Outcome {
     report(Engine::Both, model, history);
     report(Engine::Fast, model, history).outcome
@@ -93,7 +93,7 @@ pub fn why(model: &str, history: &str) -> Explanation {
     }
 }
 
-/// Violated, by evidence of this class that cites just the operations with these calls.
+/// Asserts a violation of this class, whose evidence is exactly the operations with these calls.
 pub fn cites(model: &str, history: &str, class: &str, calls: &[u64]) -> Explanation {
     let why = why(model, history);
     let mut cited = events(history);

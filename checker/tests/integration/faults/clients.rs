@@ -12,11 +12,11 @@ struct Pending {
     process: u64,
     f: &'static str,
     asked: Value,
-    /// Once it took effect.
+    /// The response, once the operation has taken effect.
     answer: Option<Option<Value>>,
 }
 
-/// What a client asks for next.
+/// Chooses a client's next request.
 fn wish(kind: Kind, rng: &mut Rng) -> (&'static str, Value) {
     let small = |rng: &mut Rng| Value::Int(i128::from(rng.below(4)));
     let large = |rng: &mut Rng| Value::Int(1 + i128::from(rng.below(1 << 30)));
@@ -68,7 +68,7 @@ fn failure(f: &str) -> &'static str {
     }
 }
 
-/// A good history. Every operation has a process of its own.
+/// Generates a correct history, in which every operation has its own process.
 pub fn history(
     kind: Kind,
     clients: u64,
@@ -78,7 +78,7 @@ pub fn history(
 ) -> Vec<Event> {
     let mut state = kind.start();
     let mut open: Vec<Pending> = Vec::new();
-    // Of unknown outcome: they may take effect at any later time, or never.
+    // Operations of unknown outcome, which may take effect at any later time or never.
     let mut lost: Vec<Pending> = Vec::new();
     let (mut events, mut called) = (Vec::new(), 0);
     let push = |events: &mut Vec<Event>, p: &Pending, kind, value, error: Option<&str>| {
@@ -147,7 +147,7 @@ fn number_all(events: &mut [Event]) {
     }
 }
 
-/// Does one thing wrong.
+/// Injects one bug.
 pub fn inject(kind: Kind, events: &mut Vec<Event>, rng: &mut Rng) {
     if events.is_empty() {
         return;
@@ -177,7 +177,7 @@ pub fn inject(kind: Kind, events: &mut Vec<Event>, rng: &mut Rng) {
     number_all(events);
 }
 
-/// A success is told as a failure, or a failure as a success.
+/// Reports a success as a failure, or a failure as a success.
 fn turn(kind: Kind, e: &mut Event) {
     if e.kind == EventType::Ok {
         (e.kind, e.error) = (EventType::Fail, Some(failure(&e.f).into()));
@@ -190,7 +190,7 @@ fn turn(kind: Kind, e: &mut Event) {
     }
 }
 
-/// Another answer than the object gave.
+/// Replaces a response with one that the object did not give.
 fn answer(kind: Kind, events: &mut [Event], i: usize, rng: &mut Rng) {
     if events[i].kind != EventType::Ok {
         return;
@@ -215,7 +215,7 @@ fn answer(kind: Kind, events: &mut [Event], i: usize, rng: &mut Rng) {
             }
             Value::List(micros)
         }
-        // An element is lost from what was read, or one comes back.
+        // Remove an element from the result of a read, or add one.
         (Kind::Set, Value::List(all)) => {
             let v = i128::from(rng.below(4));
             let mut set: Vec<i128> = all.iter().map(number).collect();
@@ -226,7 +226,7 @@ fn answer(kind: Kind, events: &mut [Event], i: usize, rng: &mut Rng) {
             set.sort_unstable();
             list(&set)
         }
-        // An append is lost from what was read, or two change places.
+        // Remove an append from the result of a read, or swap two.
         (Kind::Kv, Value::Str(text)) if rng.percent(60) && text.len() > 1 => {
             let mut text: Vec<char> = text.chars().collect();
             let at = rng.below(text.len() as u64 - 1) as usize;
@@ -240,8 +240,7 @@ fn answer(kind: Kind, events: &mut [Event], i: usize, rng: &mut Rng) {
     };
 }
 
-/// Swaps two neighbours of different operations: an interval shrinks or grows, or an order turns
-/// round.
+/// Swaps two adjacent events of different operations, which changes an interval or an order.
 fn slide(events: &mut [Event], rng: &mut Rng) {
     if events.len() < 2 {
         return;

@@ -5,18 +5,18 @@ use fencepost_history::Value;
 
 use super::oracle::{Object, Op, int};
 
-/// What a lock is like.
+/// The properties of a lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Lock {
     pub permits: i128,
     pub owners: bool,
     pub fences: bool,
     pub leased: bool,
-    /// An acquire that says "shared" takes one permit, any other takes all.
+    /// Whether a "shared" acquire takes one permit, and any other takes all.
     pub modes: bool,
-    /// How often one owner may take it; 1: it is not re-entrant.
+    /// How often one owner may acquire it. A lock with 1 is not re-entrant.
     pub again: i128,
-    /// A re-entrant grant has a fence of its own.
+    /// Whether a re-entrant grant gets a new fencing token.
     pub raise: bool,
 }
 
@@ -40,9 +40,9 @@ pub struct Hold {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     holds: Vec<Hold>,
-    /// Fence of the hold, where there is one.
+    /// The fencing token of the current hold.
     token: i128,
-    /// The least that the next grant's fence can be.
+    /// The lowest possible token of the next grant.
     next: i128,
 }
 
@@ -59,7 +59,7 @@ impl Lock {
         int(&op.asked, "owner").filter(|_| self.owners).unwrap_or(0)
     }
 
-    /// States after a grant, whatever its fence.
+    /// The state after a grant, ignoring its token.
     fn taken(&self, s: &State, op: &Op) -> Option<State> {
         let (owner, weight) = (self.owner(op), self.weight(op));
         let mut next = s.clone();
@@ -100,7 +100,7 @@ impl Lock {
             (true, true, Some(f)) => (f == s.token).then_some(taken).into_iter().collect(),
             (true, false, Some(f)) if f < s.next => Vec::new(),
             (true, false, Some(f)) => vec![with(&taken, f)],
-            // Nobody knows which: as low as can be, one that is named, or one that is not.
+            // The token is unknown, so try the lowest, those in the history, and their successors.
             (true, false, None) => {
                 let near = fences.iter().flat_map(|f| [*f, f + 1]);
                 let any = near.chain([s.next, s.next + 1]).filter(|f| *f >= s.next);
@@ -122,7 +122,7 @@ impl Lock {
         match (op.ret.is_some(), held) {
             (false, _) => Some(next),
             (true, Some(false)) if !self.owners => Some(s.clone()),
-            // What is not held any more had expired.
+            // With a lease, "not held" can mean that the lease had expired.
             (true, Some(false)) => (self.leased || mine.is_none()).then_some(next),
             (true, _) => mine.map(|_| next),
         }

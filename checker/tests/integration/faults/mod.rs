@@ -49,7 +49,7 @@ fn shape(rng: &mut Rng) -> Shape {
     }
 }
 
-/// Runs seeds until enough histories were illegal; `make` gives a history of a seed.
+/// Tries seeds until enough histories were illegal. `make` generates one history.
 fn hunt<O: Object>(model: &str, object: &O, make: impl Fn(&mut Rng) -> Vec<Event>) {
     let (mut illegal, mut fine, mut alone, mut later, mut seed) = (0, 0, 0, 0, 0u64);
     let register = model.ends_with("register") || model == "fenced-register:raise";
@@ -59,7 +59,7 @@ fn hunt<O: Object>(model: &str, object: &O, make: impl Fn(&mut Rng) -> Vec<Event
         assert!(seed < 400 * wanted(), "{model}: too few faults");
         let events = make(&mut Rng(seed));
         let ops = operations(&events);
-        // Where everything failed there is nothing to judge.
+        // If every operation failed, there is nothing to check.
         if ops.iter().all(|o| o.failed) {
             continue;
         }
@@ -108,7 +108,7 @@ fn lock<M: Model<Op = LockOp>>(model: &str, spec: Lock, habits: Habits, object: 
         for _ in 0..rng.below(4) {
             perturb(&mut ops, &habits, rng);
         }
-        // Faults may make calls of one client overlap: each gets a process of its own.
+        // A bug may make one client's calls overlap, so each call gets its own process.
         for (process, o) in (0..).zip(&mut ops) {
             o.process = process;
         }
@@ -120,7 +120,7 @@ fn lock<M: Model<Op = LockOp>>(model: &str, spec: Lock, habits: Habits, object: 
     });
 }
 
-/// What takes everything is exclusive, all else is shared.
+/// Converts weights to modes. An acquire of all permits is exclusive, and any other is shared.
 fn mode_of_weight(e: &mut Event) {
     let Value::Map(members) = &mut e.value else {
         return;

@@ -11,7 +11,7 @@ pub enum Kind {
     Register {
         cas: bool,
     },
-    /// With fences; reads have one too if `raise`.
+    /// A register with fencing tokens. With `raise`, reads carry a token too.
     Fenced {
         raise: bool,
     },
@@ -24,13 +24,13 @@ pub enum Kind {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Data {
-    /// Value, and highest fence.
+    /// The value and the highest fencing token.
     Number(i128, i128),
     Text(String),
     List(Vec<i128>),
 }
 
-/// What a call answers: `None` that it did nothing, null no more than that it worked.
+/// The response to a call. `None` means that it had no effect, and null is a plain success.
 type Answer = Option<Value>;
 
 pub fn number(v: &Value) -> i128 {
@@ -53,7 +53,7 @@ fn numbers(v: &Value) -> Vec<i128> {
 
 const DONE: Answer = Some(Value::Null);
 
-/// The answer to a call, and the state after it.
+/// The response to a call, and the next state.
 pub fn call(s: &Data, f: &str, asked: &Value) -> (Answer, Data) {
     match s {
         Data::Number(value, fence) => register(*value, *fence, f, asked),
@@ -156,7 +156,7 @@ impl Object for Kind {
         ) || matches!(op.f.as_str(), "cas" | "dequeue");
         let fits = match (op.ret, op.failed) {
             (None, _) => true,
-            // What could not have failed did not happen.
+            // A failure that carries no information means that the call had no effect.
             (_, true) if !tells => return vec![s.clone()],
             (_, true) => answer.is_none(),
             (_, false) => answer.is_some_and(|a| a == Value::Null || a == op.answer),
@@ -181,7 +181,7 @@ impl Object for Kind {
                 Data::List(all)
             }
             (_, Json::String(text)) => Data::Text(text.clone()),
-            // A text that no read to come can show.
+            // A string that no later read can observe.
             (Kind::Kv, _) => Data::Text("?".to_owned()),
             (_, n) => Data::Number(one(n), 0),
         };

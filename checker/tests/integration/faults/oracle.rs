@@ -8,11 +8,11 @@ use std::hash::Hash;
 use fencepost_history::{Event, EventType, Process, Value};
 use fencepost_testkit::brute::{self, Span};
 
-/// One operation as its events say.
+/// One operation, decoded from its events.
 #[derive(Clone, Debug)]
 pub struct Op {
     pub call: u64,
-    /// `None`: nobody learned the outcome.
+    /// `None` if the outcome is unknown.
     pub ret: Option<u64>,
     pub f: String,
     pub asked: Value,
@@ -49,7 +49,7 @@ pub fn operations<'a>(events: impl IntoIterator<Item = &'a Event>) -> Vec<Op> {
     ops
 }
 
-/// One line each.
+/// Formats one operation per line.
 pub fn show(ops: &[Op]) -> String {
     let text = |v: &Value| {
         let mut text = Vec::new();
@@ -65,17 +65,17 @@ pub fn show(ops: &[Op]) -> String {
     ops.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// What an object is like.
+/// The sequential specification of an object.
 pub trait Object {
     type State: Clone + Debug + Eq + Hash;
 
     fn start(&self) -> Self::State;
 
-    /// States after `op`; none where its answer is not possible. `fences` are those that the
-    /// history names.
+    /// The possible states after `op`, or none if its response is impossible. `fences` are the
+    /// tokens that occur in the history.
     fn steps(&self, s: &Self::State, op: &Op, fences: &[i128]) -> Vec<Self::State>;
 
-    /// States that an explanation's words for one stand for.
+    /// The states that match a state in the checker's explanation.
     fn told(&self, state: &serde_json::Value, fences: &[i128]) -> Vec<Self::State>;
 }
 

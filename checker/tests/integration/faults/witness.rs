@@ -11,13 +11,12 @@ use fencepost_history::Event;
 
 use super::oracle::{Object, Op, after, fences, legal, operations};
 
-/// How a witness stands.
+/// The starting point from which a counterexample is illegal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stands {
-    /// From the object's start.
+    /// The object's initial state.
     Alone,
-    /// From the states that it says came before, which are possible; and no other state before it
-    /// saves it.
+    /// The states that the counterexample lists, and every other state that was possible there.
     AfterStates,
 }
 
@@ -42,12 +41,12 @@ pub fn confirm<O: Object>(o: &O, events: &[Event], why: &Explanation) -> Result<
     let known: Vec<Op> = all.iter().filter(before).cloned().collect();
     let lost = all.iter().filter(|op| op.ret.is_none() && op.call < from);
     let prefix: Vec<Op> = known.iter().chain(lost).cloned().collect();
-    // Null stands for any text that no read to come can show.
+    // Null stands for any string that no later read can observe.
     let open = why.start.iter().any(serde_json::Value::is_null);
     if !open && !after(o, &prefix).iter().any(|s| told.contains(s)) {
         return Err(format!("none of {told:?} is possible"));
     }
-    // With everything before it, so that no other state saves it.
+    // Check it after the whole prefix too, to rule out that another state would make it legal.
     let rest = cited
         .into_iter()
         .filter(|c| prefix.iter().all(|p| p.call != c.call));

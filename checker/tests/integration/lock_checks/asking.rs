@@ -11,18 +11,19 @@ pub trait Asking {
     fn phase(self, phase: &str) -> Self;
     fn exits(self, w: u64) -> Self;
     fn gives_back(self, p: u64, owner: &str, fence: u64) -> Self;
-    /// Asks at this time without waiting, and fails 10 ms later.
+    /// Requests the lock at this time without waiting, and fails 10 ms later.
     fn tries(self, p: u64, ms: i64, error: &str) -> Self;
-    /// Granted without a lease, by a try with the stamp of the `back`th event before the last.
+    /// Grants the lock without a lease, to an attempt that is stamped `back` events before the
+    /// last.
     fn got_by_try(self, p: u64, fence: u64, back: usize) -> Self;
     /// An acquire of another lock and a read of `L0`, which stay open.
     fn bystanders(self) -> Self;
     /// How many violations the check counts.
     fn found(&self, check: &str) -> u64;
     fn story(&self, check: &str) -> Vec<String>;
-    /// Asserts a verdict, and words of its reason.
+    /// Asserts a verdict, and that its reason contains `words`.
     fn answers(&self, check: &str, verdict: Verdict, words: &str);
-    /// Asserts that a run is told of the violation at the last event, and not before.
+    /// Asserts that the live checks report the violation at the last event, and not before.
     fn is_told_at_once(&self, check: &str);
 }
 

@@ -97,7 +97,7 @@ fn a_worker_that_was_served_before_the_faults_is_answered_again_in_time() {
     let failed = |s, ms| recovered(s).acq(1).t(ms).fail(1, "down");
     failed(cut(served()), 11_000).holds(CHECK);
     failed(cut(served()), 11_001).answers(CHECK, Violated, "worker 1: 1 of 1 acquire since");
-    // Never served; served only after the first fault.
+    // The service never responded, or responded only after the first fault.
     failed(cut(script().tries(1, 10, "down")), 11_001).holds(CHECK);
     failed(cut(script()).tries(1, 200, "busy"), 11_001).holds(CHECK);
 }
@@ -116,7 +116,7 @@ fn failures_of_a_worker_count_once_recovery_is_over() {
     from(11_001).answers(CHECK, Violated, "worker 1: 3 of 3 acquires after recovery");
 }
 
-/// From 1 s on a fault holds through which the service is to serve.
+/// A fault begins at 1 s, during which the service must keep responding.
 fn to_serve() -> Script {
     let fault = r#"{"id":"f1","fault":"cut","kind":"cut","action":"install","targets":["node:0"],
         "affects":["node:0"],"status":"installed","serves":{"within_ms":0}}"#;

@@ -34,7 +34,7 @@ fn after_a_fault() -> Script {
     )
 }
 
-/// Worker `w` asks every 500 ms under new processes, and gets this answer.
+/// Worker `w` acquires every 500 ms, each time as a new process. If `broken`, every call fails.
 fn asks(s: Script, w: u64, times: u64, fence: u64, broken: bool) -> Script {
     (0..times).fold(s, |s, n| {
         let p = 100 * (w + 1) + 1000 * fence + n;
@@ -65,9 +65,9 @@ fn every_worker_must_recover() {
         r.reason
     );
     assert!(r.reason.contains("pool is closed"), "{}", r.reason);
-    // Too early to say: recovery may take ten seconds.
+    // It is too early for a verdict, because recovery may take ten seconds.
     asks(asks(after_a_fault(), 0, 5, 10, false), 1, 5, 50, true).clean();
-    // A worker that was never served before owes nothing to the fault.
+    // If a worker was never served before the fault, its failures are not a failed recovery.
     asks(asks(after_a_fault(), 0, 30, 10, false), 7, 30, 50, true).clean();
 }
 
@@ -90,9 +90,9 @@ fn what_fails_without_a_fault_is_a_finding() {
     assert_eq!(r.verdict, Verdict::Violated);
     assert!(r.reason.starts_with("34 of 34 releases"), "{}", r.reason);
     assert!(r.reason.ends_with("TypeError"), "{}", r.reason);
-    // What ended with its worker is no answer of anybody.
+    // Operations that were cut short by a worker's exit are not counted.
     releases(script(), 34, Some("its worker ended")).holds("available");
-    // Under a fault anything may fail.
+    // During a fault, any operation may fail.
     releases(script().fault_on("cut", "node:0"), 34, Some("timeout")).clean();
 }
 
@@ -144,7 +144,7 @@ fn a_client_without_fences_is_not_asked_for_them() {
         assert!(!all[check].applicable, "{check}: {}", all[check].reason);
         assert_eq!(all[check].verdict, Verdict::Unknown);
     }
-    // One that has them now and then is told so.
+    // If only some grants have a token, the checks report that.
     let all = unfenced(
         script().grant(0, "a", 1).rel(0, "a", 1).held(0, true),
         1,
@@ -197,7 +197,8 @@ fn taken(s: Script, p: u64, owner: &str, fence: u64) -> Script {
     s.acq(p).done(p, EventType::Ok, &v, None)
 }
 
-/// Refusals that no grant and no unknown outcome can explain: read off the events alone, quadratic.
+/// Counts the refusals that no grant or unknown outcome explains, by a quadratic scan of the
+/// events.
 fn unexplained(s: &Script) -> usize {
     let events: Vec<_> = s
         .events
@@ -241,7 +242,7 @@ fn unexplained(s: &Script) -> usize {
     refusals.iter().filter(free).count()
 }
 
-/// A hold that is given back, and then `n` refusals 500 ms apart.
+/// A hold that is released, and then `n` refusals 500 ms apart.
 fn given_back(run: &str, n: u64) -> Script {
     let s = with(run);
     let s = match run == NO_LEASE {
@@ -269,7 +270,7 @@ fn a_free_lock_that_is_refused_again_and_again_was_not_freed() {
         "{:?}",
         r.story
     );
-    // One or two may be polls that missed.
+    // One or two refusals may be unlucky polls.
     assert_eq!(unexplained(&given_back(NO_LEASE, 2).clean()), 2);
     // A lease does not extend the allowance after a release.
     given_back(&format!("{LEASED}}}"), 2).clean();
@@ -278,7 +279,7 @@ fn a_free_lock_that_is_refused_again_and_again_was_not_freed() {
 
 #[test]
 fn a_refusal_that_somebody_may_explain_is_no_proof() {
-    // Never given back; of unknown release; of unknown acquire.
+    // The lock is never released, or a release or an acquire has an unknown outcome.
     let refused = |s: Script| {
         (0..9).fold(s, |s, i| {
             s.t(200 + 500 * i)
@@ -298,7 +299,7 @@ fn a_refusal_that_somebody_may_explain_is_no_proof() {
     )
     .clean();
     assert_eq!(unexplained(&ghost), 0);
-    // Somebody waits all the while, and was granted it: his answer was read late.
+    // Another client is waiting throughout, and may hold a grant whose response is read late.
     let late = refused(
         taken(with(NO_LEASE), 0, "a", 1)
             .rel(0, "a", 1)
@@ -319,7 +320,7 @@ fn a_refusal_that_somebody_may_explain_is_no_proof() {
         None,
     );
     assert_eq!(unexplained(&late.clean()), 0);
-    // He is refused too: now it is certain.
+    // That client is refused too, which proves the violation.
     refused(
         taken(with(NO_LEASE), 0, "a", 1)
             .rel(0, "a", 1)

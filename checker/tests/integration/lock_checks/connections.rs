@@ -13,7 +13,7 @@ fn bent(target: &str) -> Script {
     with(r#"{"system":{"ends_with_connection":true}}"#).fault_on("packets", target)
 }
 
-/// Worker 1 is granted what worker 0 goes on claiming.
+/// Worker 1 is granted the lock while worker 0 still claims it.
 fn twice(s: Script) -> Script {
     s.t(10)
         .invoke(0, "acquire", r#"{"worker":0,"ttl_ms":null}"#)

@@ -8,7 +8,7 @@ use super::script::{Script, script};
 
 const CHECK: &str = "coverage";
 
-/// So many faults were planned, and this is the last that was heard of each that was tried.
+/// A run with `planned` faults, and the final status of each fault that was attempted.
 fn faults(planned: u64, statuses: &[&str]) -> Script {
     let mut s = script();
     s.facts.faults_planned = planned;

@@ -13,7 +13,7 @@ fn details(s: &Script, check: &str) -> Details {
     answer(s, check).details
 }
 
-/// The role and the worker of the operation at fault.
+/// The role and the worker of the operation that caused the violation.
 fn culprit(s: &Script, check: &str) -> Option<(Role, u32)> {
     let operation = details(s, check).operation?;
     Some((operation.role, operation.who.worker?))

@@ -10,13 +10,12 @@ use super::script::{Script, script, with};
 const SERVICE: &str = "double-holder.service";
 const CLIENT: &str = "double-holder.client";
 
-/// Promised until 984 ms; its worker is past it after 986 ms.
+/// The earliest expiry is at 984 ms, and the worker must know that it has passed after 986 ms.
 fn first() -> Script {
     script().grant(0, "a", 1)
 }
 
-/// Findings against the service and against the client, once worker 0 has claimed its grant long
-/// after.
+/// The violations of the service and of the client, after worker 0 claims its expired grant.
 fn blame(s: Script) -> (u64, u64) {
     let results = s.t(2110).claims(0, "a", 1, 2100).judge();
     (results[SERVICE].count, results[CLIENT].count)
@@ -117,7 +116,7 @@ fn a_lease_ran_out_under_who_released_it_after_its_promised_end() {
 
 #[test]
 fn one_client_alone_hands_no_permit_over() {
-    // It waits for longer than a lease, so that no permit is ever surely held.
+    // It waits for longer than a lease, so that no permit is ever provably held.
     let s = two_permits()
         .acq_mode(0, "semaphore")
         .t(1500)

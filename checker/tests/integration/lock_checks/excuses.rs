@@ -139,7 +139,7 @@ fn a_clock_jump_excuses_an_early_expiry_but_no_lower_token() {
     assert!(!passes(&jumped().grant(1, "b", 6)));
 }
 
-/// Ten rounds, of which some have a fault that the system may lose a grant and its tokens to. Round
+/// Ten rounds, some with a fault in which the system may lose a grant and its tokens. Round
 /// `broken` also has a bug, before its fault.
 fn history(seed: u64, broken: Option<i64>) -> Script {
     let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);

@@ -8,7 +8,7 @@ use super::script::{Script, script, with};
 
 const CHECK: &str = "fence-monotonic";
 
-/// Workers 0, 1, … are granted these modes and fences, one after the other.
+/// Workers 0, 1, … are granted the lock in turn, with these modes and tokens.
 fn in_turn(grants: &[(&str, u64)]) -> Script {
     (0..).zip(grants).fold(script(), |s, (p, (mode, fence))| {
         s.acq_mode(p, mode).got(p, &format!("o{p}"), *fence)
@@ -45,7 +45,7 @@ fn a_reader_and_a_writer_never_have_one_fence_whatever_was_granted_between() {
 
 #[test]
 fn who_waited_is_compared_with_what_was_answered_before_its_last_try() {
-    // The other's answer is event 2, at 10 ms.
+    // The other client's response is event 2, at 10 ms.
     for (index, ms, count) in [(1, 9, 0), (2, 11, 1)] {
         let after = format!(r#"{{"index":{index},"time":{ms}000000}}"#);
         let granted = format!(r#"{{"owner":"b","fence":4,"after":{after}}}"#);

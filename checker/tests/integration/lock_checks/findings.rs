@@ -12,12 +12,12 @@ pub fn answer(s: &Script, check: &str) -> CheckResult {
     s.judge().remove(check).unwrap()
 }
 
-/// Whether a step of the story has these words.
+/// Whether a step of the trace contains these words.
 pub fn tells(r: &CheckResult, words: &str) -> bool {
     r.story.iter().any(|step| step.text.contains(words))
 }
 
-/// What a check tells during the run. The log's lines come last.
+/// The first finding that a check reports during the run. The store's log is fed last.
 pub fn told_live(s: &Script, check: &str) -> Option<Finding> {
     let mut live = Live::new(&s.facts);
     let mut told: Vec<_> = s.events.iter().filter_map(|e| live.push(e)).collect();
@@ -39,7 +39,7 @@ fn the_finding_with_the_least_evidence_is_told_and_the_earliest_of_equals() {
 
 #[test]
 fn a_story_says_how_the_first_hold_ended() {
-    // Nobody is past this lease before 986 ms.
+    // The worker need not consider this lease expired before 986 ms.
     let at = |ms| script().grant(0, "a", 1).t(ms);
     let released = |ms| at(ms).rel(0, "a", 1).held(0, true);
     let passes = "earliest possible expiry of the lease of worker 0";

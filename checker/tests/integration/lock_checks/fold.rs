@@ -33,7 +33,7 @@ fn at(index: u64, ms: i64) -> Stamp {
     }
 }
 
-/// Events 0 and 1: promised until 984 ms, and passed at 986 ms.
+/// A grant at events 0 and 1. Its earliest expiry is at 984 ms, and has passed after 986 ms.
 fn held() -> Script {
     script().grant(0, "a", 1)
 }
@@ -110,7 +110,8 @@ fn a_claim_counts_if_it_was_asked_for_before_the_release() {
     assert_eq!(believed(250), at(1, 2));
 }
 
-/// Fence 5, then this one; its try is stamped after (0), with (1) or before (2) the first's answer.
+/// Token 5, and then `fence`. The second attempt is stamped after (0), at (1) or before (2) the
+/// first response.
 fn second(fence: u64, back: usize) -> Script {
     let s = script().acq(1).grant(0, "a", 5).phase("load");
     s.got_by_try(1, fence, back)
@@ -129,7 +130,7 @@ fn fences_go_back_where_a_try_with_a_later_stamp_gets_a_lower_one() {
 
 #[test]
 fn grants_are_ordered_by_their_stamps_and_else_by_fences_that_never_went_back() {
-    // Whether the first is later than the second, and the second than the first.
+    // `later` is whether the first grant is provably later than the second, and the reverse.
     for (fence, back, ordered, later) in [
         (4, 0, true, (false, true)),
         (4, 1, true, (true, false)),
@@ -219,7 +220,7 @@ fn every_bit_of_a_fence_tells_it_from_one_that_was_returned() {
 fn once_grants_are_forgotten_none_is_said_never_to_have_been_returned() {
     let mut known = Known::default();
     let owner = |n: u64| Value::Int(n.into());
-    // Of the first that was returned, and of one that never was.
+    // Look up the first grant that was returned, and one that never was.
     for (more, answers) in [
         (1..400_000, [Some(true), Some(false)]),
         (400_000..710_000, [None, None]),

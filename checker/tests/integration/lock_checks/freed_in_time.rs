@@ -13,12 +13,12 @@ fn held() -> Script {
     script().grant(0, "a", 1)
 }
 
-/// Its holder dies at 1 s: the lock is due at 3 s.
+/// The holder dies at 1 s, so the lock must be free at 3 s.
 fn dead() -> Script {
     held().t(1000).exits(0)
 }
 
-/// It may be refused to who asks at `ms`, and no later.
+/// Asserts that a request at `ms` may be refused, but no later one.
 #[track_caller]
 fn due(s: impl Fn() -> Script, ms: i64, words: &str) {
     assert_eq!(s().tries(1, ms, "busy").found(CHECK), 0);
@@ -103,7 +103,7 @@ fn reads(s: Script, p: u64) -> Script {
     s.acq_mode(p, "shared").got(p, &format!("p{p}"), 1)
 }
 
-/// At each of these times a reader has just left, and a writer asks in vain.
+/// At each of these times, a reader has just released the lock and a writer is refused.
 fn writers(s: Script, times: &[i64]) -> Script {
     times.iter().fold(s, |s, &ms| {
         reads(s.t(ms - 5), 1)
@@ -112,7 +112,7 @@ fn writers(s: Script, times: &[i64]) -> Script {
     })
 }
 
-/// The service may know of it until 3 s.
+/// The service may keep this reader's lease until 3 s.
 fn dead_reader() -> Script {
     reads(script(), 0).t(1000).exits(0)
 }
@@ -149,12 +149,12 @@ fn takes(s: Script, p: u64) -> Script {
     s.acq(p).got_by_try(p, 1, 0)
 }
 
-/// The release of process 0 is answered at this time.
+/// Process 0 releases the lock, and gets the response at this time.
 fn freed(s: Script, ms: i64) -> Script {
     s.rel(0, "p0", 1).t(ms).held(0, true)
 }
 
-/// Refused at these times, just when its wait is over.
+/// A client is refused at each of these times, exactly when its wait ends.
 fn refused(s: Script, times: &[i64]) -> Script {
     times
         .iter()
@@ -167,7 +167,7 @@ fn a_free_lock_is_not_refused_for_longer_than_the_allowance() {
     assert_eq!(found(leaseless(), &[500, 1001]), 1);
     assert_eq!(found(leaseless(), &[500, 800, 1000]), 0);
     assert_eq!(found(leaseless().bystanders(), &[500, 800, 1101]), 1);
-    // Who died with it holds it no more once another was granted it.
+    // A dead holder no longer counts once another client has been granted the lock.
     assert_eq!(found(takes(leaseless(), 3).exits(3), &[500, 800, 1101]), 1);
 }
 
@@ -191,7 +191,7 @@ fn the_story_of_refusals_names_a_fault_that_was_in_force_since_the_last_grant() 
     ));
 }
 
-/// Freed at 1, 2 and 3 s; `then` has process 0 take it again.
+/// The lock is released at 1, 2 and 3 s. `then` must make process 0 acquire it again.
 fn thrice(s: Script, then: impl Fn(Script, i64) -> Script) -> Script {
     let handoff = |s| takes(s, 4).gives_back(4, "p4", 1);
     [1000, 2000, 3000]
@@ -199,12 +199,12 @@ fn thrice(s: Script, then: impl Fn(Script, i64) -> Script) -> Script {
         .fold(takes(s, 0), |s, at| then(handoff(freed(s, at)), at))
 }
 
-/// Each time it is refused so long after its release.
+/// After each release, the lock is refused for `ms`.
 fn stretches(s: Script, ms: i64) -> Script {
     thrice(s, |s, at| takes(refused(s, &[at + 2, at + 1 + ms]), 0))
 }
 
-/// Each time, one acquire waits in vain for 300 ms.
+/// After each release, one acquire waits for 300 ms and is refused.
 fn long_stretches(s: Script) -> Script {
     thrice(s, |s, at| {
         takes(s.waits(1, 300).t(at + 300).fail(1, "busy"), 0)

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::script::{Script, script};
 use super::simulation::{Bug, facts, history};
 
-/// Every kind of event there is.
+/// A history with every kind of event.
 fn varied() -> Script {
     script()
         .grant(0, "a", 33)
@@ -46,7 +46,7 @@ fn varied() -> Script {
         .log("write", "a", 33, "v1", true)
 }
 
-/// One thing done to a history.
+/// One mutation of a history.
 #[derive(Clone, Debug)]
 enum Change {
     Drop(usize),
@@ -73,7 +73,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Some number of a value, at the top or one level down.
+/// Replaces the value with a number or, if it is a map, its last field.
 fn number(v: &mut Value, n: u64) {
     let Value::Map(members) = v else {
         *v = Value::Int(i128::from(n) - 7);
@@ -144,7 +144,7 @@ proptest! {
         feed(&base, &events);
     }
 
-    /// The same as files, lines and bytes alike: a verdict, or an error that says what.
+    /// The same with files, whose bytes are damaged too. The result must be a verdict or an error.
     #[test]
     fn changed_folders_get_some_answer(
         changes in proptest::collection::vec(change(), 1..8),

@@ -94,8 +94,7 @@ fn a_renewal_whose_reply_was_lost_extends_nothing() {
 
 #[test]
 fn the_time_waited_counts_against_the_promised_end() {
-    // B may have been granted, and its lease run out, at any time since it asked: before A was
-    // there too.
+    // B's lease may have begun at any time since its request, and so have expired before A's.
     let s = || script().acq(1).t(1100).grant(0, "a", 1).t(1300);
     s().got(1, "b", 2).clean();
     s().got(1, "b", 2)
@@ -105,7 +104,7 @@ fn the_time_waited_counts_against_the_promised_end() {
 
 #[test]
 fn an_ok_delayed_by_a_pause_certifies_nothing() {
-    // A's acquire took effect early; its ok is read after the lease ran out and B was granted.
+    // A's acquire took effect early, but its response is read after its expiry and B's grant.
     script()
         .acq(0)
         .fault_on("pause", "worker:0")
@@ -120,9 +119,9 @@ fn an_ok_delayed_by_a_pause_certifies_nothing() {
 
 #[test]
 fn a_loss_counts_from_when_it_may_have_been_noticed() {
-    // Noticed no earlier than 100 ms, told at 400 ms; B was granted in between.
+    // The loss is noticed after 100 ms and reported at 400 ms. B's grant is in between.
     two(200).t(400).lost(0, "a", 1, 100).clean();
-    // Noticed no earlier than 300 ms: A held for sure when B was granted.
+    // The loss is noticed after 300 ms, so A provably held the lock when B was granted it.
     two(200).t(400).lost(0, "a", 1, 300).violates(SERVICE);
 }
 
@@ -157,7 +156,7 @@ fn a_killed_workers_lease_lives_on_but_not_where_locks_end_with_the_connection()
     };
     run(true).clean();
     run(false).violates(SERVICE);
-    // A worker that died by itself: its exit is read after the next grant.
+    // A worker crashes, and its exit is recorded only after the next grant.
     with(r#"{"system":{"ends_with_connection":true}}"#)
         .invoke(0, "acquire", r#"{"worker":0,"ttl_ms":null}"#)
         .done(
@@ -179,8 +178,8 @@ fn a_killed_workers_lease_lives_on_but_not_where_locks_end_with_the_connection()
         .clean();
 }
 
-/// Where the hold ends with its connection, nobody knows how long the server keeps that of a paused
-/// client. Of a paused server it ends none.
+/// If a hold ends with its connection, the server may close a paused client's connection at any
+/// time. Pausing the server ends no hold.
 #[test]
 fn a_paused_holders_connection_may_end() {
     let run = |target: &str| {
@@ -244,7 +243,7 @@ fn a_claim_past_the_promised_end_is_the_clients_unless_a_fault_held_it() {
             .violates("double-holder")
             .holds(SERVICE);
     }
-    // A fault that was over before the promised end excuses nothing; nor does another's.
+    // A fault excuses nothing if it ended before the earliest expiry, or affected another worker.
     script()
         .grant(0, "a", 1)
         .acq(1)
@@ -346,7 +345,7 @@ fn a_semaphore_counts() {
     };
     run(3).clean();
     run(2).violates(SERVICE);
-    // One that lapsed but is still claimed beside N others.
+    // An expired permit is still claimed while all permits are held by others.
     let two = || {
         with(r#"{"system":{"lease":true,"fence":true},"mode":"semaphore","permits":1}"#)
             .acq_mode(0, "semaphore")
@@ -364,7 +363,7 @@ fn re_entrant_grants_of_one_owner_are_one() {
     let run = r#"{"system":{"lease":true,"fence":true,"reentrant":true}}"#;
     let s = || with(run).grant(0, "a", 1).grant(0, "a", 1);
     s().clean();
-    // Released once of twice: still held.
+    // The lock was acquired twice and released once, so it is still held.
     s().rel(0, "a", 1)
         .held(0, true)
         .grant(1, "b", 2)
@@ -375,7 +374,7 @@ fn re_entrant_grants_of_one_owner_are_one() {
         .held(0, true)
         .grant(1, "b", 2)
         .clean();
-    // Equal tokens of two clients are two owners (a token made of a clock).
+    // Two clients are two holders even if their owner strings are equal, as timestamps can be.
     script().grant(0, "a", 1).grant(1, "a", 2).violates(SERVICE);
 }
 
@@ -467,7 +466,7 @@ fn a_session_that_the_server_ended_for_its_silence_is_a_limit() {
             .invoke(p, "acquire", &v)
             .done(p, EventType::Ok, &granted, None)
     };
-    // The first works for seven seconds without a word to the server.
+    // The first client works for seven seconds without contacting the server.
     let two = |s: Script, second: i64| {
         let s = grant(grant(s, 0, 0), 1, second);
         s.t(7000).claims(0, "o0", 1, 6900)
@@ -482,6 +481,6 @@ fn a_session_that_the_server_ended_for_its_silence_is_a_limit() {
         two(facts(limited), 6000).judge()[CLIENT].verdict,
         fencepost_checker::verdict::Verdict::Violated
     );
-    // Before the limit nobody's session has ended.
+    // Before the idle limit, no session can have ended.
     two(facts(limited), 4000).violates(SERVICE);
 }

@@ -13,8 +13,7 @@ const CLIENT: &str = "double-holder.client";
 
 #[test]
 fn the_holder_whose_lock_was_taken_is_not_accused() {
-    // A waited for longer than its TTL as well; the lock is taken from it 60 ms after it got it,
-    // and it acts under it.
+    // A also waited for longer than its TTL. It loses the lock 60 ms after its grant, and uses it.
     let s = script()
         .acq(0)
         .t(200)
@@ -46,10 +45,10 @@ fn one_that_overstays_its_own_answer_by_a_lease_is_the_clients_however_long_it_w
     s(2395).violates(CLIENT);
 }
 
-/// symfony PR#22542: the time that the answer took is not taken off the lease.
+/// As in symfony PR#22542, the client does not subtract the response's delay from its lease.
 #[test]
 fn a_lease_began_before_a_later_grant_however_late_its_own_answer() {
-    // 1 is answered at 1102 ms, so the lease of 0 is over at 1102 + 1000 - 16.
+    // Process 1 is granted at 1102 ms, so the lease of process 0 ends by 1102 + 1000 - 16.
     let overtaken = |s: super::script::Script, fence: u64, claim: i64| {
         let first = s.t(1100).grant(1, "b", 2).rel(1, "b", 2).held(1, true);
         let late = first.t(1500).grant(2, "c", 3).t(1900).got(0, "a", fence);
@@ -57,7 +56,7 @@ fn a_lease_began_before_a_later_grant_however_late_its_own_answer() {
     };
     overtaken(script().acq(0), 1, 2080).clean();
     overtaken(script().acq(0), 1, 2090).violates(CLIENT);
-    // Nobody holds it when the answer comes: the fences alone are not held against a client.
+    // Nobody holds the lock when the response arrives, and tokens alone do not blame a client.
     let free = script()
         .acq(0)
         .t(1100)
@@ -66,7 +65,7 @@ fn a_lease_began_before_a_later_grant_however_late_its_own_answer() {
         .held(1, true);
     let next = free.t(1900).got(0, "a", 1).grant(2, "c", 3).t(2090);
     next.claims(0, "a", 1, 2090).unknown(CLIENT);
-    // By its fence it may have been made just now.
+    // With this token, the grant may have been made just before its response.
     overtaken(script().acq(0), 4, 2090).unknown(CLIENT);
     let paused = script().acq(0).t(10).fault_on("pause", "worker:0");
     overtaken(paused.t(20).fault_off("pause", "worker:0"), 1, 2090).clean();
@@ -121,17 +120,17 @@ fn the_try_that_was_granted_is_what_the_promised_end_counts_from() {
         );
         s.done(p, EventType::Ok, &v, None)
     };
-    // A waits for 2 s; the try that was granted was sent after a ping that it read at 1.9 s.
+    // A waits for 2 s. Its successful attempt was sent after a ping that it read at 1.9 s.
     let a = |after: i64| {
         let s = script().acq(0).t(1900).named("w0", "claims", "{}").t(2000);
         got(s, 0, "a", 1, 1, after)
     };
     a(1900).t(2500).grant(1, "b", 2).violates(SERVICE);
     a(1900).t(2884).grant(1, "b", 2).clean();
-    // A stamp of before the acquire, or of after the answer, says nothing.
+    // A stamp from before the acquire or after the response is ignored.
     a(-5).t(2500).grant(1, "b", 2).clean();
     a(2001).t(2500).grant(1, "b", 2).clean();
-    // And the holder is past its lease so much the earlier.
+    // The stamp also makes the holder's claim provably late that much sooner.
     let late = |s: Script| s.t(2900).grant(1, "b", 2).t(2990).claims(0, "a", 1, 2980);
     late(a(-5)).clean();
     let close = || {
@@ -144,8 +143,7 @@ fn the_try_that_was_granted_is_what_the_promised_end_counts_from() {
 
 #[test]
 fn a_lapsed_lease_that_a_renewal_revived_overlaps_like_one_granted() {
-    // B waited past its TTL; then, slowly, a renewal of its is answered while A, granted meanwhile,
-    // surely holds.
+    // B waited past its TTL. Its slow renewal then succeeds while A provably holds the lock.
     let s = |sent: i64| {
         script()
             .acq(1)
@@ -159,16 +157,15 @@ fn a_lapsed_lease_that_a_renewal_revived_overlaps_like_one_granted() {
             .renewed(1, "b", 1, "true", sent)
     };
     s(1300).violates(SERVICE);
-    // Sent so early that it may have run out again before A was there.
+    // The renewal was sent so early that it may have expired again before A's grant.
     s(400).clean();
 }
 
-/// One grant: asked, answered, time to live, given back (asked for).
+/// One grant: the times of its request and response, its TTL, and when its release was invoked.
 type Span = (i64, i64, i64, Option<i64>);
 
-/// Whether there are instants of granting, one within each interval, such that the two never hold
-/// at once; the holds are half-open and end with the lease or at the earliest instant at which they
-/// may have been given back.
+/// Whether each grant can be placed at an instant of its interval so that the holds do not overlap.
+/// A hold is half-open, and ends with its lease or at the earliest possible instant of its release.
 fn can_be_apart((a, b): (Span, Span)) -> bool {
     let sure = |s: Span, made: i64| {
         let lease = made + s.2;
@@ -200,7 +197,7 @@ fn recorded((a, b): (Span, Span)) -> Script {
         s = match what {
             0 => s.acq(p),
             1 => {
-                // The checks take a margin of 1 % and 5 ms off; half a step is more than that.
+                // The checks subtract a margin of 1% and 5 ms, which half a step more than covers.
                 let ttl = ttl * 100 + 50;
                 let v = format!(r#"{{"owner":"o{p}","ttl_ms":{ttl}}}"#);
                 s.done(p, EventType::Ok, &v, None)
@@ -226,11 +223,11 @@ fn span() -> impl Strategy<Value = Span> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
-    /// Over all instants, one by one: what can be explained is not flagged, and what cannot be is.
+    /// The check must agree with a search over all instants, in both directions.
     #[test]
     fn flagged_is_what_no_choice_of_instants_explains(a in span(), b in span()) {
         let r = &recorded((a, b)).judge()[SERVICE];
-        // A hold of no length between two steps is no proof: leave such ties to either answer.
+        // A hold of zero length between two steps proves nothing, so a tie may get either verdict.
         let tight = |(a, b): (Span, Span)| can_be_apart((a, b));
         let wide = can_be_apart((
             (a.0, a.1, a.2 + 1, a.3.map(|r| r + 1)),

@@ -9,7 +9,7 @@ use super::script::{script, with};
 const SERVICE: &str = "double-holder.service";
 const CLIENT: &str = "double-holder.client";
 
-/// A holds and renews; B has asked before, and waits past its TTL.
+/// A holds and renews the lock, while B waits for longer than its TTL.
 fn waited() -> super::script::Script {
     script()
         .grant(0, "a", 1)
@@ -27,14 +27,14 @@ fn a_thief_that_waited_past_its_lease_is_sure_and_is_the_services() {
 
 #[test]
 fn nobody_is_called_past_a_lease_before_its_own_answer() {
-    // B claims what it was granted 60 ms ago; its lease counted from its asking would be over.
+    // B claims its 60 ms old grant. Counted from its request, that lease would have expired.
     waited()
         .got(1, "b", 2)
         .t(1310)
         .claims(1, "b", 2, 1310)
         .violates(SERVICE)
         .unknown(CLIENT);
-    // Nor does a write of its make an overrun.
+    // A write by B is not an overrun either.
     waited()
         .got(1, "b", 2)
         .t(1310)
@@ -45,7 +45,7 @@ fn nobody_is_called_past_a_lease_before_its_own_answer() {
 
 #[test]
 fn who_waited_may_have_been_granted_before_the_other() {
-    // A was granted more than a TTL after B asked: B may have had it, and lost it, before.
+    // A's grant is more than a TTL after B's request, so B's lease may have expired before it.
     script()
         .acq(1)
         .t(1100)
@@ -53,7 +53,7 @@ fn who_waited_may_have_been_granted_before_the_other() {
         .t(1250)
         .got(1, "b", 2)
         .clean();
-    // Within a TTL: wherever B's lease began, it lasted into A's.
+    // Within a TTL of the request, B's lease overlaps A's wherever it began.
     script()
         .acq(1)
         .t(900)
@@ -65,7 +65,7 @@ fn who_waited_may_have_been_granted_before_the_other() {
 
 #[test]
 fn the_try_that_was_granted_may_be_told() {
-    // B asked long before A, but the try that was granted was sent while A held.
+    // B's request began long before A's, but its successful attempt was sent during A's hold.
     let s = || script().acq(1).t(1100).grant(0, "a", 1).t(1250);
     let told = |index: u64, ms: u64| {
         format!(
@@ -75,7 +75,7 @@ fn the_try_that_was_granted_may_be_told() {
     };
     let ok = |ms| s().done(1, EventType::Ok, &told(2, ms), None);
     ok(1240).violates(SERVICE);
-    // And its hold is sure from then on: the next grant while it lasts is one too many.
+    // B provably holds the lock from that attempt on, so a grant during its lease is a violation.
     let after = |ms| {
         script()
             .acq(1)
@@ -90,7 +90,7 @@ fn the_try_that_was_granted_may_be_told() {
 
 #[test]
 fn a_fence_that_was_drawn_before_the_wait_is_found_and_nothing_else() {
-    // B asked first, and was granted by a try that it sent when A had given the lock back.
+    // B began to wait first, but its successful attempt was sent after A's release.
     let s = script().acq(1).t(100).grant(0, "a", 2).t(200);
     let s = s.rel(0, "a", 2).held(0, true).t(300);
     let told = r#"{"owner":"b","fence":1,"ttl_ms":1000,"after":{"index":4,"time":250000000}}"#;
@@ -101,8 +101,7 @@ fn a_fence_that_was_drawn_before_the_wait_is_found_and_nothing_else() {
 
 #[test]
 fn who_hears_late_of_its_turn_in_a_semaphore_has_an_older_number() {
-    // B stands in the queue under 5; C joins it, is served and answered; then B touches its session
-    // and is told.
+    // B queues with token 5. C joins and is granted. B then renews its session and sees its grant.
     let run = r#"{"system":{"lease":true,"fence":true},"mode":"semaphore","permits":2}"#;
     let s = with(run).acq_mode(1, "semaphore").t(20);
     let s = s.acq_mode(2, "semaphore").got(2, "c", 6);
@@ -113,7 +112,8 @@ fn who_hears_late_of_its_turn_in_a_semaphore_has_an_older_number() {
 
 #[test]
 fn a_lease_that_is_a_sessions_counts_from_its_last_keepalive() {
-    // Kept alive at 100 ms, taken at 500, and then its worker fell silent.
+    // The session is renewed at 100 ms and the lock acquired at 500 ms. The worker then goes
+    // silent.
     let taken = |after: &str| {
         let granted = format!(r#"{{"owner":"a","fence":1,"ttl_ms":1000{after}}}"#);
         let s = script().named("w0", "claims", r#"{"grants":[]}"#).t(500);
@@ -176,7 +176,7 @@ fn shared_holders_and_permits_count_by_the_same_rule() {
 fn null_is_no_lease() {
     let v = r#"{"owner":"a","fence":1,"ttl_ms":null}"#;
     let s = || script().acq(0).done(0, EventType::Ok, v, None).t(5000);
-    // Held until it is released, however long: the second grant is the service's.
+    // Without a lease, the lock is held until its release, so a second grant is the service's bug.
     s().grant(1, "b", 2)
         .claims(0, "a", 1, 5010)
         .violates(SERVICE)

@@ -51,7 +51,7 @@ fn unfenced_store_everything_that_a_fence_prevents_is_shown() {
 
 #[test]
 fn without_the_stores_log_the_history_alone_shows_the_limits() {
-    // The point and the proven stop say that the write was sent after the worker was let go.
+    // The pause point and the pause's receipt prove that the write was sent after the resumption.
     pause_at_the_point()
         .ok(0)
         .violates("lease-overrun")
@@ -80,7 +80,7 @@ fn a_client_that_refuses_by_its_own_deadline_does_no_harm() {
 
 #[test]
 fn a_write_in_flight_is_late_only_by_the_stores_order() {
-    // No point, no pause: the write was invoked in time and answered late.
+    // Without a pause, the write was invoked in time and only its response was late.
     let s = || {
         script()
             .grant(0, "a", 33)

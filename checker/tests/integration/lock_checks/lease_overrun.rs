@@ -13,7 +13,7 @@ fn overruns(s: &Script) -> u64 {
     answer(s, CHECK).count
 }
 
-/// Worker 0 is past this lease after 986 ms.
+/// The worker must know that this lease has expired after 986 ms.
 fn first(mode: &str) -> Script {
     script().acq_mode(0, mode).t(2).got(0, "a", 1)
 }
@@ -26,13 +26,13 @@ fn in_flight() -> Script {
     writes(first("exclusive"), 900)
 }
 
-/// The store takes the write after a read of owner `b`.
+/// The store accepts the write after a read by owner `b`.
 fn lands_after(s: Script, fence: u64) -> Script {
     s.log("read", "b", fence, "", true)
         .log("write", "a", 1, "v", true)
 }
 
-/// So many holds of owner `b`, with fences from 2.
+/// `n` holds by owner `b`, with tokens from 2 on.
 fn turns(s: Script, mode: &str, n: u64) -> Script {
     (2..n + 2).fold(s, |s, fence| {
         s.acq_mode(1, mode)
@@ -57,7 +57,7 @@ fn a_late_write_overruns_only_a_later_conflicting_grant_that_was_there() {
 fn a_takeover_exercises_it_and_an_overrun_is_told_during_the_run() {
     let taken = first("exclusive").t(1100).grant(1, "b", 2).holds(CHECK);
     assert_eq!(answer(&taken, CHECK).exercised, 1);
-    // One finding is told at an event, and double-holder has one too.
+    // Only one finding is reported per event, and `double-holder` has one too.
     assert!(told_live(&writes(taken, 1200).ok(0).acq(2), CHECK).is_some());
 }
 
@@ -121,7 +121,7 @@ fn the_log_proves_it_by_a_later_conflicting_grant_answered_after_the_lease() {
             "{mode} {ms}"
         );
     }
-    // Both asked at once: the fence says whose grant is the later.
+    // Both requests overlap, so the tokens decide which grant is the later.
     for (fence, count) in [(2, 1), (0, 0)] {
         let s = writes(script().acq(1).grant(0, "a", 1), 900);
         let s = s.t(1100).got(1, "b", fence).ok(0);
@@ -188,8 +188,8 @@ fn two_writes_that_overran_long_ago_are_one_double_holder() {
     assert_eq!(answer(&s, "double-holder").count, 1);
 }
 
-/// Asked at 0 and answered at 200 ms: promised until 985, while its worker may believe in it until
-/// 1185.
+/// Requested at 0 and granted at 200 ms. The earliest expiry is at 985 ms, but the worker may
+/// believe in the lease until 1185 ms.
 fn answered_slowly() -> Script {
     script().acq(0).t(200).got(0, "a", 1)
 }
@@ -238,7 +238,7 @@ fn the_log_too_counts_from_the_promised_end_for_who_has_reported_its_loss() {
     }
 }
 
-/// Its lease may have stood until 1185 ms, and the service have ended it early.
+/// The lease may have been valid until 1185 ms, and the service may have ended it early.
 #[test]
 fn a_loss_does_not_shorten_the_lease_for_a_write_that_was_under_way() {
     let s = writes(answered_slowly(), 900).t(990);

@@ -6,7 +6,7 @@ use fencepost_checker::verdict::Verdict;
 use super::script::{Script, script, with};
 use super::simulation::{Bug, facts, history, verdicts};
 
-/// Everything that is told, with the number of events pushed by then. The log's lines come last.
+/// Every live finding, with the number of events before it. The store's log is fed last.
 fn told(s: &Script) -> Vec<(usize, Certain)> {
     let mut live = Live::new(&s.facts);
     let mut told = Vec::new();
@@ -102,8 +102,7 @@ fn the_whole_stands_for_its_classes_where_no_class_is_named() {
     assert!(!service(r#"{"double-holder.service":"any"}"#));
 }
 
-/// Whatever is told during a run is in its verdict: over random runs of a good service and of
-/// broken ones.
+/// Every live finding must be in the final verdict, in random runs of correct and buggy services.
 #[test]
 fn nothing_is_told_that_the_verdict_does_not_say() {
     let mut sure = 0;

@@ -31,7 +31,7 @@ fn the_faults_have_not_ended_while_one_is_being_installed() {
     refused(rolling()).clean();
     let installed = node(rolling(), "install", "installed");
     refused(node(installed, "heal", "healed")).violates(FREED);
-    // A server that stays down keeps nothing from being demanded, once no fault is to come.
+    // Once the faults have ended, a server that stays down no longer waives the check.
     for status in ["installed", "indeterminate"] {
         let down = node(node(killed(), "install", "started"), "install", status);
         refused(down.named("controller", "phase", r#"{"phase":"faults-end"}"#)).violates(FREED);
@@ -40,9 +40,9 @@ fn the_faults_have_not_ended_while_one_is_being_installed() {
 
 #[test]
 fn a_dead_holders_lock_is_granted_within_ttl_times_factor() {
-    // Allowed: 1 s × 2.
+    // The limit is 1 s × 2.
     let s = || killed().acq(1);
-    // B asked after the clock began: its wait proves nothing by itself.
+    // B's request began after the timer started, so its wait alone proves nothing.
     s().t(2500).got(1, "b", 2).clean();
     let early = || {
         script()
@@ -55,7 +55,7 @@ fn a_dead_holders_lock_is_granted_within_ttl_times_factor() {
     };
     early().t(1500).got(1, "b", 2).holds(FREED);
     early().t(2500).got(1, "b", 2).violates(FREED);
-    // Refused, though asked for after the deadline.
+    // A request after the deadline is refused.
     killed()
         .t(2500)
         .acq(1)
@@ -71,7 +71,7 @@ fn a_dead_holders_lock_is_granted_within_ttl_times_factor() {
     };
     led(2500).clean();
     led(3600).violates(FREED);
-    // Who waits is refused when its wait is over, and not before.
+    // A waiter counts as refused when its wait ends, and not before.
     let waited = |ms: i64| {
         let wait = r#"{"worker":1,"ttl_ms":1000,"wait_ms":3000}"#;
         let s = killed().t(100).invoke(1, "acquire", wait);
@@ -79,7 +79,7 @@ fn a_dead_holders_lock_is_granted_within_ttl_times_factor() {
     };
     waited(3001).violates(FREED);
     waited(2450).clean();
-    // Somebody else had it by then: his ok was only read later.
+    // Another client already held the lock, but its response was read later.
     killed()
         .acq(2)
         .t(2500)
@@ -114,7 +114,7 @@ fn no_clock_runs_while_faults_last_or_a_live_worker_holds() {
         .t(9000)
         .got(1, "b", 2)
         .clean();
-    // Renewed all the while by a client that lives.
+    // A live client keeps renewing the lock.
     script()
         .grant(0, "a", 1)
         .acq(1)
@@ -123,7 +123,7 @@ fn no_clock_runs_while_faults_last_or_a_live_worker_holds() {
         .clean();
 }
 
-/// A holder is killed at 600 ms; whatever came before it.
+/// Kills the holder at 600 ms, after the events of `before`.
 fn dies(before: Script) -> Script {
     before
         .t(600)
@@ -139,14 +139,15 @@ fn between_faults_it_is_demanded_once_none_is_in_force() {
     let healed = || dies(cut().t(500).fault_off("cut", "node:0"));
     healed().t(1700).got(1, "b", 2).holds(FREED);
     healed().t(2700).got(1, "b", 2).violates(FREED);
-    // The first still holds; another begins; nobody is asked any more.
+    // Nothing is required if the first fault is still active, another begins, or the load has
+    // ended.
     dies(cut()).t(2700).got(1, "b", 2).clean();
     let again = healed().fault_on("cut", "node:1");
     again.t(2700).got(1, "b", 2).clean();
     let drain = healed().named("controller", "phase", r#"{"phase":"drain"}"#);
     let late = drain.fault_event("f9", "kill", "heal", "healed", "worker:0");
     late.t(2700).got(1, "b", 2).clean();
-    // A copy of a disk bends nothing, and is never healed.
+    // A disk snapshot disturbs nothing, and is never healed.
     let copied = r#"{"id":"f1","fault":"snapshot","kind":"disk","action":"install","targets":["node:0"],"affects":[],"status":"installed","receipt":{}}"#;
     let copied = || dies(asked().named("nemesis", "fault", copied));
     copied().t(2700).got(1, "b", 2).violates(FREED);
@@ -227,10 +228,10 @@ fn a_waiter_that_is_overtaken() {
         .holds("fair");
     let over = || s().got(2, "c", 2).rel(2, "c", 2).held(2, true);
     over().got(1, "b", 3).violates("fair");
-    // It left the queue before; or it was first after all, by its fence.
+    // The waiter had left the queue, or its token shows that it was first after all.
     over().fail(1, "busy").clean();
     over().got(1, "b", 1).unknown("fair");
-    // Faulted waiters lose their place; no order is promised elsewhere.
+    // A waiter may lose its place in a fault, and a service need not promise any order.
     queued(
         queued(fifo().grant(0, "a", 1), 1).fault_on("pause", "worker:1"),
         2,
@@ -249,7 +250,7 @@ fn a_waiter_that_is_overtaken() {
 
 #[test]
 fn waiters_whose_places_are_not_certain_are_not_compared() {
-    // Both asked before either was heard to be queued.
+    // Both requests began before either client was reported as queued.
     fifo()
         .grant(0, "a", 1)
         .acq(1)
@@ -281,7 +282,7 @@ fn woken(s: Script, p: u64) -> Script {
     s.named(&format!("w{p}"), "woken", &format!(r#"{{"process":{p}}}"#))
 }
 
-/// Process 0 holds, 1 to `n` wait; they take their turns, each hand-over waking these.
+/// Process 0 holds the lock, and 1 to `n` get it in turn. `wakes` lists who each handoff wakes.
 fn turns(n: u64, wakes: impl Fn(u64) -> std::ops::Range<u64>) -> Script {
     let begun = fifo().grant(0, "p0", 1);
     let all_wait = (1..=n).fold(begun, queued);
@@ -296,12 +297,12 @@ fn turns(n: u64, wakes: impl Fn(u64) -> std::ops::Range<u64>) -> Script {
 #[test]
 fn a_hand_over_wakes_one_waiter() {
     turns(6, |p| p..p + 1).clean().holds("herd");
-    // Each wakes all who wait still: 6 + 5 + 4 + 3 + 2 + 1, and seven asked.
+    // The check needs wake-ups. Waking all waiters gives 6 + 5 + 4 + 3 + 2 + 1, for seven acquires.
     turns(6, |_| 0..0).unknown("herd");
     turns(6, |p| p..7).violates("herd").holds("fair");
     let evidence = turns(6, |p| p..7).says("herd", Verdict::Violated);
     assert!(evidence.len() <= 6, "{evidence:?}");
-    // One hand-over, and nobody behind: a herd could not show.
+    // A single handoff with no other waiter cannot show a herd.
     turns(1, |p| p..p + 1).unknown("herd");
 }
 
@@ -341,7 +342,7 @@ fn acquires_in_the_calm_part_succeed() {
     thrice(|s, p| s.fail(p, "session-expired")).holds("available");
     thrice(|s, p| s.fail(p, "connection refused")).violates("available");
     thrice(|s, p| s.info(p)).violates("available");
-    // Once is a hiccup. Once there was a fault, failures are to be expected.
+    // A single failure is tolerated, and so are failures after a fault has begun.
     script().grant(0, "a", 1).acq(1).info(1).holds("available");
     (1..=3)
         .fold(script().fault_on("cut", "node:0"), |s, p| s.acq(p).info(p))
@@ -381,9 +382,9 @@ fn a_worker_that_was_started_again_may_hold_the_lock() {
         let s = died(script().grant(0, "a", 1).t(10));
         s.t(3000).grant(0, "b", 2)
     };
-    // It renews, and works on.
+    // The client renews the lock and keeps working.
     again().t(9000).acq(1).t(9100).fail(1, "busy").clean();
-    // Its second death frees the lock as its first did: allowed are 1 s × 2.
+    // Its second crash frees the lock as the first did, within 1 s × 2.
     let dead = || died(again().t(9000));
     dead().t(10_500).acq(1).t(10_600).fail(1, "busy").clean();
     let late = dead().t(12_000).acq(1).t(12_100).fail(1, "busy");

@@ -5,7 +5,7 @@ use super::script::{Script, script, with};
 
 const CHECK: &str = "lost-early";
 
-/// Granted at 2 ms, promised until 984 ms; lost at `ms`.
+/// A grant at 2 ms with its earliest expiry at 984 ms, which the client gives up at `ms`.
 fn lost(s: Script, ms: i64) -> Script {
     s.grant(0, "a", 1).t(ms).lost(0, "a", 1, ms)
 }
@@ -43,7 +43,7 @@ fn what_the_service_does_not_confirm_is_no_proof() {
     lost(script(), 400).clean();
 }
 
-/// A release that frees whoever holds the lock is answered "was held" as well.
+/// A release that frees any holder's lock also reports "was held".
 #[test]
 fn who_lost_it_to_another_is_not_accused() {
     let stolen = lost(script(), 400).grant(1, "b", 2);
@@ -58,14 +58,14 @@ fn a_margin_before_the_end_is_no_loss_for_nothing() {
     // A quarter of the lease, before 984 ms.
     released(lost(script(), 740), "true").clean();
     released(lost(script(), 730), "true").violates(CHECK);
-    // What a renewal answered ok prolonged was not over soon.
+    // A successful renewal extends the lease, so the same loss is early.
     let s = script().grant(0, "a", 1).t(600);
     let s = s
         .renewed(0, "a", 1, "true", 600)
         .t(740)
         .lost(0, "a", 1, 740);
     released(s, "true").violates(CHECK);
-    // One of unknown outcome prolonged nothing.
+    // A renewal of unknown outcome does not extend it.
     let s = script().grant(0, "a", 1).t(600);
     let s = s
         .renewed(0, "a", 1, "null", 600)
@@ -85,7 +85,7 @@ fn whom_a_fault_touched_may_be_careful() {
     during("worker:0").clean();
     during("node:1").clean();
     during("worker:1").violates(CHECK);
-    // Its traces last for as long as a recovery may.
+    // A fault's effects may last for the whole recovery time.
     let after = |ms: i64| {
         let s = with(run).fault_on("cut", "node:1").t(100);
         let s = s.fault_off("cut", "node:1").t(ms).grant(0, "a", 1);

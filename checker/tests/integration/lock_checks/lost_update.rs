@@ -8,7 +8,7 @@ use super::script::{Script, script, with};
 
 const CHECK: &str = "lost-update";
 
-/// The first and the last of five updates began from one value.
+/// The first and the last of five updates overwrite the same value.
 fn forked(s: Script) -> Script {
     let updates = [
         ("1", "null"),

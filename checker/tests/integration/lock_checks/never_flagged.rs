@@ -5,7 +5,7 @@ use super::script::{Script, fifo, script};
 
 const TWICE: &str = "double-holder.service";
 
-/// 0 holds; 1 has queued, and then 2.
+/// Process 0 holds the lock. Process 1 has queued, and then process 2.
 fn two_wait(mut s: Script) -> Script {
     s = s.grant(0, "a", 1);
     for p in [1, 2] {
@@ -77,7 +77,7 @@ fn a_lease_begins_anew_also_where_only_clients_saw_that_nobody_led() {
     refused(back(), "no leader", 3510).violates("freed-in-time");
     refused(back(), "busy", 3490).violates("freed-in-time");
     refused(died(), "no leader", 3490).violates("freed-in-time");
-    // An acquire of unknown outcome on the lock itself is the nearer reason.
+    // An acquire of unknown outcome on the same lock is reported as the more likely cause.
     let unknown = back().t(100).acq(3).info(3).t(2200).acq(1).fail(1, "busy");
     assert!(
         unknown.judge()["freed-in-time"]

@@ -26,7 +26,7 @@ fn fences_rise_from_one_grant_to_the_next() {
 
 #[test]
 fn a_late_ok_for_a_lower_fence_is_no_regression() {
-    // Both were asked for before either was answered: answers come in either order.
+    // The two requests overlap, so their responses may come in either order.
     script()
         .acq(0)
         .acq(1)
@@ -70,7 +70,7 @@ fn stale_fences_are_judged_by_the_stores_own_order_only() {
     };
     base().unknown("stale-fence-accepted");
     let one = || base().log("write", "a", 1, "v1", true);
-    // In order: nothing superseded ever came.
+    // The writes are in order, so the store never saw a stale token.
     one()
         .log("write", "b", 2, "v2", true)
         .unknown("stale-fence-accepted");
@@ -114,17 +114,17 @@ fn unknown_updates_may_or_may_not_be_in_the_chain() {
     let unknown = || s().wr(0, "a", 1, "v2", "v1").info(0);
     unknown().last(r#"{"value":"v1"}"#).holds("lost-update");
     unknown().last(r#"{"value":"v2"}"#).holds("lost-update");
-    // It applied, as the next update shows.
+    // The write took effect, as the next update shows.
     let next = || unknown().wr(1, "b", 2, "v3", "v2").ok(1);
     next().last(r#"{"value":"v3"}"#).holds("lost-update");
-    // Its own late ok changes nothing.
+    // A late response to that write changes nothing.
     s().wr(0, "a", 1, "v2", "v1")
         .wr(1, "b", 2, "v3", "v2")
         .ok(1)
         .ok(0)
         .last(r#"{"value":"v3"}"#)
         .holds("lost-update");
-    // A refused one shares a prev with nobody.
+    // A rejected write does not conflict with another that read the same value.
     s().wr(0, "a", 1, "v2", "v1")
         .fail(0, "stale-fence")
         .wr(1, "b", 2, "v3", "v1")
@@ -170,7 +170,7 @@ fn a_write_needs_a_grant_that_was_or_could_have_been_made() {
         .wr(0, "x", 9, "v", "null")
         .ok(0)
         .holds("unheld-write");
-    // One that is open could too, until it answers otherwise.
+    // An open acquire could too, until its response shows otherwise.
     let open = || s().acq(1).wr(0, "x", 9, "v", "null").ok(0);
     open().holds("unheld-write");
     open().got(1, "x", 9).holds("unheld-write");
@@ -227,7 +227,7 @@ fn a_second_release_that_succeeds_is_violated() {
     };
     s().held(0, true).violates("owner-only");
     s().held(0, false).holds("owner-only");
-    // The first one's outcome is unknown: the second may be the one.
+    // The first release has an unknown outcome, so the second may be the one that took effect.
     script()
         .grant(0, "a", 1)
         .rel(0, "a", 1)

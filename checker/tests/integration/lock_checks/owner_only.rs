@@ -19,7 +19,7 @@ fn asks(s: Script, f: &str) -> Script {
     s.invoke(0, f, r#"{"worker":0,"owner":"a","fence":1}"#)
 }
 
-/// A release of what nobody was granted.
+/// A release of a grant that was never made.
 fn stranger(s: Script, held: bool) -> Script {
     s.rel(9, "z", 9).held(9, held)
 }
@@ -63,7 +63,7 @@ fn it_does_not_apply_to_a_lock_whose_release_answers_only_true_or_null() {
 
 #[test]
 fn a_try_sent_after_the_others_answer_supersedes_it_whatever_fences_do_later() {
-    // The other's answer is event 2, at 10 ms.
+    // The other client's response is event 2, at 10 ms.
     for (index, ms, count) in [(1, 9, 0), (2, 1100, 1)] {
         let after = format!(r#"{{"index":{index},"time":{ms}000000}}"#);
         let granted = format!(r#"{{"owner":"b","fence":6,"after":{after}}}"#);

@@ -26,13 +26,13 @@ fn a_holder_is_not_refused_its_own_lock() {
         .clean()
         .holds("reentrant");
     again().t(10).fail(0, "busy").violates("reentrant");
-    // Its lease may have run out meanwhile, and another have taken the lock.
+    // The lease may have expired meanwhile, and another client may have taken the lock.
     again().t(1100).fail(0, "busy").unknown("reentrant");
     again()
         .t(10)
         .fail(0, "connection refused")
         .unknown("reentrant");
-    // Nobody promised it.
+    // This service does not promise re-entrancy.
     let plain = script().grant(0, "a", 5).acq(0).t(10).fail(0, "busy");
     plain.unknown("reentrant");
 }
@@ -58,8 +58,7 @@ fn a_grant_told_twice_is_one_where_nothing_is_re_entrant() {
         .holds("double-holder.service");
 }
 
-/// Clients 0 and 1 of worker 0 hold one lock, as one owner: they share a session, and whoever is in
-/// it may enter.
+/// Clients 0 and 1 of worker 0 hold one lock as one owner, because they share a session.
 fn shared_session(run: &str, fence: u64) -> Script {
     let asks = |s: Script, p| {
         let s = s.invoke(p, "acquire", r#"{"worker":0,"ttl_ms":1000}"#);
@@ -73,8 +72,8 @@ fn clients_that_share_an_owner_are_still_two() {
     const PLAIN: &str = r#"{"system":{"lease":true,"fence":true},"lease":{"ttl_ms":1000}}"#;
     shared_session(PLAIN, 5).violates("double-holder.service");
     shared_session(REENTRANT, 5).clean();
-    // Each release is of the grant of who asks for it: that of client 0 was over when client 1 had
-    // its own.
+    // A release applies to its own client's grant. That of client 0 ended when client 1 got the
+    // lock.
     let released = |s: Script, p| {
         let release = r#"{"worker":0,"owner":"session","fence":5}"#;
         s.invoke(p, "release", release).held(p, true)
@@ -89,7 +88,7 @@ fn a_release_of_what_nobody_was_granted_is_found_once_all_that_ask_are_answered(
     let released = || script().acq(1).rel(2, "z", 9).held(2, true);
     released().fail(1, "busy").violates("owner-only");
     released().got(1, "b", 10).violates("owner-only");
-    // It may have been this one's, or that of one whose answer nobody knows.
+    // The grant may belong to the open acquire, or to one of unknown outcome.
     for s in [released(), released().got(1, "z", 9), released().info(1)] {
         assert_ne!(s.judge()["owner-only"].verdict, Verdict::Violated);
     }
@@ -109,13 +108,13 @@ fn who_waits_in_a_circle_is_in_a_deadlock() {
         .t(320)
         .fail(0, "busy")
         .violates("deadlock");
-    // The lease of another ran out first.
+    // The deadlock ended only because a lease expired.
     circle()
         .on("L1")
         .t(1010)
         .got(0, "c", 2)
         .violates("deadlock");
-    // Nothing is certain of who was answered otherwise, or had a fault.
+    // Nothing is proven if a waiter failed for another reason, or was affected by a fault.
     circle()
         .on("L1")
         .t(40)
@@ -129,7 +128,7 @@ fn who_waits_in_a_circle_is_in_a_deadlock() {
 
 #[test]
 fn a_lock_that_refuses_whoever_closes_a_circle_has_no_deadlock() {
-    // 1 asked at 30 ms, and would wait for 300.
+    // Process 1 requested the lock at 30 ms, with a timeout of 300 ms.
     circle().t(179).fail(1, "busy").holds("deadlock");
     circle().t(180).fail(1, "busy").violates("deadlock");
 }
@@ -140,7 +139,7 @@ fn who_waits_in_a_row_is_in_none() {
     let s = script().grant(0, "a", 1).on("L1").grant(1, "b", 1).on("L0");
     let s = wait(s.t(30), 1).t(330).fail(1, "busy");
     s.holds("deadlock");
-    // The first had given up before the other asked.
+    // The first client gave up before the second one's request.
     let s = script().grant(0, "a", 1).on("L1").grant(1, "b", 1);
     let s = wait(s.t(20), 0).t(320).fail(0, "busy").on("L0");
     wait(s, 1).t(620).fail(1, "busy").holds("deadlock");
@@ -160,8 +159,8 @@ fn readers_may_have_one_fence() {
 
 #[test]
 fn what_a_worker_says_is_about_its_own_grant() {
-    // Workers 0 and 1 were given the same name and fence, one after the other's lease; then 0 says
-    // that its own is lost.
+    // Workers 0 and 1 get the same owner and token in successive leases. Worker 0 then reports a
+    // loss.
     let s = script().grant(0, "a", 1).t(1500).grant(1, "a", 1).t(1510);
     let lost =
         r#"{"owner":"a","fence":1,"reason":"deadline","after":{"index":3,"time":1505000000}}"#;
@@ -171,8 +170,7 @@ fn what_a_worker_says_is_about_its_own_grant() {
 
 #[test]
 fn fences_that_went_back_once_tell_no_order() {
-    // Each session draws its own block of numbers: 22 was given back before 2 was granted, to who
-    // asked for it meanwhile.
+    // Each session has its own block of tokens. Token 22 is released before a waiter is granted 2.
     let crossed = || {
         let s = script().t(10).acq(0).t(12).acq(1).t(20).got(1, "b", 22);
         let s = s.t(30).rel(1, "b", 22).held(1, true).t(40).got(0, "a", 2);

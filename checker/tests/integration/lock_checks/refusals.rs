@@ -11,8 +11,8 @@ fn stays(n: u64, ms: i64) -> Script {
     again(script(), n, ms)
 }
 
-/// Taken and given back by two processes in turn, refused to process 1 for `ms`, and granted once
-/// its lease is over; `n` times.
+/// `n` rounds, in which one of two processes acquires and releases the lock. Process 1 is then
+/// refused for `ms`, and the next round begins after the lease.
 fn again(s: Script, n: u64, ms: i64) -> Script {
     (0..n).fold(s, |s, i| {
         let (at, owner) = (10 + 2000 * i as i64, format!("a{i}"));
@@ -30,7 +30,7 @@ fn an_unlock_that_does_nothing_is_found_though_each_lease_ends() {
     let r = &s.judge()[FREED];
     assert!(r.reason.contains("although nobody held it"), "{}", r.reason);
     assert_eq!(r.count, 2);
-    // Twice is an accident, and rivals are in each other's way for a moment.
+    // Two occurrences may be chance, and so may short refusals among rivals.
     stays(2, 500).clean();
     stays(9, 100).clean();
 }
@@ -42,7 +42,8 @@ fn who_waits_still_may_have_had_it() {
     open().clean();
     open().fail(2, "busy").violates(FREED);
     open().info(2).clean();
-    // Granted at any time since it asked, or by a try that was sent after all of them were refused.
+    // The grant may date from any time since the request, unless its attempt came after all
+    // refusals.
     open().got(2, "b", 99).unknown(FREED);
     let last = open().events.last().map_or(0, |e| e.index);
     let told = format!(
@@ -67,9 +68,9 @@ fn who_gives_up_in_a_queue_has_its_place_until_it_is_told_so() {
         })
     };
     late(0).violates(FREED);
-    // It was told so late that its turn may have come as late before.
+    // The refusal arrived so late that the waiter may have had its turn in the meantime.
     late(400).clean();
-    // Another that waited beside it is heard of afterwards.
+    // Another client that waited at the same time gets its response only afterwards.
     let beside = |ms: i64| {
         let s = script().waits(2, ms);
         again(s, 4, 500).fail(2, "busy")
@@ -78,8 +79,8 @@ fn who_gives_up_in_a_queue_has_its_place_until_it_is_told_so() {
     beside(100).clean();
 }
 
-/// Every acquire waits for 400 ms and is refused 30 ms late, as on a slow network: `n` of them, 50
-/// ms apart.
+/// `n` successive acquires that wait for 400 ms and are refused `late` ms late, as on a slow
+/// network.
 fn slowly(s: Script, from: i64, n: i64, late: i64) -> Script {
     (0..n).fold(s, |s, i| {
         let at = from + i * (410 + late);
@@ -104,12 +105,11 @@ fn who_gave_up_during_a_fault_is_in_nobodys_way_after_it() {
     };
     slowly(lost(), 50_100, 8, 1).violates(FREED);
     slowly(lost(), 50_100, 2, 1).clean();
-    // Late still: each may have had its turn as late.
+    // If the refusals are still late, each waiter may have had its turn in that time.
     slowly(lost(), 50_100, 8, 350).clean();
 }
 
-/// Process 0 has read and is dead since; process 1 reads now and then, and process 2 would write,
-/// `n` times alone.
+/// Process 0 dies with a read lock. Then, `n` times, process 1 reads and a writer is refused.
 fn dead_reader(n: i64, beside: bool) -> Script {
     let shared =
         |s: Script, p: u64, owner: &str, fence: u64| s.acq_mode(p, "shared").got(p, owner, fence);
@@ -142,12 +142,12 @@ fn a_dead_reader_who_keeps_writers_out_is_found() {
     // Readers that overlap a writer may have kept it out.
     dead_reader(1, false).clean().unknown(FREED);
     dead_reader(8, true).clean();
-    // A writer is served in between: it was slow, and no more.
+    // If a writer is served in between, the lock was only slow.
     let served = dead_reader(1, false).t(5000).grant(2, "w", 99).t(5050);
     served.rel(2, "w", 99).held(2, true).holds(FREED);
 }
 
-/// An etcd that was started again elected its leader for longer than three clients would wait.
+/// A restarted etcd once took longer to elect a leader than three clients were willing to wait.
 #[test]
 fn waits_for_many_locks_that_run_out_in_one_stall_are_one_accident() {
     let each = |s: Script, step: &dyn Fn(Script, u64) -> Script| {

@@ -19,7 +19,7 @@ pub struct Script {
     fault: u32,
 }
 
-/// Leases of 1 s with fences, exclusive.
+/// A script for an exclusive lock with leases of 1 s and fencing tokens.
 pub fn script() -> Script {
     with(
         r#"{"system":{"name":"test","lease":true,"fence":true,"granularity_ms":1},"lease":{"ttl_ms":1000}}"#,
@@ -38,7 +38,7 @@ pub fn with(run: &str) -> Script {
     }
 }
 
-/// What an event carries: typed, or as a file has it.
+/// The value of an event, either typed or as JSON text.
 pub trait Carried {
     fn value(self) -> Value;
 }
@@ -72,7 +72,7 @@ fn text(v: &str) -> Value {
     }
 }
 
-/// What a client asks for under a grant.
+/// A call that a client makes under a grant.
 fn under(f: F, p: u64, owner: &str, fence: u64) -> Call {
     Call {
         f,
@@ -99,7 +99,7 @@ impl Script {
         self
     }
 
-    /// What follows is about this lock; `L0` before.
+    /// Makes the following events apply to this lock. The default is `L0`.
     pub fn on(mut self, lock: &'static str) -> Self {
         self.lock = lock;
         self
@@ -132,7 +132,7 @@ impl Script {
         self.push(Process::Client(p), EventType::Invoke, f, v, None)
     }
 
-    /// Process `p` is carried by worker `p`, here and below.
+    /// Invokes a call. In all these helpers, process `p` runs in worker `p`.
     pub fn call(self, call: Call) -> Self {
         let p = call.worker.expect("a worker").into();
         self.invoke(p, call.f.name(), Body::Call(call))
@@ -159,7 +159,7 @@ impl Script {
         self.acq_mode(p, "exclusive")
     }
 
-    /// Asks, and would wait for so long.
+    /// Invokes an acquire that waits for up to `ms`.
     pub fn waits(self, p: u64, ms: i64) -> Self {
         let call = format!(r#"{{"worker":{p},"ttl_ms":1000,"wait_ms":{ms}}}"#);
         self.invoke(p, "acquire", &call)
@@ -185,7 +185,7 @@ impl Script {
         self.done(p, EventType::Ok, Body::Granted(granted), None)
     }
 
-    /// Acquire and ok, 2 ms apart.
+    /// An acquire and its grant, 2 ms apart.
     pub fn grant(self, p: u64, owner: &str, fence: u64) -> Self {
         let ms = self.now / 1_000_000;
         self.acq(p).t(ms + 2).got(p, owner, fence)
@@ -224,7 +224,7 @@ impl Script {
         self.push(Process::Named(name.into()), EventType::Info, f, v, None)
     }
 
-    /// The last event by then, in milliseconds.
+    /// A stamp for the time `ms`, with the index of the last event up to then.
     fn after(&self, ms: i64) -> Option<Stamp> {
         let time = ms * 1_000_000;
         let before = self.events.iter().rfind(|e| e.time <= time);
@@ -323,7 +323,8 @@ impl Script {
             .fault_event(&id, kind, "heal", "healed", target)
     }
 
-    /// The store's next log line; of a write, `"v"`; of an add, a number; of a read, `""`.
+    /// Appends a line to the store's log. `v` is a write's string, an add's number, or `""` for a
+    /// read.
     pub fn log(mut self, op: &str, owner: &str, fence: u64, v: &str, accepted: bool) -> Self {
         let seq = self.store.len() + 1;
         let member = match op {
@@ -359,7 +360,7 @@ impl Script {
         self.lineup().finish()
     }
 
-    /// Asserts what one check answers; returns its evidence.
+    /// Asserts the verdict of one check, and returns its evidence.
     #[track_caller]
     pub fn says(&self, check: &str, verdict: Verdict) -> Vec<u64> {
         let results = self.judge();
@@ -392,7 +393,7 @@ impl Script {
         self
     }
 
-    /// No check at all is violated.
+    /// Asserts that no check is violated.
     #[track_caller]
     pub fn clean(self) -> Self {
         for (name, r) in self.judge() {
@@ -408,7 +409,7 @@ impl Script {
     }
 }
 
-/// Of a service that grants in the order of asking.
+/// A script for a service that grants the lock in order of request.
 pub fn fifo() -> Script {
     with(r#"{"system":{"lease":true,"fence":true,"fifo":true},"lease":{"ttl_ms":1000}}"#)
 }

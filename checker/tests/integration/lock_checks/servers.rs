@@ -35,7 +35,7 @@ fn servers_that_run_to_the_end_hold_and_where_none_were_watched_nothing_is_said(
     with(RUN).holds(CHECK);
     with(r#"{"nodes":0}"#).unknown(CHECK);
     with("{}").unknown(CHECK);
-    // A worker's end is no server's.
+    // A worker's exit does not count as a server's.
     with(RUN)
         .named("w1", "exit", r#"{"reason":"","expected":true}"#)
         .holds(CHECK);
@@ -50,7 +50,7 @@ fn one_that_ends_by_itself_is_named_with_when_how_and_its_last_words() {
         reason,
         "node:1 (test-1) exited unexpectedly at 4.210 s, exit status: 101; its log ends: thread main panicked | it is broken"
     );
-    // A fault that only stops or cuts it excuses nothing, on it or on all.
+    // A pause or a partition does not excuse an exit.
     with(RUN)
         .fault_on("pause", "node:1")
         .ended(1)

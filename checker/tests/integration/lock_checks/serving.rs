@@ -11,7 +11,7 @@ fn now(s: &Script) -> i64 {
     s.events.last().map_or(0, |e| e.time / 1_000_000)
 }
 
-/// Worker `w` asks once, and is answered after `ms`.
+/// Worker `w` sends one acquire, and gets `answer` after `ms`.
 fn asks(s: Script, w: u64, answer: &str, ms: i64) -> Script {
     let (at, n) = (now(&s) + 20, s.events.len() as u64);
     let p = 1000 * (w + 1) + n;
@@ -31,8 +31,7 @@ fn asks(s: Script, w: u64, answer: &str, ms: i64) -> Script {
     }
 }
 
-/// A calm grant, a fault on `target` that must be served through, what the body does, heal, and a
-/// grant.
+/// A grant, a fault on `target` that requires service, the events of `body`, a heal, and a grant.
 fn through(serves: &str, target: &str, body: impl Fn(Script) -> Script) -> Results {
     let event = |action: &str, status: &str, more: &str| {
         format!(
@@ -72,7 +71,7 @@ fn says(r: &Results, verdict: Verdict, words: &str) {
 fn a_service_that_goes_on_holds() {
     let r = through(THROUGHOUT, "node:2", many(20, 0, "granted"));
     says(&r, Verdict::Holds, "recovered");
-    // Busy is an answer, where somebody gets the lock at all.
+    // "Busy" counts as a response, provided that some client gets the lock.
     let some = |s| many(20, 0, "busy")(many(2, 1, "granted")(s));
     says(&through(THROUGHOUT, "node:2", some), Verdict::Holds, "");
 }
@@ -90,13 +89,12 @@ fn one_that_stops_is_violated_though_it_recovers() {
         "{}",
         r["available"].reason
     );
-    // Without the demand the same run is fine: faults may stop a service.
+    // Without `serves`, the same run passes, because a fault may stop a service.
     let r = through("null", "node:2", many(20, 0, "timeout"));
     says(&r, Verdict::Holds, "recovered");
 }
 
-/// etcd begins each lease anew when another server leads: whoever died with the old one blocks its
-/// lock until then.
+/// etcd restarts each lease after a leader change, so a dead holder blocks its lock for longer.
 #[test]
 fn busy_is_an_answer_until_no_lease_can_stand() {
     let r = through(THROUGHOUT, "node:2", many(50, 0, "busy"));
@@ -123,7 +121,7 @@ fn what_is_open_for_too_long_has_no_answer() {
         Verdict::Violated,
         "1 of 1 acquire while partition f1 was active failed, most often with: no answer",
     );
-    // Asked for a moment before the heal, it may still be answered.
+    // A request from just before the heal may still get its response.
     let late = |s: Script| asks(many(20, 0, "granted")(s), 1, "open", 0);
     says(&through(THROUGHOUT, "node:2", late), Verdict::Holds, "");
 }
@@ -138,7 +136,7 @@ fn a_share_and_a_time_are_kept_as_written() {
     );
     let r = through(r#"{"within_ms":0,"share":0.6}"#, "node:2", half);
     says(&r, Verdict::Violated, "60 % had to receive a response");
-    // Ten tries take 210 ms: within 300 ms nothing is demanded, after it all.
+    // Ten attempts take 210 ms. Service is required only after `within_ms`.
     let election = |s| many(30, 1, "granted")(many(10, 0, "timeout")(s));
     says(
         &through(r#"{"within_ms":300}"#, "node:2", election),

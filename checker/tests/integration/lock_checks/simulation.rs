@@ -6,7 +6,7 @@ use fencepost_checker::verdict::Verdict;
 use fencepost_history::{Event, EventType, Process, RunFile, Value};
 use proptest::prelude::*;
 
-/// What is broken.
+/// The bug of the simulated service.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bug {
     None,
@@ -14,11 +14,11 @@ pub enum Bug {
     Grants,
     /// Leases last a third of what they promise.
     Short,
-    /// The fence stands still at every third grant.
+    /// Every third grant repeats the previous token.
     Fence,
-    /// Releases whatever lock there is, whoever asks.
+    /// A release frees the lock even if the client is not its holder.
     Release,
-    /// The renewal of a lapsed lease takes the lock back.
+    /// Renewing an expired lease takes the lock back.
     Revive,
 }
 
@@ -28,7 +28,7 @@ const TTL: i64 = 1000 * MS;
 pub(super) struct Rng(pub u64);
 
 impl Rng {
-    /// Below `n`.
+    /// A random number below `n`.
     pub(super) fn up_to(&mut self, n: i64) -> i64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -48,7 +48,7 @@ struct Hold {
     ends: i64,
 }
 
-/// Something that is recorded at a time; ties are broken by `order`.
+/// An event that has no index yet. Events are sorted by `time`, and then by `order`.
 struct Draft {
     time: i64,
     order: u64,
@@ -62,7 +62,7 @@ struct Draft {
 struct Client {
     worker: i64,
     process: u64,
-    /// When its next step takes effect, and since when it has been free to begin it.
+    /// When its next step takes effect. `free` is the earliest time at which that step can begin.
     next: i64,
     free: i64,
     holds: Option<Hold>,
@@ -162,15 +162,15 @@ impl Sim {
         false
     }
 
-    /// One step of a client at `c.next`. Steps of all clients are taken in the order of their
-    /// effect, so the service sees them in that order; stamps lie around the effect.
+    /// Simulates one step of a client, which takes effect at `c.next`. The service sees all steps
+    /// in order of effect, and each is invoked before that instant and completed after it.
     fn step(&mut self, c: &mut Client) {
         let effect = c.next;
         // Now and then a client waits in the service's queue for longer than a lease.
         let waits = c.holds.is_none() && self.rng.one_in(5);
         let room = (effect - c.free - 1).max(1);
         let invoke = effect - 1 - self.rng.up_to(room.min(if waits { 2500 } else { 20 } * MS));
-        // Now and then an answer takes longer than a lease: a pause, a lost packet.
+        // Now and then a response takes longer than a lease, as after a pause or a lost packet.
         let slow = self.rng.one_in(8);
         let ok = effect + 1 + self.rng.up_to(if slow { 1500 } else { 20 } * MS);
         let lost = self.rng.one_in(10);
@@ -376,7 +376,8 @@ proptest! {
     fn a_correct_service_is_never_flagged(seed in any::<u64>()) {
         let events = history(seed, Bug::None, 60);
         for (name, r) in verdicts(&events) {
-            // Not about liveness: clients here wait without any queue, and answers are slow without any fault.
+            // Skip liveness, because clients here wait without a queue and responses are slow
+            // without a fault.
             if name == "available" || name.starts_with("freed-in-time") {
                 continue;
             }
@@ -413,7 +414,7 @@ fn seeded_bugs_are_found() {
     }
 }
 
-/// The events of the evidence alone, with their renewals, are a violation still.
+/// The evidence alone, with its renewals, must still be a violation.
 #[test]
 fn evidence_stands_by_itself() {
     let mut stood = 0;

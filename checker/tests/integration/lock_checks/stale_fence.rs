@@ -7,14 +7,14 @@ use super::script::{Script, script, with};
 
 const CHECK: &str = "stale-fence-accepted";
 
-/// The store accepts these operations with these fences.
+/// The store accepts these operations with these tokens.
 fn accepted(lines: &[(&str, u64)]) -> Script {
     lines
         .iter()
         .fold(script(), |s, (op, fence)| s.log(op, "o", *fence, "1", true))
 }
 
-/// Asserts how many are stale, and which is told after which, by their `seq`.
+/// Asserts the number of stale operations, and the `seq` of the two that the reason names.
 #[track_caller]
 fn names(s: &Script, count: u64, low: usize, high: usize) {
     let words = |seq: usize| {

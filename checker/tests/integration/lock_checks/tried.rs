@@ -15,7 +15,7 @@ fn tried(s: &Script) -> Vec<Tried> {
     count.finish()
 }
 
-/// The one situation in which the fault of this history came.
+/// The only situation in which this history's fault occurred.
 #[track_caller]
 fn one(s: Script) -> (Hit, Lease, bool) {
     let all = tried(&s);
@@ -85,7 +85,7 @@ fn a_fault_counts_once_for_each_state_in_which_it_met_a_lock() {
         let met = met.iter().map(|t| (t.what.hit, t.what.lease, t.times));
         met.collect::<Vec<_>>()
     };
-    // Not of those with which it had nothing to do.
+    // A fault on a worker counts only for the locks that the worker was using.
     let of_client = [
         (Hit::Asking, Lease::Free, 1),
         (Hit::Holder, Lease::First, 1),
@@ -136,8 +136,7 @@ fn what_took_no_hold_was_not_tried_and_what_did_is_counted_in_a_fixed_order() {
     assert_eq!(tried(&s), wanted);
 }
 
-/// Files that were written before there was such a member have none; new ones read back as
-/// themselves.
+/// A situation is serialized with readable names, and survives a round trip.
 #[test]
 fn it_is_written_in_plain_words() {
     let s = script()

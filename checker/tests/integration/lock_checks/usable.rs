@@ -10,7 +10,7 @@ use super::script::{Script, script, with};
 
 const CHECK: &str = "usable";
 
-/// A client that hands over in `handoff_ms`, and is refused in 5 ms. Recovery may take 2 s.
+/// A client whose handoff takes `handoff_ms` and whose refusal takes 5 ms. Recovery may take 2 s.
 fn client(handoff_ms: u64) -> Script {
     let run = r#"{"system":{"name":"test","lease":true,"fence":true,"granularity_ms":1},
         "lease":{"ttl_ms":1000},"allow":{"recovery_ms":2000}}"#;

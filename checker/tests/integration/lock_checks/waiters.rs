@@ -81,7 +81,7 @@ fn who_is_granted_after_its_wait_may_have_lost_its_place() {
     overtaken_at(401, i64::MAX).violates("fair");
 }
 
-/// Three acquires, and two hand-overs with so many wake-ups.
+/// Three acquires, and two handoffs with these numbers of wake-ups.
 fn wakes(first: u32, second: u32) -> Script {
     let woken = |s, p, n| (0..n).fold(s, |s, _| is(s, p, "woken"));
     let s = queued(queued(fifo().grant(0, "a", 1), 1), 2);
@@ -117,7 +117,8 @@ fn a_herd_is_shown_by_a_few_wake_ups_of_the_first_of_its_worst_hand_overs() {
     }
 }
 
-/// 0 holds L0, and waits for L1 from 20 to 320 ms; 1 holds L1, and asks for L0 at `ms`.
+/// Process 0 holds L0, and waits for L1 from 20 to 320 ms. Process 1 holds L1, and requests L0 at
+/// `ms`.
 fn circle(held: &str, asked: &str, ms: i64) -> Script {
     let s = script().acq_mode(0, held).got(0, "a", 1);
     let s = s.on("L1").grant(1, "b", 1).t(20).waits(0, 300);

@@ -4,18 +4,18 @@
 
 use fencepost_history::Value;
 
-/// What a value of Clojure's can be beyond [`Value`].
+/// A Clojure value, which has more forms than [`Value`].
 #[derive(Clone)]
 pub enum Term {
     Keyword(String),
     Plain(Value),
-    /// Some tag with its fields.
+    /// A tag with its fields.
     Tagged(&'static str, Vec<Term>),
-    /// As it stands.
+    /// Bytes that are written unchanged.
     Raw(Vec<u8>),
 }
 
-/// Numbers for what the format leaves open.
+/// A source of random numbers, to choose between encodings that the format allows.
 pub type Dice<'a> = &'a mut dyn FnMut(u64) -> u64;
 
 /// One Fressian stream, with its caches.
@@ -26,8 +26,8 @@ pub struct Stream {
     tags: Vec<String>,
 }
 
-/// Codes of the packed whole numbers of two bytes and more: what stands for zero, and how many are
-/// on each side.
+/// For each packed integer encoding of two or more bytes: the code for zero, and the number of
+/// codes on each side of it.
 const PACKED: [(i64, i64); 6] = [
     (0x50, 16),
     (0x68, 8),
@@ -60,7 +60,7 @@ impl Stream {
     }
 
     fn string(&mut self, text: &str, dice: Dice) {
-        // Each half of a surrogate pair for itself.
+        // Encode each half of a surrogate pair separately.
         let mut bytes = Vec::new();
         for unit in text.encode_utf16() {
             match unit {
@@ -126,7 +126,7 @@ impl Stream {
         }
     }
 
-    /// Written out the first time, and named by its number from then on.
+    /// Writes a term in full the first time, and afterwards as a reference to the cache.
     fn shared(&mut self, term: &Term, dice: Dice) {
         let mut alone = Stream::default();
         alone.term(term, &mut |_| 1);
@@ -210,7 +210,7 @@ impl Stream {
         }
     }
 
-    /// Names are keywords.
+    /// Writes a map whose keys are keywords.
     pub fn map(&mut self, members: &[(String, Term)], dice: Dice) {
         self.out.push(0xC0);
         let all: Vec<Term> = members
@@ -220,7 +220,7 @@ impl Stream {
         self.list(&all, dice);
     }
 
-    /// An operation: its six members in their order, then the others.
+    /// Writes an operation: its six standard fields in order, and then any others.
     pub fn operation(&mut self, members: &[(String, Term)], dice: Dice) {
         let six = ["index", "time", "type", "process", "f", "value"];
         let of = |name: &str| members.iter().find(|(k, _)| k == name).map(|(_, v)| v);
@@ -274,7 +274,7 @@ impl Store {
         }
     }
 
-    /// A block at the end; one of that id before is forgotten.
+    /// Appends a block, which replaces any earlier block with that id.
     pub fn block(&mut self, id: u32, kind: u16, data: &[u8]) {
         let at = self.out.len();
         self.blocks.retain(|(other, _)| *other != id);
@@ -299,7 +299,7 @@ impl Store {
         self.out[10..18].copy_from_slice(&at.to_be_bytes());
     }
 
-    /// Makes the checksum of the block at an offset right.
+    /// Recomputes the checksum of the block at this offset.
     pub fn seal(&mut self, at: usize) {
         let length = u64::from_be_bytes(self.out[at..at + 8].try_into().unwrap());
         let end = at + length as usize;
@@ -310,7 +310,7 @@ impl Store {
         self.out[at + 8..at + 12].copy_from_slice(&sum.sum().to_be_bytes());
     }
 
-    /// The test's map, with what a test has beside its history.
+    /// Writes the test's map, which has other entries besides the history.
     pub fn test(&mut self, id: u32, history: u32, dice: Dice) {
         let text = |s: &str| Term::Plain(Value::Str(s.into()));
         let reference = Term::Plain(Value::Int(history.into()));
@@ -342,8 +342,8 @@ impl Store {
     }
 }
 
-/// A whole file as version 1 has it: streams of a few operations, and the vector and the index anew
-/// behind each.
+/// A whole file in version 1. It has streams of a few operations, each followed by a new vector and
+/// a new index.
 pub fn version_1(events: &[Vec<(String, Term)>], dice: Dice) -> Store {
     let mut store = Store::new(1);
     let chunk = 1 + dice(9) as usize;
@@ -369,7 +369,7 @@ pub fn version_1(events: &[Vec<(String, Term)>], dice: Dice) -> Store {
     store
 }
 
-/// As version 0 has it: one list of maps.
+/// A whole file in version 0, whose history is one list of maps.
 pub fn version_0(events: &[Vec<(String, Term)>], dice: Dice) -> Store {
     let mut store = Store::new(0);
     let mut stream = Stream::default();
@@ -391,7 +391,7 @@ pub fn version_0(events: &[Vec<(String, Term)>], dice: Dice) -> Store {
     store
 }
 
-/// Damages some bytes; the checksums are not made right.
+/// Damages some bytes, without updating the checksums.
 pub fn spoilt(bytes: &mut Vec<u8>, dice: Dice) -> &'static str {
     let n = dice(bytes.len() as u64) as usize;
     match dice(4) {

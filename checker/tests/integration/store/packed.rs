@@ -4,7 +4,7 @@ use std::io::Write;
 
 use crate::store::Dice;
 
-/// As it may come: plain, compressed, or (a text) with a byte order mark.
+/// Returns the file unchanged, compressed, or (if it is text) with a byte order mark.
 pub fn packed(text: Vec<u8>, dice: Dice) -> Vec<u8> {
     let binary = text.starts_with(b"JEPSEN");
     match dice(5) {

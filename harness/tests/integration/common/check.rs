@@ -23,7 +23,7 @@ pub fn through_pipe(text: &[u8], args: &[&str]) -> (i32, String) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // A refusal may come before all was read.
+    // The command may reject the input before it has read all of it.
     let _ = child.stdin.take().unwrap().write_all(text);
     let out = child.wait_with_output().unwrap();
     (out.status.code().unwrap(), said(&out))

@@ -9,8 +9,7 @@ use quick_xml::events::{BytesStart, Event};
 
 type Names = &'static [&'static str];
 
-/// Element, elements that it may stand in, attributes that it must have, and others that it may
-/// have.
+/// Each element with its allowed parents, its required attributes and its optional ones.
 const RULES: [(&str, Names, Names, Names); 9] = [
     (
         "testsuites",
@@ -75,7 +74,7 @@ impl Suite {
     }
 }
 
-/// Panics with what is wrong. Returns the number of suites.
+/// Panics if the file is invalid, and otherwise returns its number of suites.
 pub fn valid(text: &str) -> usize {
     let mut reader = Reader::from_str(text);
     let mut open = vec![String::new()];

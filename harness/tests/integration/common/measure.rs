@@ -17,14 +17,13 @@ struct Hold {
     end: f64,
 }
 
-/// What was found: grants beside others that they conflict with, refusals of a lock that nobody
-/// had, and faults that were not served through as their plans demand. `unfreed`: after how many
-/// releases, in a run without faults, such a refusal took longer than rivals are in each other's
-/// way.
+/// Counts overlapping grants, refusals of a free lock, and faults during which required service
+/// stopped. `unfreed` counts the releases in a fault-free run after which such a refusal lasted
+/// longer than contention can explain.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Measured {
     pub overlaps: u64,
-    /// Its locks have no lease: when they end is not measured, and so no overlap is.
+    /// The locks have no lease, so their end is unknown and no overlap is measured.
     pub endless: bool,
     pub refused_free: u64,
     pub unfreed: u64,
@@ -129,7 +128,7 @@ fn overlaps(events: &[Value], granularity: f64, permits: &Value) -> u64 {
                 }
             }
             None if f == "lost" => holds.retain(|h| h.owner != text(&v["owner"])),
-            // From here on workers end, and what they held ends with them.
+            // From here on the workers exit, which ends their holds.
             None if f == "phase" && (v["phase"] == "final" || v["phase"] == "interrupted") => {
                 break;
             }
@@ -147,7 +146,7 @@ fn overlaps(events: &[Value], granularity: f64, permits: &Value) -> u64 {
 
 fn refused_free(events: &[Value]) -> (u64, u64) {
     let mut asked: HashMap<u64, &Value> = HashMap::new();
-    // Of each key: from when to when somebody may have had it.
+    // For each key, the periods in which some client may have held it.
     let mut taken: HashMap<String, Vec<(f64, f64)>> = HashMap::new();
     let mut grants: HashMap<String, (String, usize)> = HashMap::new();
     let mut refused: Vec<(String, f64, f64)> = Vec::new();
@@ -175,7 +174,7 @@ fn refused_free(events: &[Value]) -> (u64, u64) {
                     number(&invoked["value"]["wait_ms"]) * MS,
                     number(&e["time"]),
                 );
-                // Whose refusal comes late had its place in the queue until then.
+                // A waiter whose refusal is late kept its place in the queue until then.
                 if ended > began + wait + 100.0 * MS {
                     spans.push((began, ended));
                 }
@@ -206,8 +205,8 @@ fn refused_free(events: &[Value]) -> (u64, u64) {
     (free.len() as u64, releases.len() as u64)
 }
 
-/// Faults whose plans demand service, under which too little was answered, or nothing granted for
-/// longer than a lease can stand.
+/// Counts the faults that require service, but during which too few requests got a response, or no
+/// lock was granted for longer than a lease can last.
 fn unserved(events: &[Value], run: &Value) -> u64 {
     let leases = events.iter().filter_map(|e| match e["type"] == "ok" {
         true => e["value"]["ttl_ms"].as_f64(),
@@ -293,8 +292,8 @@ fn unserved(events: &[Value], run: &Value) -> u64 {
     failing
 }
 
-/// How many faults of a name took hold and hit such a target: a server, or a client that had a
-/// lock, was giving it back, had asked for it, or had nothing to do with any. One may be several.
+/// Counts the applied faults by name and target: a server, or a client that was holding, releasing
+/// or requesting a lock, or was idle. One fault may count for several targets.
 pub fn hits(dir: &Path) -> BTreeMap<(String, String), u64> {
     let events = super::history(dir);
     let mut all = BTreeMap::new();
@@ -312,14 +311,14 @@ pub fn hits(dir: &Path) -> BTreeMap<(String, String), u64> {
     all
 }
 
-/// What these targets had to do with each lock after these events.
+/// The roles that these targets had for each lock after these events.
 fn hit(before: &[Value], targets: &Value) -> BTreeSet<&'static str> {
     let targets: Vec<String> = targets.as_array().into_iter().flatten().map(text).collect();
     if !targets.iter().any(|t| t.starts_with("worker:")) {
         return ["server"].into();
     }
     let mut open: HashMap<String, &Value> = HashMap::new();
-    // By worker, lock and owner.
+    // The holds, by worker, lock and owner.
     let mut held: HashSet<[String; 3]> = HashSet::new();
     for e in before {
         let (process, v) = (text(&e["process"]), &e["value"]);
@@ -341,7 +340,7 @@ fn hit(before: &[Value], targets: &Value) -> BTreeSet<&'static str> {
             }
         }
     }
-    // Of one lock what comes last here counts.
+    // For each lock, a later role in this code overrides an earlier one.
     let mut locks: BTreeMap<String, &'static str> = BTreeMap::new();
     for (f, word) in [("acquire", "asking"), ("release", "releasing")] {
         let its = |e: &&&Value| {
@@ -360,7 +359,7 @@ fn hit(before: &[Value], targets: &Value) -> BTreeSet<&'static str> {
     }
 }
 
-/// The checks and the measures agree on a folder; says how where they do not.
+/// Compares the checker's verdicts with these measurements. The error describes any difference.
 pub fn agrees(dir: &Path) -> Result<(), String> {
     let found = measure(dir);
     let verdict = super::json(&dir.join("verdict.json"));
@@ -391,11 +390,11 @@ pub fn agrees(dir: &Path) -> Result<(), String> {
             .entry((text(&t["fault"]), text(&t["hit"])))
             .or_default() += times;
     }
-    // When a lock is given back or lost is plain where it has a lease, and is taken once.
+    // The end of a hold is unambiguous only if the lock has a lease and is not re-entrant.
     let run = super::json(&dir.join("run.json"));
     let plain = !found.endless && run["system"]["reentrant"] != true;
     let hits = hits(dir);
-    // One that met locks in several states is counted for each.
+    // A fault that met locks in several states is counted for each state.
     let same =
         tried.keys().eq(hits.keys()) && tried.values().zip(hits.values()).all(|(t, h)| t >= h);
     if plain && !same {
@@ -406,7 +405,7 @@ pub fn agrees(dir: &Path) -> Result<(), String> {
     }
     let freed = check("freed-in-time");
     let refused = freed["verdict"] == "violated" && text(&freed["reason"]).contains("refused");
-    // When a dead holder's lock without a lease is due is not measured here, but in patterns.rs.
+    // The deadline for a dead holder's lock without a lease is tested in patterns.rs instead.
     let orphaned = found.endless && text(&freed["reason"]).contains("still refused");
     if refused && !orphaned && found.refused_free == 0 {
         return Err(format!(

@@ -33,7 +33,7 @@ pub fn fencepost(dir: &Path, line: &str) -> Output {
     output
 }
 
-/// Every folder of a run below this one, once: other code must find in it what the checks found.
+/// Cross-checks each run folder below `dir` once, with the independent code in `measure`.
 fn measure_all(dir: &Path) {
     static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let whole = dir.join("verdict.json").exists() && dir.join("run.json").exists();
@@ -78,7 +78,7 @@ pub fn unwrapped(output: &Output) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Everything there is to know of a run that came out otherwise than wanted.
+/// The exit code and all output of a command, for a failure message.
 pub fn told(output: &Output) -> String {
     format!(
         "exit {}\n{}\n{}",
@@ -108,7 +108,7 @@ pub fn receipts(dir: &Path, fault: &str, status: &str) -> Vec<Value> {
         .collect()
 }
 
-/// The answer of one check of a run.
+/// The verdict of one check of a run.
 pub fn verdict(dir: &Path, check: &str) -> String {
     json(&dir.join("verdict.json"))["checks"][check]["verdict"]
         .as_str()
@@ -125,7 +125,7 @@ pub fn repo(path: &str) -> PathBuf {
         .unwrap()
 }
 
-/// Until the load of a run that was started has begun.
+/// Waits until the load of a started run has begun.
 pub fn wait_for_load(run: &Path) {
     let size = || std::fs::metadata(run.join("history.jsonl")).map_or(0, |m| m.len());
     wait_until("the load begins", || size() >= 20_000);
@@ -153,7 +153,7 @@ pub fn processes_of(dir: &Path) -> Vec<PathBuf> {
     all.map(|entry| entry.path()).filter(is_marked).collect()
 }
 
-/// Nothing that carries this run's id may be left.
+/// Asserts that no process with this run's id is left.
 pub fn nothing_left(dir: &Path) {
     let left = processes_of(dir);
     assert!(left.is_empty(), "{left:?} are left of {}", dir.display());

@@ -205,7 +205,7 @@ fn the_verdict_is_the_same_however_the_history_is_written() {
         let broken = seed % 2 == 1;
         let history = history(broken, &mut rng);
         for format in 0..FORMATS {
-            // Every format meets every notation.
+            // Every format is combined with every notation.
             let notation = (format + seed as usize) % NOTATIONS;
             let rows = rows(&history, notation, rng.percent(50));
             let mut args = vec!["--model", "fenced-mutex-leased"];

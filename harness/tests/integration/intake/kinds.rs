@@ -9,7 +9,7 @@ use super::{Case, STALE, case, events};
 
 const REGISTER: &[&str] = &["--model", "register"];
 
-/// Two clients' logs of a register, one behind the other: `time process type f value`.
+/// Concatenated client logs of a register, from rows of `time process type f value`.
 fn logs(rows: &str) -> String {
     let one = |row: &str| {
         let w: Vec<&str> = row.split_whitespace().collect();
@@ -287,7 +287,7 @@ pub fn names() -> Vec<Case> {
     ]
 }
 
-/// What a model does not heed is counted, and where it matters the model that does is named.
+/// Fields that a model ignores are counted. If they matter, a model that uses them is suggested.
 pub fn passed_over() -> Vec<Case> {
     let two = |asks: &str| {
         events(&format!(
@@ -375,7 +375,7 @@ pub fn passed_over() -> Vec<Case> {
     ]
 }
 
-/// Lists of whole operations, with the names that people give to Porcupine's members.
+/// Lists of whole operations, with common names for Porcupine's fields.
 pub fn operations() -> Vec<Case> {
     let list = "[{\"client\":0,\"call\":0,\"return\":10,\"input\":{\"op\":\"write\",\"value\":1},\"output\":null},\n\
                  {\"client\":1,\"call\":20,\"return\":30,\"input\":{\"op\":\"read\"},\"output\":{\"value\":2}}]";

@@ -19,7 +19,7 @@ use std::process::Stdio;
 
 use crate::common::check::{of_file, program, said, through_pipe};
 
-/// Events as `process type f value` with JSON values, one a line; index and time by their order.
+/// Builds events from lines of `process type f value`. A line's position is its index and time.
 fn events(text: &str) -> String {
     let one = |(n, line): (usize, &str)| {
         let mut words = line.trim().splitn(4, ' ');
@@ -162,7 +162,7 @@ fn every_kind_gets_its_answer_from_a_pipe_and_from_a_file() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Whoever closes the pipe early gets neither a panic nor another exit code.
+/// Closing the output pipe early causes neither a panic nor a different exit code.
 #[test]
 fn a_closed_pipe_ends_quietly() {
     let dir = tempfile::tempdir().unwrap();
@@ -188,7 +188,7 @@ fn a_closed_pipe_ends_quietly() {
     }
 }
 
-/// A damaged stream is malformed, and what came before it is judged.
+/// A damaged stream is malformed, but the events before the damage are still checked.
 #[test]
 fn damaged_compression_says_where_and_judges_the_rest() {
     let mut more = STALE.to_owned();
@@ -201,7 +201,7 @@ fn damaged_compression_says_where_and_judges_the_rest() {
     let middle = good.len() / 2;
     let mut ended = good.clone();
     ended[middle..].fill(0xff);
-    // Text still, but another.
+    // This change still decompresses, but to different text.
     let mut changed = good.clone();
     changed[middle] ^= 0x55;
     for (packed, says) in [

@@ -11,7 +11,7 @@ type Graph = BTreeMap<Name, BTreeSet<Name>>;
 pub struct Modules(BTreeMap<Name, Imports>);
 
 impl Modules {
-    /// Reads the files below a `src` folder, tests left out.
+    /// Reads the files below a `src` folder, except tests.
     pub fn read(src: &Path, files: &[PathBuf]) -> Modules {
         let mut all = BTreeMap::new();
         for file in files {
@@ -38,7 +38,7 @@ impl Modules {
         Modules(all)
     }
 
-    /// The module in which what `path` names is defined, seen from `at`; `None` for other crates.
+    /// The module that defines `path` as it is used in `at`, or `None` for another crate.
     fn home(&self, at: &Name, path: &[String], depth: usize) -> Option<Name> {
         let (first, mut rest) = path.split_first()?;
         let mut here = match first.as_str() {
@@ -66,7 +66,7 @@ impl Modules {
             let brought = self.0.get(&here).and_then(|m| m.imported_as(next));
             return match brought.filter(|target| depth < 8 && target.as_slice() != path) {
                 Some(target) => self.home(&here, &[target.as_slice(), after].concat(), depth + 1),
-                // A word that nothing here explains is another crate or a type.
+                // A name that does not resolve here is another crate or a type.
                 None if bare && here == *at => None,
                 None => Some(here),
             };
@@ -98,7 +98,7 @@ impl Modules {
         uses.any(|(name, used)| is_in(&name, from) && used.iter().any(|name| is_in(name, to)))
     }
 
-    /// Groups of files each of which uses all others of its group, directly or not.
+    /// The groups of files that all use each other, directly or indirectly.
     pub fn circles(&self) -> Vec<Vec<String>> {
         cycles(&self.uses())
     }

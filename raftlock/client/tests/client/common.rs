@@ -18,14 +18,14 @@ pub struct Ask {
     pub body: Value,
 }
 
-/// What becomes of a request.
+/// How the node responds to a request.
 pub enum Answer {
     Json(u16, Value),
-    /// The same, so much later.
+    /// A successful response after a delay.
     Late(Duration, Value),
     /// The connection is closed instead.
     Cut,
-    /// Nothing comes.
+    /// The node never responds.
     Silence,
 }
 
@@ -41,7 +41,7 @@ pub fn granted(token: u64) -> Answer {
 
 type Decide = Arc<dyn Fn(&Ask) -> Option<Answer> + Send + Sync>;
 
-/// The node: it serves in a thread of its own, whatever becomes of the test's runtime.
+/// The fake node. It runs in its own thread, independently of the test's runtime.
 pub struct Fake {
     pub addr: String,
     asked: Arc<Mutex<Vec<Ask>>>,
@@ -49,8 +49,8 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// `decide` answers; what it leaves is answered as a willing node would, with sessions of this
-    /// TTL.
+    /// `decide` chooses the responses. If it returns `None`, the request succeeds, and sessions get
+    /// this TTL.
     pub fn start(
         ttl_ms: u64,
         decide: impl Fn(&Ask) -> Option<Answer> + Send + Sync + 'static,
@@ -91,14 +91,14 @@ impl Fake {
         Client::new(std::slice::from_ref(&self.addr), options).unwrap()
     }
 
-    /// Requests so far whose path ends so.
+    /// The requests so far whose path ends with `end`.
     pub fn asked(&self, end: &str) -> Vec<Ask> {
         let asked = self.asked.lock().unwrap();
         let these = asked.iter().filter(|ask| ask.what.ends_with(end));
         these.cloned().collect()
     }
 
-    /// Waits for a request whose path ends so and which fits.
+    /// Waits for a request whose path ends with `end`, and that satisfies `fits`.
     pub fn sees(&self, end: &str, fits: impl Fn(&Ask) -> bool) -> bool {
         for _ in 0..300 {
             if self.asked(end).iter().any(&fits) {
@@ -112,7 +112,7 @@ impl Fake {
 
 impl Drop for Fake {
     fn drop(&mut self) {
-        // A test's own runtime may not wait for it.
+        // Blocking on the shutdown is not allowed inside the test's own runtime.
         let runtime = self.runtime.take();
         runtime
             .into_iter()
@@ -150,7 +150,7 @@ async fn serve(mut stream: TcpStream, ttl_ms: u64, asked: Arc<Mutex<Vec<Ask>>>, 
     }
 }
 
-/// The first whole request.
+/// Removes the first complete request from the buffer.
 fn take(unread: &mut Vec<u8>) -> Option<Ask> {
     let head = unread.windows(4).position(|four| four == b"\r\n\r\n")? + 4;
     let text = String::from_utf8_lossy(&unread[..head]).to_lowercase();

@@ -31,7 +31,7 @@ async fn cancel_once_received(node: &Fake, request: &str, call: impl Future) {
     }
 }
 
-/// The answer to the first acquire is lost; then there is no leader for a while.
+/// The response to the first acquire is lost, and then there is no leader for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn what_may_have_been_granted_is_given_back_though_the_last_refusal_was_definite() {
     let asks = AtomicU32::new(0);
@@ -55,7 +55,7 @@ async fn what_may_have_been_granted_is_given_back_though_the_last_refusal_was_de
     );
 }
 
-/// The first acquire is never answered, the first withdrawal is cut off.
+/// The first acquire gets no response, and the first withdrawal's connection is closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acquire_that_is_given_up_is_withdrawn_until_that_is_answered() {
     let asks = AtomicU32::new(0);
@@ -128,7 +128,7 @@ fn a_guard_dropped_outside_the_runtime_is_released() {
     );
 }
 
-/// The node says that the session is gone long before the deadline.
+/// The node reports that the session is gone, long before its deadline.
 #[tokio::test]
 async fn a_loss_that_the_node_tells_of_is_told_at_once() {
     let node = Fake::start(6000, |ask| {
@@ -138,7 +138,7 @@ async fn a_loss_that_the_node_tells_of_is_told_at_once() {
     let client = node.client();
     let mut late = Vec::new();
     for number in 0..10 {
-        // A session for each namespace.
+        // Each namespace gets its own session.
         let name = format!("n{number}/a");
         let guard = client.lock(&name, Mode::Exclusive, LONG).await.unwrap();
         late.push(tokio::spawn(async move {
@@ -157,7 +157,7 @@ async fn a_loss_that_the_node_tells_of_is_told_at_once() {
     }
 }
 
-/// The first renewal is not answered, the second after the deadline.
+/// The first renewal gets no response, and the second gets one after the deadline.
 #[tokio::test]
 async fn a_lock_that_was_lost_does_not_come_back() {
     let asks = AtomicU32::new(0);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_tungstenite::tungstenite::Message;
 
-/// The library sends what is waiting in one message, as far as a node takes it.
+/// The library batches pending requests into one message, up to the node's size limit.
 #[tokio::test]
 async fn many_long_requests_at_once_are_several_messages() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -28,7 +28,7 @@ async fn many_long_requests_at_once_are_several_messages() {
         longest
     });
     let (stream, events) = Stream::connect(&url).await.unwrap();
-    // Each takes two bytes in JSON.
+    // Each quote takes two bytes in JSON.
     let name = "\"".repeat(510);
     for shown in join_all((0..256).map(|_| stream.show(&name))).await {
         assert_eq!(shown.result().unwrap(), (false, 0));

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::eventually;
 
-/// Clients that take and give back locks, and some that hold one throughout.
+/// Clients that keep acquiring and releasing locks, and others that hold one throughout.
 pub struct Load {
     tasks: JoinSet<()>,
     rounds: Vec<Arc<AtomicU64>>,
@@ -72,7 +72,8 @@ impl Load {
         }
     }
 
-    /// No lease ended early: whatever was held is, by the client's own view and by the service's.
+    /// Stops the load, and asserts that both the clients and the service consider every held lock
+    /// valid.
     pub async fn ends_whole(mut self, endpoints: &[String]) {
         self.over.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {

@@ -22,13 +22,13 @@ pub fn wait(ms: u64) -> AcquireOptions {
     }
 }
 
-/// A session for a lock.
+/// Opens a session for a lock.
 pub async fn open(stream: &Stream, lock: &str, ttl_ms: u64) -> String {
     let opened = stream.create_session(ttl_ms, "test", lock).await;
     opened.result().unwrap().session
 }
 
-/// A session that holds a lock.
+/// Opens a session and acquires the lock with it.
 pub async fn hold(stream: &Stream, lock: &str, ttl_ms: u64) -> (String, Grant) {
     let session = open(stream, lock, ttl_ms).await;
     let grant = stream.acquire(lock, &session, &wait(0)).await;
@@ -41,22 +41,21 @@ pub fn peers(net: u8, count: u64) -> BTreeMap<u64, String> {
     (1..=count).map(one).collect()
 }
 
-/// The same as `--peers` takes it.
+/// Peer addresses in the format of `--peers`.
 pub fn peers_argument(net: u8, count: u64) -> String {
     let peers = peers(net, count).into_iter();
     let one: Vec<String> = peers.map(|(id, addr)| format!("{id}={addr}")).collect();
     one.join(",")
 }
 
-/// An authority of its own in `dir`, named `stem`, and a certificate for an address signed by it:
-/// (ca, cert, key).
+/// Creates a CA named `stem` in `dir`, and a certificate for `host`. Returns (ca, cert, key).
 pub fn certificates(dir: &Path, stem: &str, host: &str) -> (PathBuf, PathBuf, PathBuf) {
     let authority = Authority::new(dir, stem);
     let (cert, key) = authority.sign("cert", host, false);
     (authority.file("ca"), cert, key)
 }
 
-/// Signs certificates.
+/// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     dir: PathBuf,
@@ -64,7 +63,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new one, whose certificate is in `dir` under `stem`.
+    /// Creates an authority, and writes its certificate to `dir` with the prefix `stem`.
     pub fn new(dir: &Path, stem: &str) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut ca = CertificateParams::new(Vec::new()).unwrap();
@@ -79,7 +78,7 @@ impl Authority {
         authority
     }
 
-    /// Where it keeps this.
+    /// The path of one of its files.
     pub fn file(&self, kind: &str) -> PathBuf {
         self.dir.join(format!("{}-{kind}.pem", self.stem))
     }
@@ -103,7 +102,7 @@ impl Authority {
     }
 }
 
-/// A server process of its own: what it says on stderr is kept.
+/// A server in a child process, whose stderr is captured.
 pub struct Server {
     child: Child,
     pub addr: SocketAddr,
@@ -124,14 +123,14 @@ impl Server {
         )
     }
 
-    /// The same with the logs that it writes by itself.
+    /// Like `start`, but with the default log level.
     pub fn start_logging(args: &[&str]) -> Self {
         let program = env!("CARGO_BIN_EXE_raftlock");
         let mut command = Command::new(program);
         Self::run(command.arg("serve").args(args).env_remove("RUST_LOG"))
     }
 
-    /// The same where a process may have so many open files.
+    /// Like `start`, but with a limit on open files.
     pub fn start_limited(files: u32, args: &[&str]) -> Self {
         let script = format!("ulimit -n {files}; exec \"$0\" serve --min-ttl-ms=100 \"$@\"");
         let program = env!("CARGO_BIN_EXE_raftlock");
@@ -140,7 +139,7 @@ impl Server {
         Self::run(command.env("RUST_LOG", "warn"))
     }
 
-    /// A lone node in `dir` by a configuration file of this text.
+    /// Starts a single node in `dir`, from a configuration file with this text.
     pub fn configured(dir: &Path, text: &str) -> Self {
         let file = dir.join("node.toml");
         let data = dir.join("data").display().to_string();
@@ -152,7 +151,7 @@ impl Server {
         Self::start(&["--config", file.to_str().unwrap()])
     }
 
-    /// Starts a command that serves, and waits until it does.
+    /// Starts a server with this command, and waits until it serves.
     pub fn run(command: &mut Command) -> Self {
         let mut child = command
             .stdin(Stdio::null())
@@ -189,24 +188,22 @@ impl Server {
         self.child.id()
     }
 
-    /// Has it ended?
     pub fn has_ended(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn ended(&mut self) {
         self.child.wait().unwrap();
     }
 
-    /// Sends it a signal.
     pub fn signal(&self, name: &str) {
         let pid = self.child.id().to_string();
         let done = Command::new("kill").args(["-s", name, &pid]).status();
         assert!(done.unwrap().success());
     }
 
-    /// Memory that it has in use, KiB.
+    /// Its resident memory in KiB.
     pub fn resident(&self) -> u64 {
         let status = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(status).unwrap();
@@ -215,12 +212,12 @@ impl Server {
         kib.parse().unwrap()
     }
 
-    /// What it said on stderr.
+    /// Its stderr so far.
     pub fn said(&self) -> String {
         self.said.lock().unwrap().clone()
     }
 
-    /// It still runs, and nothing in it panicked.
+    /// Asserts that it is still running, and has not panicked.
     pub fn assert_sound(&mut self) {
         let ended = self.child.try_wait().unwrap();
         let said = self.said();

@@ -26,12 +26,12 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// Three that are ready.
+    /// Starts three replicas, and waits until they are ready.
     pub async fn start(net: u8) -> Self {
         Self::several(net, 3).await
     }
 
-    /// So many.
+    /// Starts `count` replicas, and waits until they are ready.
     pub async fn several(net: u8, count: usize) -> Self {
         let mut replicas = Replicas {
             nodes: Vec::new(),
@@ -89,13 +89,13 @@ impl Replicas {
         status.await.unwrap().json().await.unwrap()
     }
 
-    /// Who leads the locks, as a node sees it.
+    /// The leader of the locks' group, according to the node `at`.
     pub async fn leader(&self, at: usize) -> Option<usize> {
         let leader = &self.status(at).await["groups"][0]["leader"];
         leader.as_u64().map(|id| id as usize - 1)
     }
 
-    /// Calls to all of them.
+    /// A client of all replicas.
     pub fn api(&self) -> Api {
         let all = 0..self.listen.len();
         let endpoints: Vec<String> = all.map(|at| self.url(at)).collect();

@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::stream::MaybeTlsStream;
 use tokio_tungstenite::tungstenite::{Message, WebSocket, connect};
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
-/// Longest time for anything; far beyond what it takes.
+/// A generous timeout for every step.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The browser's program. Panics if there is none.
@@ -28,13 +28,13 @@ pub fn program() -> PathBuf {
     found.unwrap_or_else(|| panic!("this test needs one of {NAMES:?} on PATH"))
 }
 
-/// One page in a browser of its own, which ends with it.
+/// A page in its own browser process, which is killed when the page is dropped.
 pub struct Page {
     browser: Child,
     socket: WebSocket<MaybeTlsStream<TcpStream>>,
     session: String,
     sent: u64,
-    /// What the page has told unasked.
+    /// The DevTools events received so far.
     events: Vec<Value>,
     _profile: tempfile::TempDir,
 }
@@ -72,7 +72,7 @@ impl Page {
             .map_while(Result::ok);
         let address =
             said.find_map(|line| Some(line.strip_prefix("DevTools listening on ")?.to_owned()));
-        // Whoever writes to a closed pipe ends.
+        // Keep reading its stderr, because writing to a closed pipe would kill the browser.
         std::thread::spawn(move || said.for_each(drop));
         let (socket, _) = connect(address.expect("the browser says where it listens")).unwrap();
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
@@ -98,7 +98,7 @@ impl Page {
         page
     }
 
-    /// A command of the protocol, and its answer.
+    /// Sends a DevTools command, and returns its result.
     pub fn ask(&mut self, method: &str, params: Value) -> Value {
         self.sent += 1;
         let mut command = json!({"id": self.sent, "method": method, "params": params});
@@ -121,7 +121,7 @@ impl Page {
         }
     }
 
-    /// The value of an expression in the page, promises waited for.
+    /// Evaluates an expression in the page, and awaits it if it is a promise.
     pub fn eval(&mut self, expression: &str) -> Value {
         let params = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
         let answer = self.ask("Runtime.evaluate", params);
@@ -148,7 +148,7 @@ impl Page {
         }
     }
 
-    /// One key, pressed and let go.
+    /// Presses and releases a key.
     pub fn key(&mut self, key: &str) {
         let text = match key {
             "Enter" => "\r",
@@ -184,7 +184,7 @@ impl Page {
             .unwrap()
     }
 
-    /// What is on the screen, as PNG.
+    /// A screenshot in PNG format.
     pub fn picture(&mut self) -> Vec<u8> {
         self.bytes("Page.captureScreenshot", json!({"format": "png"}))
     }
@@ -217,7 +217,7 @@ impl Page {
         self.events.iter().filter_map(odd).collect()
     }
 
-    /// How many files were asked for.
+    /// The number of local files that the page requested.
     pub fn files(&self) -> usize {
         let asked = self
             .events

@@ -3,14 +3,14 @@
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
-/// Writes a folder with so many events, eight a cycle, and a violation in its middle.
+/// Writes a folder with this many events, eight per cycle, and a violation in the middle.
 pub fn write(folder: &Path, events: u64) {
     let path = folder.join("history.jsonl");
     let mut out = BufWriter::new(std::fs::File::create(path).unwrap());
     let cycles = events / 8;
     for n in 0..cycles {
         let (process, worker, key) = (n % 64, n % 8, format!("L{}", n % 100));
-        // Latencies that no two cycles share, so that nothing packs better than a real run's.
+        // Vary the latencies, so that the data compresses no better than a real run's.
         let noise = (n.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 44) % 700_000;
         let (begin, fence) = (n * 500_000, n + 1);
         let grant = format!(r#""owner":"w{worker}-{n:x}","fence":{fence}"#);

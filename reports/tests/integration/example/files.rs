@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{Example, MS};
 
 impl Example {
-    /// Index of the event of `process` that is `f` and `kind` at `at` ms.
+    /// The index of the event with this `f` and `kind` at `at` ms.
     pub fn index(&self, at: i64, f: &str, kind: &str) -> u64 {
         let found = self
             .events

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 pub const MS: i64 = 1_000_000;
 const TTL: i64 = 2_000 * MS;
 
-/// A run in the making: events without index, sorted by time at the end.
+/// A run under construction. Its events get their indexes after they are sorted by time.
 pub struct Example {
-    /// Name of the lock that the story is about.
+    /// The name of the lock that has the violation.
     pub lock: String,
     pub events: Vec<(i64, Value)>,
     pub store: Vec<(i64, Value)>,
@@ -25,7 +25,7 @@ pub struct Example {
 }
 
 impl Example {
-    /// Worker 0 is paused past its lease with fence 33 and writes after fence 34.
+    /// Worker 0 is paused past its lease, and writes with token 33 after a write with token 34.
     pub fn kleppmann(lock: &str) -> Example {
         let mut run = Example {
             lock: lock.to_string(),
@@ -54,7 +54,7 @@ impl Example {
         self.events.push((at, event));
     }
 
-    /// An operation on a lock, (`f`, `key`), from `span.0` to `span.1`; `Err` answers `fail`.
+    /// Adds an operation (`f`, `key`) from `span.0` to `span.1`. An `Err` makes it fail.
     fn op(
         &mut self,
         span: (i64, i64),
@@ -131,7 +131,7 @@ impl Example {
         }
     }
 
-    /// Lock cycles on three other locks, and on the story's lock until the story begins.
+    /// Adds lock cycles on three other locks, and on the violated lock before the incident.
     fn load(&mut self) {
         let mut fence = 100;
         for n in 0..250_i64 {
