@@ -38,8 +38,8 @@ async fn only_leader(replicas: &Replicas) -> usize {
     .await
 }
 
-/// A follower's disk is rolled back by hundreds of grants, and by long enough that its peers have
-/// persisted its later progress, which they do within ten seconds.
+/// A follower's disk is rolled back by all grants of the period `TOLD`, which is long enough for
+/// its peers to have learned of its later progress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
     let mut replicas = Replicas::start(67).await;
