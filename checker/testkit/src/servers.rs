@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// An address of `127.0.net.1` that nobody listens on, and that no other call gives.
+/// Returns a free address on `127.0.net.1`, which no other call returns.
 ///
-/// Its port is below those that the kernel hands out, and is not bound to find out: a child that
-/// another thread starts meanwhile would have the listener until its exec.
+/// The port is below the kernel's ephemeral range. It is not tested by binding it, because a child
+/// that another thread forks meanwhile would hold the listener until its exec.
 pub fn free_addr(net: u8) -> SocketAddr {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -20,7 +20,7 @@ pub fn free_addr(net: u8) -> SocketAddr {
     }
 }
 
-/// Repeats a look until it sees something.
+/// Polls `look` until it returns a value, and panics after 20 s.
 pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     for _ in 0..400 {
         if let Some(seen) = look().await {

@@ -62,7 +62,7 @@ pub(crate) struct Args {
     out: Option<PathBuf>,
 }
 
-/// After so many runs in a row that measured nothing there is something to mend before the hunt.
+/// The hunt stops after this many consecutive runs without a result, since the setup is broken.
 const IN_VAIN: usize = 3;
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -104,7 +104,7 @@ fn plan(args: &Args, s: &Scenario, found_by: &str, seed: u64) -> Planned {
     }
 }
 
-/// Whether the user ended it.
+/// Returns whether the user interrupted the hunt.
 async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, String> {
     let end = Instant::now() + args.budget;
     let pool = Pool {
@@ -141,7 +141,7 @@ async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, 
     Ok(interrupted)
 }
 
-/// Something was found, or nothing can be.
+/// Whether a run found a violation, or the last [`IN_VAIN`] runs gave no result.
 fn is_over(rows: &[Row]) -> bool {
     let mut last = rows.iter().rev().take(IN_VAIN);
     rows.iter().any(found) || (rows.len() >= IN_VAIN && last.all(|r| !r.is_measured()))
@@ -161,7 +161,7 @@ fn forget(dir: &Path, row: &Row) -> Result<(), String> {
     }
 }
 
-/// The next run: the first as it is written, and every third where chance varies the others.
+/// Varies a run's faults, except in the first run and, without `--explore`, in every third.
 fn next(
     args: &Args,
     explored: &mut Explored,

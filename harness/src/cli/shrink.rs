@@ -42,14 +42,14 @@ pub(crate) struct Args {
     out: Option<PathBuf>,
 }
 
-/// The scenario that was found.
+/// The file for the smallest scenario found.
 const SHRUNK: &str = "shrunk.toml";
 
-/// Why nothing came of it.
+/// Why the search ended without a result.
 enum Stop {
     Interrupted,
     Failed(String),
-    /// It was not seen again; why, where the runs themselves failed.
+    /// The violation did not recur. The text has the reason if the runs themselves failed.
     NeverAgain(String),
 }
 
@@ -59,25 +59,25 @@ impl From<String> for Stop {
     }
 }
 
-/// What has to be shown, and how runs of it are made.
+/// The check whose violation must be reproduced, and the settings of the runs.
 struct Search<'a> {
     args: &'a Args,
     out: PathBuf,
     _claim: Claim,
     check: String,
-    /// What the run was told beside its scenario.
+    /// The original run's options that are not part of its scenario.
     like: Planned,
     /// The first seed.
     seed: u64,
 }
 
-/// In how many runs a scenario showed it.
+/// How many runs of a scenario violated the check.
 struct Shown {
     times: u64,
     of: u64,
-    /// The folder of the last that did.
+    /// The folder and seed of the last run that violated it.
     last: Option<(PathBuf, u64)>,
-    /// Why one that measured nothing did not.
+    /// The reason of the last run that gave no result.
     failed: Option<String>,
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
 }
 
-/// The violation that was told first, and the run's scenario.
+/// Prepares a search for the run's first reported violation, and restores the run's scenario.
 fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     let dir = &args.run;
     let (ran, verdict) = (folder::ran(dir)?, folder::verdict(dir)?);
@@ -132,7 +132,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
         worker: said("--worker"),
         ..Planned::default()
     };
-    // A service's own file stays where it is: its commands are told from there.
+    // A system file stays in place, because its commands are relative to its folder.
     if let Some(path) = said("--system").filter(|word| crate::refusal::is_path(word)) {
         let params = std::mem::take(&mut scenario.params);
         let params = params.iter().map(|(name, value)| format!("{name}={value}"));
@@ -171,7 +171,7 @@ fn claim(out: &Path) -> Result<Claim, Occupied> {
 }
 
 impl Search<'_> {
-    /// Tells the smallest scenario that was found, and how often it shows the violation.
+    /// Prints the smallest scenario found, and how often it violates the check.
     async fn shrink(&self, from: &Scenario) -> Result<(), Stop> {
         let end = Instant::now() + self.args.budget;
         let first = self.shows(from, None).await?;
@@ -189,8 +189,8 @@ impl Search<'_> {
         let enough = first.times.div_ceil(2);
         let mut kept = vec![from.clone()];
         let needed = self.steps(&mut kept, enough, end).await?;
-        // Each step was kept for a few runs' sake: what comes out is measured by itself, or else
-        // what was before it.
+        // A step may have been kept by luck, so measure the result again, and go back a step if it
+        // fails too rarely.
         while let Some(small) = kept.pop() {
             let shown = self.shows(&small, None).await?;
             if shown.times >= enough || kept.is_empty() {
@@ -202,8 +202,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds each smaller scenario that still shows it, and returns what could not be left out of
-    /// the last.
+    /// Adds each smaller scenario that still fails to `kept`. Returns the steps that were rejected.
     async fn steps(
         &self,
         kept: &mut Vec<Scenario>,
@@ -218,7 +217,7 @@ impl Search<'_> {
                 if !found {
                     break;
                 }
-                // What was needed before may not be any more.
+                // After a successful step, the rejected ones may work, so start another pass.
                 (at, found) = (0, false);
                 needed.clear();
                 continue;
@@ -242,7 +241,7 @@ impl Search<'_> {
             } else {
                 needed.push(said.clone());
                 refused.push((scenario, said));
-                // What has taken this one's place in the list is the next.
+                // Advance only here. After a kept step, the next candidate has moved to `at`.
                 at += 1;
             }
         }
@@ -286,8 +285,8 @@ impl Search<'_> {
         }
     }
 
-    /// Repeats a scenario; where `enough` runs have to violate the check, no longer than until that
-    /// is decided.
+    /// Repeats a scenario. With `enough`, stops once that many violations are reached or
+    /// impossible.
     async fn shows(&self, s: &Scenario, enough: Option<u64>) -> Result<Shown, Stop> {
         let tries = self.out.join("tries");
         if tries.exists() {
@@ -327,7 +326,7 @@ impl Search<'_> {
         Ok(shown)
     }
 
-    /// The smallest so far, and a run that shows it.
+    /// Saves the smallest scenario so far, and a run of it that violated the check.
     fn keep(&self, s: &Scenario, shown: &Shown) -> Result<(), Stop> {
         let (file, kept) = (self.out.join(SHRUNK), self.out.join("shown"));
         std::fs::write(&file, to_toml(s)?).map_err(failed(&file))?;

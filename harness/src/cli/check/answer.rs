@@ -18,20 +18,20 @@ use crate::out::raw;
 pub(super) struct Answer {
     pub report: Report,
     pub warnings: Vec<String>,
-    /// Clients that are named by text.
+    /// The names of the clients that the input identifies by text.
     pub names: Vec<(u64, Arc<str>)>,
-    /// How logs were read. The notes repeat it.
+    /// A description of how the logs were read. The report's notes repeat it.
     pub summary: Vec<String>,
-    /// The mapping of their fields.
+    /// The field mapping that was used for the logs.
     pub fields: Vec<(String, String)>,
     /// The events come from the lines of a log, so their numbers mean nothing to the reader.
     pub is_lock_log: bool,
 }
 
-/// Word and exit code.
+/// The name of the report's outcome, and its exit code.
 pub(super) fn outcome(report: &Report) -> (&'static str, u8) {
     match &report.outcome {
-        // Nothing to check is no reason to pass.
+        // A history with nothing to check must not pass.
         Outcome::Linearizable if report.is_vacuous() => ("unknown", exit::UNKNOWN),
         Outcome::Linearizable => ("linearizable", exit::OK),
         Outcome::Violated(_) => ("violated", exit::VIOLATED),
@@ -63,7 +63,7 @@ impl Answer {
         ExitCode::from(code)
     }
 
-    /// Writes the page with the picture.
+    /// Writes the HTML page with the diagram.
     pub(crate) fn page(&self, name: &str, to: &Path) -> Result<(), String> {
         let (word, exit_code) = outcome(&self.report);
         let subject = Subject {
@@ -78,7 +78,7 @@ impl Answer {
         std::fs::write(to, page).map_err(|e| format!("cannot write {}: {e}", to.display()))
     }
 
-    /// Clients that have names are told by them.
+    /// Replaces client numbers by client names in the report's texts.
     fn name_clients(&mut self) {
         let Report {
             outcome,
@@ -130,7 +130,7 @@ impl Answer {
         object
     }
 
-    /// What was judged, and how.
+    /// Prints the first line: the verdict, what was checked, and by which algorithm.
     fn first(&self, word: &str) {
         let r = &self.report;
         let mut keys = Vec::new();

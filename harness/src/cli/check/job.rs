@@ -23,9 +23,9 @@ pub(super) enum Trouble {
     Read(ReadError),
     Import(ImportError),
     Check(CheckError),
-    /// Malformed from some line on, and what came before it.
+    /// A malformed line, and the verdict on the operations before it.
     Cut(ReadError, String),
-    /// No lock of a log had two owners.
+    /// No lock in the logs ever had two different owners, so nothing was checked.
     NoHandoff(String),
 }
 

@@ -159,7 +159,7 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),
         Err(e) => return fail(exit::MALFORMED, e),
     };
-    // A folder that cannot be written to can still be judged.
+    // A read-only folder can still be checked.
     let written = std::fs::write(dir.join("verdict.json"), verdict.to_json());
     if let Err(e) = &written {
         eprintln!("warning: verdict.json: {e}");
@@ -270,7 +270,7 @@ impl Args {
             return Err("--ttl needs the model fenced-mutex-leased, owner-mutex or mutex".into());
         }
         if ours {
-            // A run's history has a lock and a store in it; each model knows one of them.
+            // A run's history has both lock and store operations, and a model knows only one kind.
             settings.ignore.extend(others(model));
         }
         let mut leases = Leases::default();
@@ -306,7 +306,7 @@ impl Args {
     }
 }
 
-/// Operations of our own histories that a model does not know.
+/// The operations of Fencepost's own histories that `model` does not know.
 fn others(model: &str) -> Vec<String> {
     let name = model.split(':').next().unwrap_or_default();
     let of = |m: &&ModelEntry| m.name.split([':', '[']).next() == Some(name);
@@ -323,7 +323,7 @@ fn refused(trouble: &Trouble, origin: &Origin) -> ExitCode {
     fail(code, what)
 }
 
-/// Exit code and words for a file that was not judged.
+/// The exit code and message for a file that could not be checked.
 fn refusal(trouble: &Trouble, origin: &Origin, here: &Path) -> (u8, String) {
     let named = |e: &dyn std::fmt::Display| format!("{}: {e}", origin.name);
     match trouble {
@@ -347,7 +347,7 @@ fn refusal(trouble: &Trouble, origin: &Origin, here: &Path) -> (u8, String) {
     }
 }
 
-/// Saves a history on which the engines disagree beside whatever is there, as JSON lines.
+/// Saves a history on which the engines disagree as JSON lines, without overwriting a file.
 fn keep(origin: &Origin, here: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
     let history = origin.whole()?;
     let stem = Path::new(&origin.name).file_name().unwrap_or_default();

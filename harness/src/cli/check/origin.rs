@@ -48,7 +48,7 @@ impl Origin {
     }
 }
 
-/// What cannot be read twice is copied to a file of its own first, as it comes.
+/// Opens an input. One that cannot be read twice is first copied to a temporary file.
 fn input(path: &Path) -> Result<Input, String> {
     let stdin = path == Path::new("-");
     let name = match stdin {
@@ -80,7 +80,7 @@ fn spooled(from: &mut dyn io::Read) -> io::Result<File> {
     Ok(file)
 }
 
-/// What each client recorded, in a report folder of etcd's robustness tests.
+/// The operation files of the clients in a report folder of etcd's robustness tests.
 fn clients(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(dir)? {
@@ -143,8 +143,7 @@ pub(super) fn or_log(path: &Path) -> PathBuf {
     logs.fold(path.into(), with_events)
 }
 
-/// The history in a store folder of Jepsen or Maelstrom; a folder with a part for each client is
-/// one itself.
+/// Finds the history in a Jepsen or Maelstrom store folder. For an etcd report, returns `dir`.
 pub(super) fn in_store(dir: &Path) -> Result<PathBuf, String> {
     let mut found = store_files(dir, &NAMES);
     if let Some(first) = found.next() {

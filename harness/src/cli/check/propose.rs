@@ -10,7 +10,7 @@ use fencepost_history::{EventType, Process, ReadError, Record, Value};
 use super::job::{FIRST_ROWS, Trouble};
 use super::origin::Origin;
 
-/// What a history has, of what tells models apart.
+/// The features of a history that decide which model fits it.
 #[derive(Default)]
 struct Seen {
     operations: BTreeSet<String>,
@@ -22,7 +22,7 @@ struct Seen {
     fenced_write: bool,
 }
 
-/// The error for a history without a model: what it holds, and the model for that.
+/// The message for a missing `--model`: what the history contains, and which model fits.
 pub(super) fn model(origin: &Origin, mut settings: Settings) -> Result<String, Trouble> {
     (settings.locks, settings.tokens, settings.leases) = (true, true, true);
     if let [input] = &origin.inputs[..]

@@ -20,13 +20,13 @@ use crate::worker::launch;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Gate {
-    /// No run begins after this.
+    /// No run starts after this time.
     #[serde(default, deserialize_with = "budget")]
     pub budget: Option<Duration>,
-    /// Runs at once.
+    /// How many runs execute at once.
     #[serde(default = "one")]
     pub jobs: NonZeroUsize,
-    /// How often a run that the harness failed is tried again.
+    /// How often a run is repeated after a harness failure.
     #[serde(default = "one_more")]
     pub retries: u32,
     /// The file of known findings for its tests.
@@ -42,13 +42,13 @@ pub(crate) struct Gate {
 pub(crate) struct Runs {
     /// Names or files of scenarios, and the reserved names of `fencepost test`.
     scenarios: Vec<String>,
-    /// Each scenario's own where none is named.
+    /// If empty, each scenario runs on its own system.
     #[serde(default)]
     systems: Vec<String>,
-    /// Command lines; our own client where none is given.
+    /// Worker command lines. If empty, the built-in client is used.
     #[serde(default)]
     workers: Vec<String>,
-    /// How many, from `seed` on.
+    /// The number of consecutive seeds, starting at `seed`.
     seeds: Option<u64>,
     seed: Option<u64>,
     on: Option<HostKind>,
@@ -85,7 +85,7 @@ fn one_more() -> u32 {
 /// A test that names no system uses the system of this scenario, which needs nothing installed.
 const DEFAULT_SCENARIO: &str = "healthy";
 
-/// Longest list of seeds: a typing error is no plan.
+/// The maximum of `seeds`. A larger value is probably a typing error.
 const SEEDS: u64 = 1000;
 
 impl Gate {
@@ -106,10 +106,10 @@ impl Gate {
         }
     }
 
-    /// Every run, each with a name of its own. `workers` takes the place of those in the file.
+    /// Lists all runs, each with a unique name. Any `workers` replace those in the file.
     ///
     /// # Errors
-    /// The first thing that cannot be run.
+    /// If an entry is invalid, or the gate has no runs.
     pub(crate) fn plan(&self, workers: &[String]) -> Result<Vec<Planned>, String> {
         let mut all = Vec::new();
         for runs in &self.runs {
@@ -242,7 +242,7 @@ impl Runs {
     }
 }
 
-/// As `--param` has it: text that is no JSON needs no quotes.
+/// Formats a parameter for `--param`. A string is quoted only if it would parse as JSON.
 pub(in crate::cli) fn param((name, value): (&String, &Value)) -> String {
     match value {
         Value::String(text) if serde_json::from_str::<Value>(text).is_err() => {

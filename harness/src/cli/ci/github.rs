@@ -12,16 +12,16 @@ use fencepost_reports::words::clip;
 use crate::batch::{Results, Row, summary, table, test};
 use crate::out::raw;
 
-/// A step shows ten errors, and drops the others without a word.
+/// GitHub shows ten errors for each step, and silently drops the rest.
 const SHOWN: usize = 10;
-/// Characters of one.
+/// The maximum length of an annotation, in characters.
 const LONGEST: usize = 2000;
 
-/// Prints annotations, and appends the summary to the job's where there is one.
+/// Prints the annotations, and appends to the job summary if GitHub provides one.
 pub(crate) fn annotate(results: &Results) {
     let bad = |r: &&Row| r.code().is_some_and(|code| code != exit::OK);
     let mut failed: Vec<&Row> = results.rows().iter().filter(bad).collect();
-    // What decides the exit code comes first.
+    // The failures that determine the exit code come first.
     failed.sort_by_key(|r| r.code() != Some(results.exit_code()));
     let runs = failed.into_iter().flat_map(|row| {
         let at_lines = at_lines(&results.dir().join(&row.planned.run));
@@ -107,7 +107,7 @@ fn error(title: &str, text: &str) -> String {
     format!("::error title={}::{}", property(title), message(text))
 }
 
-/// What would end a command is written as GitHub's runner reads it.
+/// Escapes the characters that would end a workflow command.
 fn message(text: &str) -> String {
     text.replace('%', "%25")
         .replace('\r', "%0D")

@@ -91,7 +91,7 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
     }
 }
 
-/// Runs on every machine.
+/// An example gate that needs nothing installed.
 const EXAMPLE: &str = include_str!("../../../embedded/gate.toml");
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -102,8 +102,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     gate(args).unwrap_or_else(|code| code)
 }
 
-/// # Errors
-/// The exit code of what was said to be wrong.
+/// Returns `Err` with the exit code if it has printed an error.
 fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let usage = |e: String| fail(exit::USAGE, e);
     let harness = |e: String| fail(exit::HARNESS, e);
@@ -208,7 +207,7 @@ fn print(results: &Results) {
     }
 }
 
-/// The file, and every run of it that is ours.
+/// Reads the gate, and plans the runs of this shard.
 fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
     let (path, gate) = if args.systems.is_empty() {
         let path = args.file.display().to_string();
@@ -254,12 +253,12 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
     Results::create(dir, NAME, &title, planned)
 }
 
-/// Earlier sessions, each enough to tell a change from noise.
+/// Reads the baselines. Each must have enough runs to distinguish a change from noise.
 fn baselines(paths: &[PathBuf], planned: &[Planned]) -> Result<Vec<Vec<Row>>, String> {
     paths.iter().map(|path| baseline(path, planned)).collect()
 }
 
-/// What ran under another scenario of the same name is compared with nothing.
+/// Reads one baseline, and drops the runs whose scenario has changed since.
 fn baseline(path: &Path, planned: &[Planned]) -> Result<Vec<Row>, String> {
     let is_same = |row: &Row| {
         let mut now = planned

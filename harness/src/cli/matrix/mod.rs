@@ -63,8 +63,8 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
     Results::create(args.out.as_ref().unwrap_or(&usual), NAME, "matrix", planned)
 }
 
-/// All runs once, and again with the next seeds until the time is over. Gives what they tried,
-/// where that was asked for.
+/// Executes all runs once, then repeats them with new seeds until `--for` has passed. Returns the
+/// lock states that were hit, for `--explore`.
 async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> {
     // The verdicts follow in the table, so this only counts.
     let (ended, failed) = (Cell::new(0), Cell::new(0));
@@ -93,7 +93,7 @@ async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> 
     pool.until = end;
     for round in 1.. {
         let over = end.is_none_or(|end| Instant::now() >= end);
-        // What never measures anything does not get better by itself.
+        // If no run has given a result, more rounds will not give one either.
         if interrupted || over || !results.rows().iter().any(Row::is_measured) {
             break;
         }
@@ -111,7 +111,7 @@ async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> 
     if interrupted {
         results.leave_out(true);
     }
-    // Of the last round only what there was time for was wanted.
+    // Runs of the last round that did not start in time do not count as missing.
     results.plan_more(Vec::new());
     explored.learn(results.rows());
     results.write()?;

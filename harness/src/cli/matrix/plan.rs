@@ -14,7 +14,7 @@ use crate::host::{HostKind, Site};
 use crate::scenario::{self, Scenario};
 use crate::system::{self, Params, System, Which};
 
-/// Scenarios that fit every service, by the word that `--faults` knows them by.
+/// Each name that `--faults` accepts, and its scenario. These scenarios work on any service.
 const COLUMNS: &[(&str, &str)] = &[
     ("none", "healthy"),
     ("pause", "client-pause"),
@@ -29,10 +29,10 @@ const COLUMNS: &[(&str, &str)] = &[
 /// Columns that need several servers.
 const CLUSTER: [&str; 2] = ["leader", "partition"];
 
-/// The runs of one round, the seeds of one cell beside each other. Each round has the next seeds.
+/// The runs of one round, with each cell's seeds together. Each round uses the next seeds.
 ///
 /// # Errors
-/// A word that nobody knows.
+/// If a fault, system or scenario is unknown.
 pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
     let cells = if args.scenarios.is_empty() {
         columns(args)?
@@ -55,7 +55,7 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
     Ok(named(all))
 }
 
-/// A service, the column of the page, and the word by which the scenario is found.
+/// One cell of the matrix: a service, a column, and the name or path of its scenario.
 struct Cell {
     system: String,
     fault: String,
@@ -100,7 +100,7 @@ fn scenarios(args: &Args) -> Result<Vec<Cell>, String> {
     Ok(rows)
 }
 
-/// Each with the word by which `fencepost run` finds it.
+/// Returns each scenario with the name or path that `fencepost run` accepts for it.
 fn chosen_scenarios(words: &[String]) -> Result<Vec<(String, Scenario)>, String> {
     let mut chosen = Vec::new();
     for word in words {
@@ -119,7 +119,7 @@ fn chosen_scenarios(words: &[String]) -> Result<Vec<(String, Scenario)>, String>
     Ok(chosen)
 }
 
-/// Whether nothing may break in it, and something must hold.
+/// Whether the scenario expects no violation, and expects at least one check to hold.
 fn holds(s: &Scenario) -> bool {
     s.expect.values().any(|e| *e == Expected::Holds)
         && s.expect.values().all(|e| *e != Expected::Violated)
@@ -165,8 +165,7 @@ fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
     }
 }
 
-/// How many servers a service has for its clients with these parameters, and whether one of them
-/// leads.
+/// The number of servers that a service's clients can use, and whether one is a leader.
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
     pub nodes: usize,
@@ -185,14 +184,14 @@ impl Shape {
 
 fn shape(system: &str, params: &Params) -> Result<Shape, String> {
     let which = Which::find(system, Path::new("")).map_err(|e| e.to_string())?;
-    // Parameters that it does not take are told by its runs.
+    // Invalid parameters are reported later, by the runs.
     let made = which
         .open(params.clone())
         .or_else(|_| which.open(Params::new()));
     Ok(Shape::of(&*made.map_err(|e| e.to_string())?))
 }
 
-/// Whether a column has a meaning for a service of this shape.
+/// Whether a column applies to a service of this shape.
 fn suits(word: &str, shape: Shape) -> bool {
     let several = !CLUSTER.contains(&word) || shape.nodes > 1;
     several && (word != "leader" || shape.led)
