@@ -2,15 +2,18 @@
 //! history of a fenced mutex, with 10 clients and 1% unknown outcomes.
 //!
 //! `cargo run --release -p fencepost-checker --example measure -- write EVENTS FILE.jsonl[.gz]`
+//!
+//! `measure check MODEL FILE` prints the verdict on a history, for `benches/porcupine/compare.py`.
 
+use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use fencepost_checker::models::lock_ops::{Answer, LockOp};
 use fencepost_checker::models::locks::FencedMutex;
-use fencepost_checker::{NEVER, Timed};
-use fencepost_history::Writer;
+use fencepost_checker::{NEVER, Options, Outcome, Timed, check_stream};
+use fencepost_history::{Reader, Writer};
 use fencepost_testkit::events::of_lock;
 use fencepost_testkit::locks::{Habits, LockClients};
 use fencepost_testkit::{Rng, Shape, history};
@@ -64,10 +67,24 @@ fn forget(ops: &mut [Timed<LockOp>], clients: u64) {
     }
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn check(model: &str, path: &Path) -> Result<(), Box<dyn Error>> {
+    let checked = check_stream(&mut Reader::open(path)?, model, None, &Options::default());
+    if let Some(error) = checked.read_error {
+        return Err(error.into());
+    }
+    match checked.report?.outcome {
+        Outcome::Linearizable => println!("legal"),
+        Outcome::Violated(_) => println!("illegal"),
+        Outcome::Unknown(_) => println!("undecided"),
+    }
+    Ok(())
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match &args[..] {
         [verb, events, path] if verb == "write" => Ok(mutex(events.parse()?, Path::new(path))?),
-        _ => Err("usage: measure write EVENTS FILE.jsonl[.gz]".into()),
+        [verb, model, path] if verb == "check" => check(model, Path::new(path)),
+        _ => Err("usage: measure write EVENTS FILE.jsonl[.gz] | check MODEL FILE".into()),
     }
 }
