@@ -156,7 +156,7 @@ const OF_THE_SERVICE: &[&str] = &[
 /// Adds to the reasons that the bug may be in the library too. With a user's client, the history
 /// cannot show which of the two is broken.
 pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
-    let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated;
+    let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated && !c.details.all_excused;
     for name in OF_THE_SERVICE {
         let Some(result) = checks.get_mut(*name).filter(broken) else {
             continue;

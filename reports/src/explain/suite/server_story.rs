@@ -100,7 +100,9 @@ fn time(line: &TraceLine) -> String {
 pub(crate) fn table(rows: &[Row], width: usize) -> Vec<String> {
     let room = width.saturating_sub(26);
     let number = |server: Option<usize>| server.map_or(String::new(), |n| n.to_string());
-    let mut lines = vec![format!("{:>8}  {:<room$}  server  leader", "time", "event")];
+    let has_leader = rows.iter().any(|row| row.line.leader.is_some());
+    let leader = if has_leader { "  leader" } else { "" };
+    let mut lines = vec![format!("{:>8}  {:<room$}  server{leader}", "time", "event")];
     for row in rows {
         if row.cut_before > 0 {
             lines.push(format!(

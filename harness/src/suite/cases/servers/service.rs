@@ -52,6 +52,12 @@ impl Servers {
         self.impossible.iter().all(|(other, _)| *other != fault)
     }
 
+    /// The first step of a list that names a server which does not exist.
+    pub(in crate::suite) fn unknown_server(&self, list: &ServerList) -> Option<ServerStep> {
+        let is_unknown = |step: &ServerStep| matches!(step, ServerStep::Fault(_, Role::Node(n)) if *n >= self.nodes);
+        list.0.iter().copied().find(is_unknown)
+    }
+
     /// What the first impossible step of a list would need, if there is one.
     pub(in crate::suite) fn lacks(&self, list: &ServerList) -> Option<String> {
         list.0.iter().find_map(|step| self.lacks_for(*step))
@@ -66,9 +72,6 @@ impl Servers {
             }
             ServerStep::Fault(_, role) if role.needs_leader() && !self.has_leader => {
                 (step.to_string(), NO_LEADER)
-            }
-            ServerStep::Fault(_, Role::Node(n)) if n >= self.nodes => {
-                (step.to_string(), "names a server that does not exist")
             }
             ServerStep::Fault(fault, _) => {
                 let (_, why) = self.impossible.iter().find(|(other, _)| *other == fault)?;

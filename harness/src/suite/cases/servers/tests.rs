@@ -112,6 +112,6 @@ fn an_impossible_step_says_what_it_needs() {
     servers.impossible = vec![(ServerFault::Stall, "needs FUSE".into())];
     let lacks = |name: &str| servers.lacks(&name.parse().unwrap());
     assert_eq!(lacks("stall.leader").unwrap(), "`stall` needs FUSE");
-    assert!(lacks("kill.node3").unwrap().contains("does not exist"));
-    assert_eq!(lacks("kill.node2"), None);
+    let is_unknown = |name: &str| servers.unknown_server(&name.parse().unwrap()).is_some();
+    assert!(is_unknown("kill.node3") && !is_unknown("kill.node2"));
 }

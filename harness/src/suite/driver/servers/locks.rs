@@ -246,11 +246,15 @@ impl Stage {
             return;
         };
         self.remote.write(&held).await;
-        let mut locks = self.locks.lock();
-        if is_kept {
-            locks.held.push(held);
-        } else {
-            locks.to_release.insert(0, held);
+        if !is_kept {
+            return self.locks.lock().to_release.insert(0, held);
+        }
+        self.locks.lock().held.push(held);
+        // A counter that goes back shows only on a free lock that had one of the last tokens.
+        if let Some(brief) = self.take(KEEPER, "released", Lease::Long).await.held()
+            && self.remote.release(&brief).await
+        {
+            self.locks.lock().released.push(brief.key);
         }
     }
 

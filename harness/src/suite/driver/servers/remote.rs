@@ -1,12 +1,14 @@
 //! Lets the concurrent tasks of a server case use its `Driver`. A task sends a closure, which the
 //! driver calls after each report of a worker until it has a result.
 
+use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::Event;
 use fencepost_workloads::protocol::{Answer, Hold, Item, Op, Renew, Write};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
@@ -24,7 +26,11 @@ pub(super) struct Inbox {
     pending: Vec<Job>,
 }
 
-pub(super) struct Remote(UnboundedSender<Job>);
+pub(super) struct Remote {
+    jobs: UnboundedSender<Job>,
+    /// The last value that the store may have accepted for each lock.
+    values: Mutex<HashMap<Arc<str>, Item>>,
+}
 
 /// A client's grant of one lock. That client takes no other lock until it has released this one.
 #[derive(Clone, Debug)]
@@ -52,9 +58,9 @@ impl Attempt {
 }
 
 pub(super) fn channel() -> (Remote, Inbox) {
-    let (sender, new) = unbounded_channel();
-    let pending = Vec::new();
-    (Remote(sender), Inbox { new, pending })
+    let (jobs, new) = unbounded_channel();
+    let (values, pending) = (Mutex::default(), Vec::new());
+    (Remote { jobs, values }, Inbox { new, pending })
 }
 
 impl Remote {
@@ -75,7 +81,7 @@ impl Remote {
             }
             sender.is_none()
         };
-        let _ = self.0.send(Box::new(job));
+        let _ = self.jobs.send(Box::new(job));
         match result.await {
             Ok(found) => found,
             Err(_) => std::future::pending().await,
@@ -158,18 +164,21 @@ impl Remote {
         matches!(self.under(held, renew).await, Some(Answer::Renewed { .. }))
     }
 
-    /// Writes to the reference store under a grant.
+    /// Replaces the lock's value in the reference store, as a holder that has just read it would.
     pub(super) async fn write(&self, held: &Held) {
-        let value = held.actor.to_string();
+        let value = Item::str(&format!("{}-{:08x}", held.actor, rand::random::<u32>()));
+        let (written, prev) = (value.clone(), self.values.lock().get(&held.key).cloned());
         let write = move |hold| {
             Op::Write(Write {
                 hold,
-                value: Item::str(&value),
-                prev: None,
+                value: value.clone(),
+                prev: prev.clone(),
                 stop_at: None,
             })
         };
-        self.under(held, write).await;
+        if !matches!(self.under(held, write).await, None | Some(Answer::Fail(_))) {
+            self.values.lock().insert(held.key.clone(), written);
+        }
     }
 
     /// Whether a renewal on request cannot collide with one that the worker starts by itself.

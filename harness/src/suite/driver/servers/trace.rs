@@ -83,10 +83,14 @@ fn of_clients(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
             }
             (Process::Client(process), _) => {
                 let actor = driver.state.actor_of(*process);
-                if let Body::Granted(_) = body {
-                    holders.insert((actor.worker(), event.key.clone()), actor);
-                }
                 let (kind, mut text) = result(event, &body);
+                if let Body::Granted(granted) = &body {
+                    holders.insert((actor.worker(), event.key.clone()), actor);
+                    let seconds = granted.ttl_ms.flatten().unwrap_or_default() / 1e3;
+                    if seconds > 2.0 * driver.lock.lease.as_secs_f64() {
+                        text += &format!(", for {seconds:.0} s");
+                    }
+                }
                 if F::Write.is(&event.f) && event.kind == EventType::Ok {
                     text = "writes to the store".into();
                 }

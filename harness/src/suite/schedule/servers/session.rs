@@ -92,6 +92,12 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
             let why = format!("this service has no case {word:?}; --list-cases prints the names");
             return Err(RunError::Wrong(why));
         }
+        if let Some(step) = named.iter().find_map(|l| survey.servers.unknown_server(l)) {
+            let last = survey.servers.nodes.saturating_sub(1);
+            return Err(RunError::Wrong(format!(
+                "--case {word}: `{step}` names a server that does not exist; the last is node{last}"
+            )));
+        }
         named.retain(|list| !lists.contains(list));
         lists.extend(named);
     }
